@@ -1,11 +1,11 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
 """The keyspace that tracks what handlers touch, and 64-bit digests of their changes.
 
-A `Keyspace` is the dict that handlers see. Its `Notes` have three modes:
+A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:
 
 - `on`: record the keys that are set or removed, and a digest of each fetched container, which the
-  handler may change in place. `Notes.end` folds the handler's name and every changed key, value and
-  deadline into one word.
+  handler may change in place. `KeyTracker.end` folds the handler's name and every changed key,
+  value and deadline into one word.
 - `shut`, for read handlers: refuse to set or remove anything.
 - `keeps`, for a program's write handlers: refuse values that a snapshot could not restore.
 
@@ -63,7 +63,7 @@ include "_digest_value.pxi"
 cdef enum:
     KEYS_MAX = 1024  # tracked per command; beyond this, only the command's name counts
     SCAN_MAX = 4096  # keys scanned when a handler asks for all values
-    LOOK_EVERY = 16  # one in this many runs of a read handler is checked
+    CHECK_EVERY = 16  # one in this many runs of a read handler is checked
     SHOWN_MAX = 128  # characters of a key in an error
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
@@ -71,7 +71,7 @@ cdef object _nothing = object()
 
 include "_growing.pxi"
 
-cdef class Keyspace(Growing)
+cdef class Keyspace(GrowingDict)
 
 include "_digest_storable.pxi"
 include "_digest_packed.pxi"
@@ -82,7 +82,7 @@ include "_digest_writing.pxi"
 
 
 @cython.final
-cdef class Notes:
+cdef class KeyTracker:
     """Tracks the keys that one command touches, between `begin` and `end`.
 
     Only the handler's thread counts. Other threads may read the data while it releases the GIL.
@@ -92,7 +92,7 @@ cdef class Notes:
     cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef bint keeps  # a program's write handler is running, so `stored` checks its values
-    cdef Stored stored
+    cdef StoredContainers stored
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
     # new value, False after any other change, or else the digest of the container that it fetched.
     cdef dict touched_keys
@@ -114,7 +114,7 @@ cdef class Notes:
     def __cinit__(self):
         self.log = []
         self.on = self.keeps = self.shut = self.over = self.cleared = False
-        self.stored = Stored()
+        self.stored = StoredContainers()
         self.written = {}
         self.fetched = {}
         self.hits = {}
@@ -181,7 +181,7 @@ cdef class Notes:
             for key in self.written:
                 total += mixed(checked(key), state(key, data, deadlines))
             for key, before in self.fetched.items():
-                now = checked(data.look(key))
+                now = checked(data.get_unpacked(key))
                 if now != <u64>before and key not in self.written:
                     total += mixed(checked(key), state(key, data, deadlines))
         total = mixed(total, mixed(self.over, self.cleared))
@@ -198,24 +198,24 @@ cdef class Notes:
             return None
         changed, others = list(self.written), []
         for key, before in self.fetched.items():
-            (others if checked(data.look(key)) == <u64>before else changed).append(key)
+            (others if checked(data.get_unpacked(key)) == <u64>before else changed).append(key)
         return changed, others
 
     def take(self, /):
-        """Return and reset [name, digest, name, digest, ...] of the `Noted` handlers."""
+        """Return and reset [name, digest, name, digest, ...] of the `DigestedRow` handlers."""
         log, self.log = self.log, []
         return log
 
-    cdef int lock(self, bint looks) except -1:
-        """Start refusing changes. With `looks`, also track fetched containers."""
-        if looks:
+    cdef int lock(self, bint tracks) except -1:
+        """Start refusing changes. With `tracks`, also track fetched containers."""
+        if tracks:
             self.begin()
         self.thread = PyThread_get_thread_ident()
         self.shut = True
         return 0
 
     cdef inline bint noting(self) noexcept:
-        """Whether to note what this thread does."""
+        """Whether to track what this thread does."""
         return (
             self.on or self.keeps or self.asked is not None or self.watched is not None
             or self.seen is not None
@@ -242,12 +242,12 @@ cdef class Notes:
     cdef object unlock(self, Keyspace data):
         """Stop refusing changes. Returns a key that was changed in place, or `_nothing`."""
         cdef u64 now
-        cdef bint looked = self.on
+        cdef bint was_on = self.on
         changed = _nothing
         self.on = self.shut = False
-        if looked:
+        if was_on:
             for key, before in self.fetched.items():
-                now = checked(data.look(key))
+                now = checked(data.get_unpacked(key))
                 if now != <u64>before:
                     changed = key
             PyDict_Clear(self.fetched)
@@ -362,38 +362,40 @@ cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
     found = PyDict_GetItemWithError(data, key)
     if found is NULL:
         return mixed(1, due)
-    return mixed(stored_digest(<object> found, data.notes.digests_bytes, 0), due)
+    return mixed(stored_digest(<object> found, data.tracker.digests_bytes, 0), due)
 
 
-cdef class Keyspace(Growing):
-    """A dict that reports touched keys to its `Notes`.
+cdef class Keyspace(GrowingDict):
+    """A dict that reports touched keys to its `KeyTracker`.
 
     After `pack`, it stores wide strings and rarely used collections in packed form, and unpacks
     them on access. The packed form is visible only through explicit calls such as
     `dict.get(keyspace, key)`, and through `get` in code compiled by mypyc.
     """
 
-    cdef Notes notes
-    cdef Keyspace lives  # deadlines of its keys, if it has some
+    cdef KeyTracker tracker
+    cdef Keyspace deadlines  # deadlines of its keys, if it has some
     cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
     cdef object warm  # their keys, oldest first
     cdef Py_ssize_t scanned  # the work of views; see SCANNED_MAX
 
-    def __cinit__(self, Notes notes=None, /):
-        self.notes = Notes() if notes is None else notes
+    def __cinit__(self, KeyTracker tracker=None, /):
+        self.tracker = KeyTracker() if tracker is None else tracker
         self.warm_max = -1
         self.warm = deque()
 
-    def __init__(self, Notes notes=None, /):
-        """Keyspaces that share `notes` are tracked together."""
+    def __init__(self, KeyTracker tracker=None, /):
+        """Keyspaces that share `tracker` are tracked together."""
 
     def live_by(self, Keyspace deadlines, /):
         """Drop a key's deadline whenever a program's handler replaces or removes its value."""
-        self.lives = deadlines
+        self.deadlines = deadlines
 
-    cdef int end_life(self, object key) except -1:
-        if self.lives is not None and PyDict_Size(self.lives) and PyDict_Contains(self.lives, key):
-            del self.lives[key]
+    cdef int clear_deadline(self, object key) except -1:
+        if self.deadlines is not None and PyDict_Size(self.deadlines) and PyDict_Contains(
+            self.deadlines, key
+        ):
+            del self.deadlines[key]
         return 0
 
     # Packed values
@@ -422,11 +424,11 @@ cdef class Keyspace(Growing):
 
     cdef int came(self, object key) except -1:
         """Register an unpacked collection, and pack old ones if there are too many."""
-        cdef int looks = COOLED_AT_ONCE
+        cdef int steps = COOLED_AT_ONCE
         self.warm.append(key)
-        while looks > 0 and len(self.warm) > self.warm_max:
+        while steps > 0 and len(self.warm) > self.warm_max:
             self.cool(self.warm.popleft())
-            looks -= 1
+            steps -= 1
         return 0
 
     cdef int cool(self, object key) except -1:
@@ -443,12 +445,12 @@ cdef class Keyspace(Growing):
             return 0
         return self.put(key, packed)
 
-    def cool_some(self, Py_ssize_t looks, /):
-        """Pack up to `looks` surplus collections. Returns whether another call is worthwhile."""
+    def cool_some(self, Py_ssize_t steps, /):
+        """Pack up to `steps` surplus collections. Returns whether another call is worthwhile."""
         cdef Py_ssize_t before = len(self.warm)
-        while looks > 0 and len(self.warm) > self.warm_max >= 0:
+        while steps > 0 and len(self.warm) > self.warm_max >= 0:
             self.cool(self.warm.popleft())
-            looks -= 1
+            steps -= 1
         return before > len(self.warm) > self.warm_max
 
     cdef object warmed(self, object key, object packed):
@@ -476,7 +478,7 @@ cdef class Keyspace(Growing):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         return None if found is NULL else self.held(key, found)
 
-    cpdef object look(self, object key):
+    cpdef object get_unpacked(self, object key):
         """Like `live`, for reading only: the result may be a copy."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
@@ -494,18 +496,18 @@ cdef class Keyspace(Growing):
         return self.warmed(key, stored) if view is None else view
 
     def edit(self, key, words, new_kind, bint is_digested, /):
-        """Like `lend`, but may return a view for a write with these words.
+        """Like `get_for_update`, but may return a view for a write with these words.
 
         If the key is missing, that is an empty view of `new_kind`, unless `new_kind` is None. Its
         first change creates the key.
         """
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
-            if new_kind is None or self.warm_max < 0 or self.notes.needs_value(key):
+            if new_kind is None or self.warm_max < 0 or self.tracker.needs_value(key):
                 return None
             return open_view(self, key, None, _codes[new_kind], words, True)
         stored = <object> found
-        if is_packed(found) and not self.notes.needs_value(key):
+        if is_packed(found) and not self.tracker.needs_value(key):
             view = open_view(self, key, stored, (<packed_value*> found).code, words, True)
             if view is not None:
                 return self.lent(key, view, is_digested)
@@ -519,7 +521,7 @@ cdef class Keyspace(Growing):
         ]
 
     def kind(self, key, /):
-        """The type of the value at `key`, or None if there is none. Unpacks and notes nothing."""
+        """The type of the value at `key`, or None if there is none. Unpacks and tracks nothing."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         return None if found is NULL or found is <PyObject*> None else type_of(found)
 
@@ -534,13 +536,13 @@ cdef class Keyspace(Growing):
         """
         if not 0 <= offset <= STRING_BYTES_MAX - len(patch):
             raise ValueError("offset is out of range")
-        if self.notes.refusing():
+        if self.tracker.refusing():
             refuse(key)
         if not pack_unshared(self, key):
             return False
         patch_packed(self, key, offset, patch, as_text)
-        if self.notes.noting():
-            self.notes.write(key)
+        if self.tracker.noting():
+            self.tracker.write(key)
         return True
 
     # The dict interface
@@ -562,11 +564,11 @@ cdef class Keyspace(Growing):
 
     def keep(self, key, value, /):
         """Set a key and keep its deadline."""
-        if self.notes.refusing():
+        if self.tracker.refusing():
             refuse(key)
         self.place(key, value)
-        if self.notes.noting():
-            self.notes.write(key)
+        if self.tracker.noting():
+            self.tracker.write(key)
 
     def __getitem__(self, key, /):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
@@ -575,8 +577,8 @@ cdef class Keyspace(Growing):
         if is_narrow(found):  # immutable
             return <object> found
         value = self.held(key, found)
-        if self.notes.noting():
-            self.notes.fetch(key, value)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value)
         return value
 
     def get(self, key, default=None, /):
@@ -587,11 +589,11 @@ cdef class Keyspace(Growing):
         if is_narrow(found):  # immutable
             return <object> found
         value = self.held(key, found)
-        if self.notes.noting():
-            self.notes.fetch(key, value)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value)
         return value
 
-    def lend(self, key, bint is_digested, /):
+    def get_for_update(self, key, bint is_digested, /):
         """Like `get`, for built-in handlers that may change a container in place.
 
         mypyc compiles `get` to a plain dict lookup, which would bypass the tracking.
@@ -600,51 +602,51 @@ cdef class Keyspace(Growing):
         return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
 
     cdef object lent(self, object key, object value, bint is_digested):
-        cdef bint on = self.notes.on
-        if self.notes.noting():
-            self.notes.on = on and is_digested
-            self.notes.fetch(key, value)
-            self.notes.on = on
+        cdef bint on = self.tracker.on
+        if self.tracker.noting():
+            self.tracker.on = on and is_digested
+            self.tracker.fetch(key, value)
+            self.tracker.on = on
         return value
 
     def __setitem__(self, key, value, /):
-        cdef Notes notes = self.notes
+        cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
-        if notes.refusing():
+        if tracker.refusing():
             refuse(key)
-        if not notes.noting():
+        if not tracker.noting():
             if is_narrow(<PyObject*> value):
                 self.put(key, value)
             else:
                 self.place(key, value)
             return
-        if notes.keeps:
-            if is_common(<PyObject*> value) and is_common(<PyObject*> key) and notes.is_alone():
-                self.end_life(key)
+        if tracker.keeps:
+            if is_common(<PyObject*> value) and is_common(<PyObject*> key) and tracker.is_alone():
+                self.clear_deadline(key)
                 self.put(key, value)
-                if notes.touched_keys is not None:
-                    notes.touched_keys[key] = True
+                if tracker.touched_keys is not None:
+                    tracker.touched_keys[key] = True
                 return
-            value = notes.stored.put(self, key, value)
+            value = tracker.stored.put(self, key, value)
         found = PyDict_GetItemWithError(self, key)
         same = value if found == <PyObject*> value else _nothing
-        if notes.keeps and (same is _nothing or is_fixed(found)):
-            self.end_life(key)  # unless it is the same container, changed in place
+        if tracker.keeps and (same is _nothing or is_fixed(found)):
+            self.clear_deadline(key)  # unless it is the same container, changed in place
         self.place(key, value)
-        notes.write(key, same)
-        if notes.touched_keys is not None and (
-            is_fixed(<PyObject*> value) or (same is _nothing and value is not notes.stored.taken)
+        tracker.write(key, same)
+        if tracker.touched_keys is not None and (
+            is_fixed(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken)
         ):
-            notes.touched_keys[key] = True
+            tracker.touched_keys[key] = True
 
     def __delitem__(self, key, /):
-        if self.notes.refusing():
+        if self.tracker.refusing():
             refuse(key)
         self.drop(key)
-        if self.notes.keeping():
-            self.end_life(key)
-        if self.notes.noting():
-            self.notes.write(key)
+        if self.tracker.keeping():
+            self.clear_deadline(key)
+        if self.tracker.noting():
+            self.tracker.write(key)
 
     def pop(self, key, default=_nothing, /):
         """As `dict.pop`."""
@@ -653,29 +655,29 @@ cdef class Keyspace(Growing):
             if default is _nothing:
                 raise KeyError(key)
             return default
-        if self.notes.refusing():
+        if self.tracker.refusing():
             refuse(key)
         value = thawed(<object> found) if is_packed(found) else <object> found
-        if self.notes.keeping():
-            self.notes.stored.take(key, value)
-            self.end_life(key)
+        if self.tracker.keeping():
+            self.tracker.stored.take(key, value)
+            self.clear_deadline(key)
         self.drop(key)
-        if self.notes.noting():
-            self.notes.write(key)
+        if self.tracker.noting():
+            self.tracker.write(key)
         return value
 
     def popitem(self, /):
         """As `dict.popitem`."""
-        if self.notes.refusing():
+        if self.tracker.refusing():
             refuse("popitem")
         self.stay()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
             item = item[0], thawed(item[1])
-        if self.notes.keeping():
-            self.end_life(item[0])
-        if self.notes.noting():
-            self.notes.write(item[0])
+        if self.tracker.keeping():
+            self.clear_deadline(item[0])
+        if self.tracker.noting():
+            self.tracker.write(item[0])
         return item
 
     def setdefault(self, key, default=None, /):
@@ -685,8 +687,8 @@ cdef class Keyspace(Growing):
             self[key] = default
             return default
         value = self.held(key, found)
-        if self.notes.noting():
-            self.notes.fetch(key, value)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value)
         return value
 
     def update(self, *args, **kwargs):
@@ -697,7 +699,7 @@ cdef class Keyspace(Growing):
         items = args[0] if len(args) == 1 and type(args[0]) is dict else dict(*args)
         if kwargs:
             items = {**items, **kwargs}
-        if self.notes.noting() or self.notes.refusing():
+        if self.tracker.noting() or self.tracker.refusing():
             for name, item in items.items():
                 self[name] = item
         else:
@@ -710,37 +712,37 @@ cdef class Keyspace(Growing):
 
     def clear(self, /):
         """As `dict.clear`."""
-        if self.notes.refusing():
+        if self.tracker.refusing():
             refuse("clear")
-        if self.notes.noting():
-            self.notes.clearing(self)
+        if self.tracker.noting():
+            self.tracker.clearing(self)
         self.stay()
         dict.clear(self)
         self.warm.clear()
-        if self.notes.keeping() and self.lives is not None:
-            self.lives.clear()
-        if self.notes.noting():
-            self.notes.clear()
+        if self.tracker.keeping() and self.deadlines is not None:
+            self.deadlines.clear()
+        if self.tracker.noting():
+            self.tracker.clear()
 
     def exchange(self, Keyspace other not None, /):
         """Swap contents with another keyspace, in constant time."""
-        if self.notes.refusing() or other.notes.refusing():
+        if self.tracker.refusing() or other.tracker.refusing():
             refuse("exchange")
-        self.notes.exchange(self, other)
-        other.notes.exchange(other, self)
+        self.tracker.exchange(self, other)
+        other.tracker.exchange(other, self)
         self.swap(other)
         self.warm, other.warm = other.warm, self.warm
 
     def values(self, /):
         """As `dict.values`."""
-        if self.notes.noting():
-            self.notes.fetch_all(self)
+        if self.tracker.noting():
+            self.tracker.fetch_all(self)
         return dict.values(self) if self.warm_max < 0 else LiveValues(self)
 
     def items(self, /):
         """As `dict.items`."""
-        if self.notes.noting():
-            self.notes.fetch_all(self)
+        if self.tracker.noting():
+            self.tracker.fetch_all(self)
         return dict.items(self) if self.warm_max < 0 else LiveItems(self)
 
     def copy(self, /):
@@ -759,48 +761,48 @@ cpdef object lying(data, key):
     return (<Keyspace?> data).live(key)
 
 
-cpdef bint asked(notes) except -1:
+cpdef bint asked(tracker) except -1:
     """Whether any client is blocked on a key."""
-    cdef dict asked = (<Notes?> notes).asked
+    cdef dict asked = (<KeyTracker?> tracker).asked
     return asked is not None and PyDict_Size(asked) > 0
 
 
 @cython.final
-cdef class Noted:
+cdef class DigestedRow:
     """Wraps a row of the handler table, to digest its runs while the log is applied."""
 
     cdef readonly str name
     cdef readonly object failure
-    cdef readonly object tally
+    cdef readonly object stats
     cdef readonly bint is_built_in
     cdef object run
-    cdef Notes notes
+    cdef KeyTracker tracker
     cdef Keyspace data
     cdef Keyspace deadlines
 
-    def __init__(self, row, Notes notes, Keyspace data, Keyspace deadlines, /):
+    def __init__(self, row, KeyTracker tracker, Keyspace data, Keyspace deadlines, /):
         self.name = row.name
         self.failure = row.failure
-        self.tally = row.tally
+        self.stats = row.stats
         self.is_built_in = row.is_built_in
         self.run = row.function
-        self.notes = notes
+        self.tracker = tracker
         self.data = data
         self.deadlines = deadlines
 
     def function(self, node, words, /):
         """Run the handler. Its changes are digested even if it raises."""
-        self.notes.begin()
+        self.tracker.begin()
         try:
             return self.run(node, words)
         finally:
-            digest = self.notes.end(self.name, self.data, self.deadlines)
-            self.notes.log.append(self.name)
-            self.notes.log.append(digest)
+            digest = self.tracker.end(self.name, self.data, self.deadlines)
+            self.tracker.log.append(self.name)
+            self.tracker.log.append(digest)
 
 
 @cython.final
-cdef class Reading:
+cdef class ReadHandler:
     """Wraps a read handler, and keeps it from changing data.
 
     Setting or removing a key is refused. In-place changes to a fetched list or dict are detected
@@ -808,27 +810,27 @@ cdef class Reading:
     """
 
     cdef object run
-    cdef Notes notes
+    cdef KeyTracker tracker
     cdef Keyspace data
     cdef unsigned long long runs
 
-    def __init__(self, run, Notes notes, Keyspace data, /):
+    def __init__(self, run, KeyTracker tracker, Keyspace data, /):
         self.run = run
-        self.notes = notes
+        self.tracker = tracker
         self.data = data
         self.runs = 0
 
     def __call__(self, node, words, /):
         """Run the handler. Raises RuntimeError if it changed anything."""
-        cdef Notes notes = self.notes
-        if notes.on or notes.shut:  # inside another handler
+        cdef KeyTracker tracker = self.tracker
+        if tracker.on or tracker.shut:  # inside another handler
             return self.run(node, words)
-        notes.lock(self.runs % LOOK_EVERY == 0)
+        tracker.lock(self.runs % CHECK_EVERY == 0)
         self.runs += 1
         try:
             return self.run(node, words)
         finally:
-            key = notes.unlock(self.data)
+            key = tracker.unlock(self.data)
             if key is not _nothing:
                 raise RuntimeError(
                     f"it reads (flag 'r') and changed {shown(key)}, on this node alone"

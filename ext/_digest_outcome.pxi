@@ -88,7 +88,7 @@ cdef class Outcome:
 
 
 @cython.final
-cdef class Checked:
+cdef class OutcomeHandler:
     """Wraps a write handler, and adds each of its runs to the entry's outcome.
 
     `call` replaces its function, because Python calls a bound method faster than an object.
@@ -120,8 +120,10 @@ cdef class Checked:
             outcome.finish(self.name, self.kind, mixed(outcome.word, has_failed))
 
 
-cdef u64 changed_keys(dict touched, Stored stored, Keyspace data, Keyspace deadlines) except? 0:
-    """The digest of what a plain handler has changed; see `Notes.touched_keys`."""
+cdef u64 changed_keys(
+    dict touched, StoredContainers stored, Keyspace data, Keyspace deadlines
+) except? 0:
+    """The digest of what a plain handler has changed; see `KeyTracker.touched_keys`."""
     cdef u64 total = 0
     cdef u64 now, due
     cdef PyObject* found
@@ -140,7 +142,7 @@ cdef u64 changed_keys(dict touched, Stored stored, Keyspace data, Keyspace deadl
     return total
 
 
-cdef u64 in_place_digest(object value, Stored stored) except? 0:
+cdef u64 in_place_digest(object value, StoredContainers stored) except? 0:
     """The digest of a value that may be large and have changed in one spot."""
     kind = type_of(<PyObject*> value)
     if kind is str or kind is bytes:
@@ -150,7 +152,7 @@ cdef u64 in_place_digest(object value, Stored stored) except? 0:
     return checked(value) + named_entries(value, stored, 0, LEVELS)
 
 
-cdef u64 named_entries(object value, Stored stored, int level, int levels_left) except? 0:
+cdef u64 named_entries(object value, StoredContainers stored, int level, int levels_left) except? 0:
     """The digest of the entries that the command's words name, in dicts too large for `walk`.
 
     `PRICE tea 100` most likely changes `data["prices"]["tea"]`, so that entry counts.

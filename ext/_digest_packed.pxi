@@ -189,7 +189,7 @@ cdef int traverse(PyObject* data, visitproc visit, void* arg) except -1:
     """
     cdef Keyspace shown = <Keyspace> data
     cdef PyObject** parts = [
-        <PyObject*> shown.notes, <PyObject*> shown.lives, <PyObject*> shown.warm
+        <PyObject*> shown.tracker, <PyObject*> shown.deadlines, <PyObject*> shown.warm
     ]
     cdef int at, found
     for at in range(3):

@@ -229,8 +229,8 @@ cdef class PackedView:
     cdef int save(self) except -1:
         """Store the changed bytes at the key."""
         self.data.put(self.key, self.packed)
-        if self.is_new and self.data.notes.noting():
-            self.data.notes.write(self.key)
+        if self.is_new and self.data.tracker.noting():
+            self.data.tracker.write(self.key)
         self.is_new = False
         return 0
 

@@ -20,7 +20,7 @@ cdef inline bint has_lifetimes(object value) except -1:
 
 
 @cython.final
-cdef class Stored:
+cdef class StoredContainers:
     """The containers that one command of a program has stored or fetched.
 
     A fetched container may be large and have changed in one spot. So if it has more than FEW
@@ -31,7 +31,7 @@ cdef class Stored:
     cdef dict fetched  # key -> the old contents of its container; see `kept`
     cdef object taken  # the last container that was popped
     cdef readonly object words
-    cdef object keeper
+    cdef object checker
     cdef Py_ssize_t places  # shared containers visited so far
     cdef bint is_shared  # a container appears to be shared
 
@@ -53,7 +53,7 @@ cdef class Stored:
             if not is_new or self.fits(value, 0, True):
                 self.placed[key] = is_new
                 return value
-        return self.keeper.settle(key, value)
+        return self.checker.settle(key, value)
 
     cdef int take(self, object key, object value) except -1:
         """Record a popped value, which may be stored again under another key."""
@@ -80,7 +80,7 @@ cdef class Stored:
         else:
             return None
         if not is_small or has_holder(held):
-            other = self.keeper.copy
+            other = self.checker.copy
             for name in self.chosen(held):
                 copy[name] = copy_of(held[name], &left, other)
         return copy if is_small else (copy,)
@@ -170,25 +170,25 @@ cdef class Stored:
         cdef int found
         self.taken = None
         for key, is_new in self.placed.items():
-            found = self.look(data, key, True, is_new)
+            found = self.classify(data, key, True, is_new)
             if found == WRONG:
                 wrong = [key] if wrong is None else [*wrong, key]
             elif found == HOLDER:
                 shared = [key] if shared is None else [*shared, key]
         for key in self.fetched:
-            found = PLAIN if key in self.placed else self.look(data, key, False, False)
+            found = PLAIN if key in self.placed else self.classify(data, key, False, False)
             if found == WRONG:
                 wrong = [key] if wrong is None else [*wrong, key]
             elif found == HOLDER:
                 shared = [key] if shared is None else [*shared, key]
         if wrong is not None:
-            self.keeper.mend(data, wrong, self.fetched, self)
+            self.checker.mend(data, wrong, self.fetched, self)
         if shared is not None:
             PyDict_Clear(self.fetched)  # its references would distort the counts
-            self.keeper.separate(data, shared, self.placed, self, <size_t> <void*> result, error)
+            self.checker.separate(data, shared, self.placed, self, <size_t> <void*> result, error)
         return 0
 
-    cdef int look(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
+    cdef int classify(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
         """WRONG if the value at `key` cannot be stored, or HOLDER if part of it is shared."""
         cdef PyObject* found = PyDict_GetItemWithError(data, key)
         if found == NULL or is_fixed(found) or is_packed(found):
@@ -201,7 +201,7 @@ cdef class Stored:
 
 
 @cython.final
-cdef class Writing:
+cdef class WriteHandler:
     """Wraps a program's write handler.
 
     `call` replaces its function, because Python calls a bound method faster than an object.
@@ -209,43 +209,43 @@ cdef class Writing:
 
     cdef object run
     cdef object store
-    cdef object keeper
-    cdef Notes notes
+    cdef object checker
+    cdef KeyTracker tracker
     cdef Outcome outcome
     cdef Keyspace data
     cdef Keyspace deadlines
 
-    def __init__(self, run, store, keeper, /):
-        self.run, self.store, self.keeper, self.notes = run, store, keeper, store.notes
+    def __init__(self, run, store, checker, /):
+        self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
         self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
 
     def call(self, node, words, /):
         """Run the handler. Raises TypeError if it left a value that cannot be stored."""
-        cdef Notes notes = self.notes
-        cdef Stored stored = notes.stored
-        if notes.keeps:  # inside another handler
+        cdef KeyTracker tracker = self.tracker
+        cdef StoredContainers stored = tracker.stored
+        if tracker.keeps:  # inside another handler
             return self.run(node, words)
-        if notes.is_behind:
+        if tracker.is_behind:
             self.store.catch_up()
-        stored.words, stored.keeper = words, self.keeper
-        notes.thread = PyThread_get_thread_ident()
-        notes.keeps = True
+        stored.words, stored.checker = words, self.checker
+        tracker.thread = PyThread_get_thread_ident()
+        tracker.keeps = True
         if self.outcome.is_open:
-            notes.touched_keys = {}
+            tracker.touched_keys = {}
         try:
             result = self.run(node, words)
         except BaseException as error:
-            notes.keeps = False
+            tracker.keeps = False
             self.end(None, error)
             raise
-        notes.keeps = False
+        tracker.keeps = False
         self.end(result, None)
         return result
 
     cdef inline int end(self, object result, object error) except -1:
-        cdef Stored stored = self.notes.stored
-        cdef dict touched = self.notes.touched_keys
-        self.notes.touched_keys = None
+        cdef StoredContainers stored = self.tracker.stored
+        cdef dict touched = self.tracker.touched_keys
+        self.tracker.touched_keys = None
         try:
             if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
                 stored.end(self.data, result, error)
@@ -261,7 +261,7 @@ cdef class Writing:
 cpdef bint storable(value) except -1:
     """Whether a value can be stored, with all that it holds."""
     cdef int kind = nature(value)
-    return kind == PLAIN or (kind == HOLDER and Stored().fits(value, 0, True))
+    return kind == PLAIN or (kind == HOLDER and StoredContainers().fits(value, 0, True))
 
 
 def storable_key(key, is_inner=True, /):

@@ -56,7 +56,7 @@ cdef enum:
     HASH_BITS = 32
     SHELF_FILLED = 256  # target number of elements per shelf
     SHELVES_BITS_MAX = 24
-    ROOM_MIN = 16
+    CAPACITY_MIN = 16
     WASTE_MAX = 8  # rebuild at this multiple of the live keys, or of the planned capacity
     AT_ONCE = 32  # keys that are prefetched together
     DRAW_COST = 64  # places that a pass covers in the time of one random try
@@ -73,7 +73,7 @@ crc_table_fill(_table, 0xEDB88320u)  # as zlib's
 cdef struct Shelf:  # a bucket for a range of hashes
     uint64_t* items  # hash << 32 | place
     uint32_t count
-    uint32_t room
+    uint32_t capacity
     uint32_t sorted  # how many items are sorted and unique
 
 
@@ -109,13 +109,13 @@ cdef int need_dict(object data) except -1:
 
 
 cdef int put(Shelf* shelf, uint64_t item) except -1:
-    cdef uint32_t room = shelf.room
-    if shelf.count == room:
-        room = max(ROOM_MIN, room + room // 2)
-        items = <uint64_t*> PyMem_Realloc(shelf.items, room * sizeof(uint64_t))
+    cdef uint32_t capacity = shelf.capacity
+    if shelf.count == capacity:
+        capacity = max(CAPACITY_MIN, capacity + capacity // 2)
+        items = <uint64_t*> PyMem_Realloc(shelf.items, capacity * sizeof(uint64_t))
         if items == NULL:
             raise MemoryError
-        shelf.items, shelf.room = items, room
+        shelf.items, shelf.capacity = items, capacity
     shelf.items[shelf.count] = item
     shelf.count += 1
     return 0

@@ -46,8 +46,8 @@ cdef bint is_equal(object one, object wanted, object items) except -1:
     return found
 
 
-def places_of(items, wanted, Py_ssize_t most, Py_ssize_t looked, bint backwards, /):
-    """The indexes of the first `most` elements equal to `wanted`, among `looked` elements.
+def places_of(items, wanted, Py_ssize_t most, Py_ssize_t scan_max, bint backwards, /):
+    """The indexes of the first `most` elements equal to `wanted`, among `scan_max` elements.
 
     With `backwards` the search starts at the end, but indexes still count from the front.
     """
@@ -61,18 +61,18 @@ def places_of(items, wanted, Py_ssize_t most, Py_ssize_t looked, bint backwards,
         items = list(items)
     is_list = isinstance(items, list)
     size = len(items)
-    looked = min(looked, size)
-    if looked > 0 and not is_list:
+    scan_max = min(scan_max, size)
+    if scan_max > 0 and not is_list:
         spots[0] = deque_seek(<PyObject*> items, size - 1 if backwards else 0)
-    while done < looked and len(found) < most:
-        count = <int> min(AT_ONCE, looked - done)
+    while done < scan_max and len(found) < most:
+        count = <int> min(AT_ONCE, scan_max - done)
         for at in range(count):
             if is_list:
                 some[at] = PyList_GET_ITEM(items, size - 1 - done - at if backwards else done + at)
             else:
                 some[at] = spots[at].block.data[spots[at].index]
                 spots[at + 1] = spots[at]
-                if done + at + 1 < looked:
+                if done + at + 1 < scan_max:
                     deque_step(&spots[at + 1], backwards)
             __builtin_prefetch(some[at])
             __builtin_prefetch(<char*> some[at] + 63)

@@ -3,7 +3,7 @@
 
 A record is a 64-byte little-endian header followed by a payload:
 
-     0 u32 length    header and payload        32 u64 origin    whose batch this is, 0 for none
+     0 u32 length    header and payload        32 u64 incarnation of the proposer, or 0
      4 u32 crc32c    of the bytes 8..length    40 u64 start     session of that node
      8 u64 index                               48 u64 batch     number in the session, from 1
     16 u64 term                                56 u32 count     commands in the payload

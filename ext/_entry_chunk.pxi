@@ -36,7 +36,7 @@ cdef inline bint find_text(In* source, Py_ssize_t* at, Py_ssize_t* size) noexcep
 
 
 @cython.final
-cdef class Items:
+cdef class ChunkItems:
     """Iterates over the items of a chunk.
 
     Consecutive items with a str key, a str value, the type `text_code` and no deadline are returned

@@ -118,14 +118,14 @@ cdef bytes joined(tuple items, Py_ssize_t head, Py_ssize_t body):
     """`head` bytes to be filled in, and the `body` bytes of a group: records and trailer."""
     cdef bytes group = PyBytes_FromStringAndSize(NULL, head + body)
     cdef char* at = PyBytes_AS_STRING(group) + head
-    cdef Py_ssize_t size, room
+    cdef Py_ssize_t size, padded_size
     cdef bytes record
     for record in items:
         size = PyBytes_GET_SIZE(record)
-        room = padded(size)
+        padded_size = padded(size)
         memcpy(at, PyBytes_AS_STRING(record), <size_t> size)
-        memset(at + size, 0, <size_t> (room - size))
-        at += room
+        memset(at + size, 0, <size_t> (padded_size - size))
+        at += padded_size
     memset(at, TRAILER_BYTE, ALIGN_BYTES)
     return group
 

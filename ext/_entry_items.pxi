@@ -42,7 +42,7 @@ cdef inline bint is_short_text(PyObject* value) noexcept:
     """Whether encoding it neither runs code nor fails."""
     return (
         kind_of(value) == &PyUnicode_Type and is_ascii_text(value)
-        and text_size(value) <= ROOM_KEPT
+        and text_size(value) <= CAPACITY_KEPT
     )
 
 
@@ -246,7 +246,7 @@ cdef class Chunks:
         return 0
 
     cdef int begin_parts(self, object key, object code, object value, object deadline) except -1:
-        cdef Py_ssize_t around = 0, room
+        cdef Py_ssize_t around = 0, available
         empty(&self.packed)
         empty(&self.item)
         self.packed.full = self.item.full = False
@@ -260,11 +260,11 @@ cdef class Chunks:
         except CommandError as error:
             self.refuse_part(error)
         empty(&self.item)
-        room = self.item_bytes_max - around
-        if room < self.item_bytes_max // SHARE_MIN:
+        available = self.item_bytes_max - around
+        if available < self.item_bytes_max // SHARE_MIN:
             self.refuse_part(None)
         # Short parts need little memory. But each repeats the key, so long keys get longer parts.
-        self.part_bytes = min(room, max(self.bytes_max, 2 * around))
+        self.part_bytes = min(available, max(self.bytes_max, 2 * around))
         return 0
 
     cdef int pack_around(self) except -1:

@@ -6,7 +6,7 @@
 
 cdef enum:
     SLACK = 16  # headers are reserved at their maximum size
-    ROOM_KEPT = 1 << 20  # an emptied Out keeps this much; larger buffers are bytes objects
+    CAPACITY_KEPT = 1 << 20  # an emptied Out keeps this much; larger buffers are bytes objects
 
 
 cdef extern from "Python.h":
@@ -19,7 +19,7 @@ cdef struct Out:
     unsigned char* data
     PyObject* whole  # the bytes object that contains `data`, or NULL for a small buffer
     Py_ssize_t used
-    Py_ssize_t room  # the capacity of `data`
+    Py_ssize_t capacity  # the capacity of `data`
     Py_ssize_t limit  # bytes that `used` may have in the end; `SLACK` more while encoding
     bint full  # something was too long for `limit`
     bint is_command  # place[0] is the number of a word
@@ -33,35 +33,35 @@ cdef int too_large(Out* out) except -1:
 
 
 cdef int grow(Out* out, Py_ssize_t size) except -1:
-    cdef Py_ssize_t room = out.room
+    cdef Py_ssize_t capacity = out.capacity
     if size > out.limit + SLACK - out.used:
         too_large(out)
-    while room < out.used + size:
-        room = room * 2 if room else 512
-    if room > out.limit + SLACK:
-        room = out.limit + SLACK
-    if room > ROOM_KEPT:
-        return grow_whole(out, room)
-    cdef void* data = PyMem_Realloc(out.data, room)
+    while capacity < out.used + size:
+        capacity = capacity * 2 if capacity else 512
+    if capacity > out.limit + SLACK:
+        capacity = out.limit + SLACK
+    if capacity > CAPACITY_KEPT:
+        return grow_whole(out, capacity)
+    cdef void* data = PyMem_Realloc(out.data, capacity)
     if data == NULL:
         raise MemoryError()
     out.data = <unsigned char*> data
-    out.room = room
+    out.capacity = capacity
     return 0
 
 
-cdef int grow_whole(Out* out, Py_ssize_t room) except -1:
+cdef int grow_whole(Out* out, Py_ssize_t capacity) except -1:
     """Grow into a bytes object, which `taken` can return without a copy."""
     cdef Py_ssize_t used = out.used
-    cdef PyObject* whole = new_bytes(NULL, room)
-    use_huge_pages(data_of(whole), <size_t> room)
+    cdef PyObject* whole = new_bytes(NULL, capacity)
+    use_huge_pages(data_of(whole), <size_t> capacity)
     if out.data != NULL:
         memcpy(data_of(whole), out.data, <size_t> used)
     drop(out)
     out.whole = whole
     out.data = data_of(whole)
     out.used = used
-    out.room = room
+    out.capacity = capacity
     return 0
 
 
@@ -74,7 +74,7 @@ cdef object taken(Out* out):
         return PyBytes_FromStringAndSize(<char*> out.data, used)
     out.whole = NULL
     out.data = NULL
-    out.room = 0
+    out.capacity = 0
     _PyBytes_Resize(&whole, used)
     data = <object> whole
     Py_DECREF(data)  # `data` holds it, too
@@ -89,11 +89,11 @@ cdef inline void drop(Out* out) noexcept:
         Py_DECREF(<object> out.whole)
     out.whole = NULL
     out.data = NULL
-    out.used = out.room = 0
+    out.used = out.capacity = 0
 
 
 cdef inline int reserve(Out* out, Py_ssize_t size) except -1:
-    if size <= out.room - out.used:
+    if size <= out.capacity - out.used:
         return 0
     return grow(out, size)
 

@@ -55,7 +55,7 @@ cdef class Header:
     cdef readonly u64 index
     cdef readonly u64 term
     cdef readonly u64 time_ms
-    cdef readonly u64 origin
+    cdef readonly u64 incarnation
     cdef readonly u64 start
     cdef readonly u64 batch
     cdef readonly uint32_t count
@@ -65,7 +65,7 @@ cdef class Header:
         raise TypeError("a Header comes from header()")
 
     def _astuple(self):
-        return (self.length, self.crc, self.index, self.term, self.time_ms, self.origin,
+        return (self.length, self.crc, self.index, self.term, self.time_ms, self.incarnation,
                 self.start, self.batch, self.count, self.kind)
 
     def __eq__(self, other):
@@ -79,7 +79,7 @@ cdef class Header:
     def __repr__(self):
         return (
             f"Header(length={self.length}, crc={self.crc}, index={self.index}, "
-            f"term={self.term}, time_ms={self.time_ms}, origin={self.origin}, "
+            f"term={self.term}, time_ms={self.time_ms}, incarnation={self.incarnation}, "
             f"start={self.start}, batch={self.batch}, count={self.count}, kind={self.kind})"
         )
 
@@ -91,7 +91,7 @@ cdef Header read_header(const unsigned char* at):
     head.index = get_le(at + 8, 8)
     head.term = get_le(at + 16, 8)
     head.time_ms = get_le(at + 24, 8)
-    head.origin = get_le(at + 32, 8)
+    head.incarnation = get_le(at + 32, 8)
     head.start = get_le(at + 40, 8)
     head.batch = get_le(at + 48, 8)
     head.count = <uint32_t> get_le(at + 56, 4)
@@ -128,14 +128,14 @@ def verify(buffer, Py_ssize_t offset=0):
 
 cdef void seal_at(
     unsigned char* at, Py_ssize_t length, uint8_t kind, u64 index, u64 term, u64 time_ms,
-    u64 origin, u64 start, u64 batch, uint32_t count,
+    u64 incarnation, u64 start, u64 batch, uint32_t count,
 ) noexcept:
     """Write the header of the `length`-byte record at `at`, whose payload is in place."""
     put_le(at, <u64> length, 4)
     put_le(at + 8, index, 8)
     put_le(at + 16, term, 8)
     put_le(at + 24, time_ms, 8)
-    put_le(at + 32, origin, 8)
+    put_le(at + 32, incarnation, 8)
     put_le(at + 40, start, 8)
     put_le(at + 48, batch, 8)
     put_le(at + 56, count, 4)
@@ -146,7 +146,7 @@ cdef void seal_at(
 
 
 def seal(
-    uint8_t kind, u64 index, u64 term, u64 time_ms, u64 origin, u64 start, u64 batch,
+    uint8_t kind, u64 index, u64 term, u64 time_ms, u64 incarnation, u64 start, u64 batch,
     uint32_t count, payload,
 ):
     """A whole record as bytes.
@@ -168,7 +168,7 @@ def seal(
         record = PyBytes_FromStringAndSize(NULL, length)
         at = <unsigned char*> PyBytes_AS_STRING(record)
         memcpy(at + HEADER_BYTES, view.buf, <size_t> view.len)
-        seal_at(at, length, kind, index, term, time_ms, origin, start, batch, count)
+        seal_at(at, length, kind, index, term, time_ms, incarnation, start, batch, count)
         return record
     finally:
         PyBuffer_Release(&view)
@@ -187,7 +187,7 @@ cdef Py_ssize_t commands_end(const unsigned char* data, Py_ssize_t size) except 
 
 
 @cython.final
-cdef class Commands:
+cdef class CommandDecoder:
     """Decodes a COMMANDS record a few commands at a time.
 
     The record must not change meanwhile. Raises ProtocolError for another kind of record, or on
@@ -229,8 +229,8 @@ cdef class Commands:
 
 
 def decode_record(record, /):
-    """All commands of a COMMANDS record: a list of (offset, words). See `Commands`."""
-    return Commands(record).take(PY_SSIZE_T_MAX)
+    """All commands of a COMMANDS record: a list of (offset, words). See `CommandDecoder`."""
+    return CommandDecoder(record).take(PY_SSIZE_T_MAX)
 
 
 @cython.final

@@ -2,7 +2,7 @@
 
 
 @cython.final
-cdef class Steps:
+cdef class StepDecoder:
     """`unpackb` in steps, so that the caller can do other work during a large value.
 
     Only a top-level list or dict is split. Any other value is decoded at once.

@@ -20,7 +20,7 @@ cdef extern from "Python.h":
     bint PyUnicode_IS_ASCII(object text)
 
 cdef enum:
-    LOOKS_PER_BYTE = 8  # free steps per byte of a word; linear work is harmless
+    STEPS_PER_BYTE = 8  # free steps per byte of a word; linear work is harmless
 
 
 @cython.final
@@ -55,14 +55,14 @@ cdef bint search(Glob glob, const unsigned char* word, Py_ssize_t size) except -
     cdef Py_ssize_t length = PyBytes_GET_SIZE(glob.pattern)
     cdef Py_ssize_t place = 0, at = 0  # in the pattern, in the word
     cdef Py_ssize_t behind = -1, taken = 0  # where to resume after the last star, in both
-    cdef long long free = LOOKS_PER_BYTE * (<long long> size + 1)
-    cdef long long most = free + glob.spare, looks = 0
+    cdef long long free = STEPS_PER_BYTE * (<long long> size + 1)
+    cdef long long most = free + glob.spare, steps = 0
     cdef bint found = False
     if size == 0:  # in Redis an empty word fits the empty pattern only
         return length == 0
     while not found:
-        looks += 1
-        if looks > most:
+        steps += 1
+        if steps > most:
             glob.spare = 0
             raise CommandError(
                 "the pattern takes too long to match what is here; use fewer and shorter pieces "
@@ -75,21 +75,21 @@ cdef bint search(Glob glob, const unsigned char* word, Py_ssize_t size) except -
         elif at == size:  # a star that takes more leaves even less
             found = place == length
             break
-        elif place < length and fits_one(pattern, length, word[at], &place, &looks):
+        elif place < length and fits_one(pattern, length, word[at], &place, &steps):
             at += 1
         elif behind >= 0:
             taken += 1
             place, at = behind, taken
         else:
             break
-    if looks > free:
-        glob.spare -= looks - free
+    if steps > free:
+        glob.spare -= steps - free
     return found
 
 
 cdef bint fits_one(
     const unsigned char* pattern, Py_ssize_t length, unsigned char byte, Py_ssize_t* place,
-    long long* looks,
+    long long* steps,
 ) noexcept:
     """Match one byte against the element at `place`, and on success move `place` past it."""
     cdef unsigned char char = pattern[place[0]]
@@ -97,7 +97,7 @@ cdef bint fits_one(
         place[0] += 1
         return True
     if char == b"[":
-        return fits_class(pattern, length, byte, place, looks)
+        return fits_class(pattern, length, byte, place, steps)
     if char == b"\\" and place[0] + 1 < length:
         if pattern[place[0] + 1] != byte:
             return False
@@ -111,7 +111,7 @@ cdef bint fits_one(
 
 cdef bint fits_class(
     const unsigned char* pattern, Py_ssize_t length, unsigned char byte, Py_ssize_t* place,
-    long long* looks,
+    long long* steps,
 ) noexcept:
     """Like `fits_one`, for `[...]`. An unclosed class runs to the end of the pattern."""
     cdef Py_ssize_t at = place[0] + 1
@@ -133,7 +133,7 @@ cdef bint fits_class(
         else:
             found = found or pattern[at] == byte
             at += 1
-    looks[0] += at - place[0]
+    steps[0] += at - place[0]
     if found == negated:
         return False
     place[0] = at + 1 if at < length else length

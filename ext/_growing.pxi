@@ -27,7 +27,7 @@ cdef enum:
 layout_holds = dict_growth_check()
 
 
-cdef class Growing(dict):
+cdef class GrowingDict(dict):
     """Call `stay` before changing this dict by any means other than `put` and `drop`."""
 
     cdef dict_growth growth
@@ -57,7 +57,7 @@ cdef class Growing(dict):
         dict_growth_end(&self.growth)
         return 0
 
-    cdef int swap(self, Growing other) except -1:
+    cdef int swap(self, GrowingDict other) except -1:
         """Exchange contents with another dict."""
         self.stay()
         other.stay()

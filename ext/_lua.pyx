@@ -46,7 +46,7 @@ cdef enum:
 
 
 @cython.final
-cdef class State:
+cdef class LuaState:
     """An interpreter, for one thread at a time.
 
     A script that takes more than `steps_max` steps ends with the error `too_long`. Its commands are
@@ -124,18 +124,18 @@ cdef class State:
         if status:
             raise ValueError(f"cannot load {name.decode()}: {read(lua, -1, 0)}")
         while lua_gettop(lua) > 0:
-            made.append(Function(self, luaL_ref(lua, LUA_REGISTRYINDEX)))
+            made.append(LuaFunction(self, luaL_ref(lua, LUA_REGISTRYINDEX)))
         return made[::-1]
 
 
 @cython.final
-cdef class Function:
+cdef class LuaFunction:
     """A Lua function that returns a success flag and a value."""
 
-    cdef State state
+    cdef LuaState state
     cdef int place  # in the registry
 
-    def __init__(self, State state not None, int place, /):
+    def __init__(self, LuaState state not None, int place, /):
         self.state = state
         self.place = place
 
@@ -144,7 +144,7 @@ cdef class Function:
 
         An exception from a Python callback is raised again here.
         """
-        cdef State state = self.state
+        cdef LuaState state = self.state
         cdef lua_State* lua = state.lua
         cdef int status
         cdef locale_t before = uselocale(plain_locale)
@@ -172,7 +172,7 @@ cdef class Function:
 
 cdef int call_bounded(lua_State* lua) noexcept:
     cdef Bounds* bounds = bounds_of(lua)
-    cdef long long steps = (<State> bounds.state).steps_max
+    cdef long long steps = (<LuaState> bounds.state).steps_max
     cdef int status
     bounds.steps_left = steps
     bounds.next_breath = steps - BREATH_STEPS
@@ -238,7 +238,7 @@ cdef int unpack(lua_State* lua) noexcept:
 
 
 cdef int set_protocol(lua_State* lua) noexcept:
-    (<State> bounds_of(lua).state).protocol = <int> lua_tonumber(lua, 1)
+    (<LuaState> bounds_of(lua).state).protocol = <int> lua_tonumber(lua, 1)
     return 0
 
 
@@ -256,7 +256,7 @@ cdef int call_function(lua_State* lua) noexcept:
 
 cdef int serve(lua_State* lua, bint is_function) noexcept:
     """Call into Python. Return the number of results, or -1 with an error on the stack."""
-    cdef State state = <State> bounds_of(lua).state
+    cdef LuaState state = <LuaState> bounds_of(lua).state
     cdef int count
     state.bounds.strict = False
     try:

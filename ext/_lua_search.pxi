@@ -23,7 +23,7 @@ cdef extern from "string.h":
     void* memmem(const void* data, size_t size, const void* part, size_t part_size) noexcept
 
 cdef enum:
-    ROOM_MIN = 256  # spare bytes in the output buffer of `gsub`
+    CAPACITY_MIN = 256  # spare bytes in the output buffer of `gsub`
 
 
 cdef const char* begin_search(lua_State* lua, lua_search* search) noexcept:
@@ -74,7 +74,7 @@ cdef int push_parts(
     return count
 
 
-cdef int look_for(lua_State* lua, bint finds) noexcept:
+cdef int run_search(lua_State* lua, bint finds) noexcept:
     cdef lua_search search
     cdef const char* pattern = begin_search(lua, &search)
     cdef const char* at
@@ -109,11 +109,11 @@ cdef int look_for(lua_State* lua, bint finds) noexcept:
 
 
 cdef int find(lua_State* lua) noexcept:
-    return look_for(lua, True)
+    return run_search(lua, True)
 
 
 cdef int match(lua_State* lua) noexcept:
-    return look_for(lua, False)
+    return run_search(lua, False)
 
 
 cdef int next_match(lua_State* lua) noexcept:
@@ -149,15 +149,15 @@ cdef int gmatch(lua_State* lua) noexcept:
 
 cdef struct Made:  # the output buffer of `gsub`, which Lua frees
     char* data
-    size_t used, room
+    size_t used, capacity
     int place  # its index on the stack
 
 
 cdef void put(lua_State* lua, Made* made, const char* data, size_t size) noexcept:
     cdef char* larger
-    if made.room - made.used < size:
-        made.room = 2 * (made.used + size) + ROOM_MIN
-        larger = <char*> lua_newuserdata(lua, made.room)
+    if made.capacity - made.used < size:
+        made.capacity = 2 * (made.used + size) + CAPACITY_MIN
+        larger = <char*> lua_newuserdata(lua, made.capacity)
         memcpy(larger, made.data, made.used)
         lua_replace(lua, made.place)
         made.data = larger
@@ -233,8 +233,8 @@ cdef int gsub(lua_State* lua) noexcept:
     elif kind != LUA_TSTRING and kind != LUA_TTABLE and kind != LUA_TFUNCTION:
         luaL_argerror(lua, 3, b"string/function/table expected")
     lua_settop(lua, 4)
-    made.place, made.used, made.room = 5, 0, search.end - search.text + ROOM_MIN
-    made.data = <char*> lua_newuserdata(lua, made.room)
+    made.place, made.used, made.capacity = 5, 0, search.end - search.text + CAPACITY_MIN
+    made.data = <char*> lua_newuserdata(lua, made.capacity)
     while count < most:
         end = search_at(&search, at, pattern + is_fixed)
         end_search(lua, &search)

@@ -41,7 +41,7 @@ cdef int push(lua_State* lua, object value, int protocol) except -1:
     elif kind is float and protocol == PLAIN:
         lua_pushnumber(lua, value)
     elif callable(value):
-        (<State> bounds_of(lua).state).functions.append(value)
+        (<LuaState> bounds_of(lua).state).functions.append(value)
         lua_pushlightuserdata(lua, <void*> value)
         lua_pushcclosure(lua, call_function, 1)
     else:
@@ -171,7 +171,7 @@ cdef object read(lua_State* lua, int place, int depth):
         number = lua_tonumber(lua, place)
         return <long long> number if -INT64_END <= number < INT64_END else -(2**63)
     if kind == LUA_TBOOLEAN:
-        if (<State> bounds.state).protocol == 3:
+        if (<LuaState> bounds.state).protocol == 3:
             return Boolean(lua_toboolean(lua, place))
         return 1 if lua_toboolean(lua, place) else None
     if kind != LUA_TTABLE:

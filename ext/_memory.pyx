@@ -34,7 +34,7 @@ cdef extern from "dict_layout.h":
 
 
 cdef enum:
-    POOLS_LOOKED_AT = 2048  # enough for an estimate within about 1 %
+    POOLS_SAMPLED = 2048  # enough for an estimate within about 1 %
     PLACES_FIRST = 1 << 12
     PLACES_MAX = 1 << 24
     TRIES = 8  # attempts per key to find a position that is not a gap
@@ -50,12 +50,12 @@ def allocated_bytes():
     """The memory in use according to the allocators, or None if they cannot tell."""
     if not _is_counted:
         return None
-    return arenas_usage(POOLS_LOOKED_AT).used_bytes + heap_usage().used_bytes
+    return arenas_usage(POOLS_SAMPLED).used_bytes + heap_usage().used_bytes
 
 
 def free_bytes():
     """The memory that the allocators keep for reuse, as far as they can tell."""
-    return arenas_usage(POOLS_LOOKED_AT).free_bytes + heap_usage().free_bytes
+    return arenas_usage(POOLS_SAMPLED).free_bytes + heap_usage().free_bytes
 
 
 def release(size_t pools_max, /):
@@ -69,7 +69,7 @@ def release(size_t pools_max, /):
     return True
 
 
-cdef class Dice:
+cdef class Rng:
     """Fast random numbers that need not agree between nodes."""
 
     cdef uint64_t _state
@@ -96,7 +96,7 @@ cdef class Uses:
 
     cdef uint32_t* _places
     cdef Py_ssize_t _size
-    cdef Dice _dice
+    cdef Rng _rng
     cdef readonly bint counts
     cdef readonly uint32_t began
     cdef public uint32_t now
@@ -106,7 +106,7 @@ cdef class Uses:
         self._places = <uint32_t*> calloc(self._size, sizeof(uint32_t))
         if self._places == NULL:
             raise MemoryError
-        self._dice = Dice(seed)
+        self._rng = Rng(seed)
         self.counts = counts
         self.now = self.began = now
 
@@ -144,7 +144,7 @@ cdef class Uses:
         count = self._count(self._places[at])
         if count < COUNT_FIRST:
             count = COUNT_FIRST
-        elif count < COUNT_MAX and self._dice.falls(1 + (count - COUNT_FIRST) * COUNT_FACTOR):
+        elif count < COUNT_MAX and self._rng.falls(1 + (count - COUNT_FIRST) * COUNT_FACTOR):
             count += 1
         self._places[at] = self.now << 8 | count
         return 0
@@ -164,7 +164,7 @@ cdef class Uses:
         return self._count(place) if self.counts else place
 
 
-cdef class Using:
+cdef class UsageHandler:
     """Wraps a handler, and records the use of each command's keys."""
 
     cdef object _function
@@ -190,7 +190,7 @@ cdef class Using:
         return value
 
 
-def sample(object data, Py_ssize_t count, Dice dice not None, /):
+def sample(object data, Py_ssize_t count, Rng rng not None, /):
     """Draw `count` random str keys, with replacement. Returns [] if there are none."""
     cdef list found = [], known
     cdef PyObject* key
@@ -203,10 +203,10 @@ def sample(object data, Py_ssize_t count, Dice dice not None, /):
     for tries in range(count * TRIES):
         if len(found) == count:
             return found
-        key = dict_key_at(<PyObject*> data, dice.draw() % <uint64_t> places)
+        key = dict_key_at(<PyObject*> data, rng.draw() % <uint64_t> places)
         if key != NULL and PyUnicode_CheckExact(<object> key):
             found.append(<object> key)
     known = [each for each in PyDict_Keys(data) if type(each) is str]  # there are mostly gaps
     while known and len(found) < count:
-        found.append(known[dice.draw() % <uint64_t> len(known)])
+        found.append(known[rng.draw() % <uint64_t> len(known)])
     return found

@@ -50,7 +50,7 @@ cdef class Ranks:
 
     cdef Run* runs
     cdef Py_ssize_t runs_count
-    cdef Py_ssize_t runs_room
+    cdef Py_ssize_t runs_capacity
     cdef Py_ssize_t size
     cdef list keys  # for each run the byte texts of its members
     cdef bint busy  # guards against a finalizer that changes the list during a change
@@ -193,7 +193,7 @@ cdef class Ranks:
     def __sizeof__(self):
         """The size in bytes, excluding the strings."""
         cdef Py_ssize_t at
-        cdef Py_ssize_t total = Ranks.__basicsize__ + self.runs_room * sizeof(Run)
+        cdef Py_ssize_t total = Ranks.__basicsize__ + self.runs_capacity * sizeof(Run)
         for at in range(self.runs_count):
-            total += self.runs[at].room * sizeof(double) + self.keys[at].__sizeof__()
+            total += self.runs[at].capacity * sizeof(double) + self.keys[at].__sizeof__()
         return total + self.keys.__sizeof__()

@@ -36,15 +36,15 @@ cdef int add_run(Ranks ranks, list keys, const Run* run) except -1:
 cdef int open_run(Ranks ranks, Py_ssize_t at, list keys, Py_ssize_t count) except -1:
     """A new run before the run `at`; its scores are left to the caller."""
     cdef Run run
-    cdef Py_ssize_t room = ranks.runs_room
-    if ranks.runs_count == room:
-        room = room * 2 if room else 1
-        runs = <Run*>PyMem_Realloc(ranks.runs, room * sizeof(Run))
+    cdef Py_ssize_t capacity = ranks.runs_capacity
+    if ranks.runs_count == capacity:
+        capacity = capacity * 2 if capacity else 1
+        runs = <Run*>PyMem_Realloc(ranks.runs, capacity * sizeof(Run))
         if runs is NULL:
             raise MemoryError
-        ranks.runs, ranks.runs_room = runs, room
-    run.scores, run.room, run.count, run.last = NULL, 0, count, 0
-    make_room(&run, count)
+        ranks.runs, ranks.runs_capacity = runs, capacity
+    run.scores, run.capacity, run.count, run.last = NULL, 0, count, 0
+    ensure_space(&run, count)
     try:
         PyList_Insert(ranks.keys, at, keys)
     except MemoryError:
@@ -68,7 +68,7 @@ cdef int insert(Ranks ranks, str key, double score, Spot* spot) except -1:
         if ranks.runs[spot.run].count == RUN_MAX:
             split(ranks, spot)
         run = ranks.runs + spot.run
-        make_room(run, run.count + 1)
+        ensure_space(run, run.count + 1)
         PyList_Insert(ranks.keys[spot.run], spot.at, key)
         memmove(
             run.scores + spot.at + 1, run.scores + spot.at,
@@ -176,10 +176,10 @@ cdef void close_runs(Ranks ranks, Py_ssize_t start, Py_ssize_t stop) noexcept:
         ranks.runs + start, ranks.runs + stop, (ranks.runs_count - stop) * sizeof(Run)
     )
     ranks.runs_count -= stop - start
-    if ranks.runs_room > ROOM_MIN and ranks.runs_count <= ranks.runs_room // 4:
-        runs = <Run*>PyMem_Realloc(ranks.runs, ranks.runs_room // 2 * sizeof(Run))
+    if ranks.runs_capacity > CAPACITY_MIN and ranks.runs_count <= ranks.runs_capacity // 4:
+        runs = <Run*>PyMem_Realloc(ranks.runs, ranks.runs_capacity // 2 * sizeof(Run))
         if runs is not NULL:
-            ranks.runs, ranks.runs_room = runs, ranks.runs_room // 2
+            ranks.runs, ranks.runs_capacity = runs, ranks.runs_capacity // 2
 
 
 cdef int tidy(Ranks ranks, Py_ssize_t at) except -1:
@@ -200,7 +200,7 @@ cdef int tidy(Ranks ranks, Py_ssize_t at) except -1:
 cdef int join(Ranks ranks, Py_ssize_t at) except -1:
     """Make one run of two."""
     cdef Run* run = ranks.runs + at
-    make_room(run, run.count + run[1].count)
+    ensure_space(run, run.count + run[1].count)
     both = <list>ranks.keys[at] + <list>ranks.keys[at + 1]
     del ranks.keys[at + 1]
     ranks.keys[at] = both  # nothing fails from here on

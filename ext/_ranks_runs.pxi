@@ -5,7 +5,7 @@ cdef enum:
     RUN_FILLED = 192  # the initial fill, which leaves room for inserts
     RUN_SMALL = 64  # a run this small tries to merge with a neighbour
     JOINED_MAX = 128  # far from RUN_MAX, so that splits and joins do not chase each other
-    ROOM_MIN = 4
+    CAPACITY_MIN = 4
 
 cdef enum:  # how entries are shown
     ALONE  # members without scores
@@ -16,7 +16,7 @@ cdef struct Run:
     double last  # scores[count - 1], cached to avoid following the pointer
     double* scores
     Py_ssize_t count
-    Py_ssize_t room
+    Py_ssize_t capacity
 
 cdef struct Spot:
     Py_ssize_t run
@@ -69,25 +69,25 @@ cdef bint is_before(PyObject* one, PyObject* other, bint or_same) noexcept:
     return size < other_size or (or_same and size == other_size)
 
 
-cdef int make_room(Run* run, Py_ssize_t count) except -1:
+cdef int ensure_space(Run* run, Py_ssize_t count) except -1:
     """Let a run have room for `count` scores."""
-    cdef Py_ssize_t room
-    if count <= run.room:
+    cdef Py_ssize_t capacity
+    if count <= run.capacity:
         return 0
-    room = max(count, ROOM_MIN, min(run.room * 2, RUN_MAX))
-    scores = <double*>PyMem_Realloc(run.scores, room * sizeof(double))
+    capacity = max(count, CAPACITY_MIN, min(run.capacity * 2, RUN_MAX))
+    scores = <double*>PyMem_Realloc(run.scores, capacity * sizeof(double))
     if scores is NULL:
         raise MemoryError
-    run.scores, run.room = scores, room
+    run.scores, run.capacity = scores, capacity
     return 0
 
 
 cdef void give_back(Run* run) noexcept:
     """Halve the room of a run that uses a quarter of it; when that fails it stays as it is."""
-    if run.room > ROOM_MIN and run.count <= run.room // 4:
-        scores = <double*>PyMem_Realloc(run.scores, run.room // 2 * sizeof(double))
+    if run.capacity > CAPACITY_MIN and run.count <= run.capacity // 4:
+        scores = <double*>PyMem_Realloc(run.scores, run.capacity // 2 * sizeof(double))
         if scores is not NULL:
-            run.scores, run.room = scores, run.room // 2
+            run.scores, run.capacity = scores, run.capacity // 2
 
 
 cdef void erase(Run* run, Py_ssize_t at, Py_ssize_t count) noexcept:

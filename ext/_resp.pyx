@@ -72,7 +72,7 @@ cdef extern from "resp_bytes.h":
     object name_text(const char* p, Py_ssize_t size)
     PyObject* resp_word_pointer "word_text"(const char* p, Py_ssize_t size) except NULL
     PyObject* resp_name_pointer "name_text"(const char* p, Py_ssize_t size) except NULL
-    list resp_new_list(Py_ssize_t room)
+    list resp_new_list(Py_ssize_t capacity)
     int resp_append(PyObject* items, PyObject* item) except -1
     const char* resp_ascii_text(object text, Py_ssize_t* size) noexcept
     char* resp_extend(object array, Py_ssize_t size) except NULL

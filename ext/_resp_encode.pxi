@@ -16,7 +16,7 @@ cdef enum:
 cdef struct Out:
     char* data
     Py_ssize_t used
-    Py_ssize_t room
+    Py_ssize_t capacity
     bint owned  # `data` is ours to free
     int proto
     PyObject* source  # the object with the handler's name, or NULL if unknown
@@ -29,7 +29,7 @@ cdef inline void start(
 ) noexcept:
     out.data = few
     out.used = 0
-    out.room = OUT_FEW
+    out.capacity = OUT_FEW
     out.owned = False
     out.proto = proto
     out.source = source
@@ -38,21 +38,21 @@ cdef inline void start(
 
 
 cdef char* grow(Out* out, Py_ssize_t size) except NULL:
-    cdef Py_ssize_t room = out.room
+    cdef Py_ssize_t capacity = out.capacity
     cdef char* data
     if size > out.most - out.used:
         out.too_long = True
         raise MemoryError()
-    while room < out.used + size:
-        room *= 2
-    room = min(room, out.most)
-    data = <char*> PyMem_Realloc(out.data if out.owned else NULL, room)
+    while capacity < out.used + size:
+        capacity *= 2
+    capacity = min(capacity, out.most)
+    data = <char*> PyMem_Realloc(out.data if out.owned else NULL, capacity)
     if data == NULL:
         raise MemoryError()
     if not out.owned:
         memcpy(data, out.data, out.used)
     out.data = data
-    out.room = room
+    out.capacity = capacity
     out.owned = True
     return data + out.used
 
@@ -63,7 +63,7 @@ cdef str maker(Out* out):
 
 
 cdef inline char* reserve(Out* out, Py_ssize_t size) except NULL:
-    if size <= out.room - out.used:
+    if size <= out.capacity - out.used:
         return out.data + out.used
     return grow(out, size)
 
@@ -407,7 +407,7 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     handler, `source.name`. Raises BufferError if a view of `out` exists.
     """
     cdef char few[OUT_FEW]
-    cdef Out room
+    cdef Out buffer
     cdef const char* text
     cdef Py_ssize_t size = 0
     if out is None:
@@ -423,26 +423,26 @@ cpdef encode_into(bytearray out, object value, int proto=2, object source=None):
     elif type(value) is bytes and is_direct(PyBytes_GET_SIZE(value)):
         extend_bulk(out, PyBytes_AS_STRING(value), PyBytes_GET_SIZE(value))
         return
-    start(&room, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
+    start(&buffer, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
     try:
-        put_whole(&room, value)
-        extend(out, room.data, room.used)
+        put_whole(&buffer, value)
+        extend(out, buffer.data, buffer.used)
     finally:
-        if room.owned:
-            PyMem_Free(room.data)
+        if buffer.owned:
+            PyMem_Free(buffer.data)
 
 
 def encode(object value, int proto=2, object source=None):
     """The reply for a value as bytes; see `encode_into`."""
     cdef char few[OUT_FEW]
-    cdef Out room
-    start(&room, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
+    cdef Out buffer
+    start(&buffer, few, proto, REPLY_BYTES_MAX, NULL if source is None else <PyObject*> source)
     try:
-        put_whole(&room, value)
-        return PyBytes_FromStringAndSize(room.data, room.used)
+        put_whole(&buffer, value)
+        return PyBytes_FromStringAndSize(buffer.data, buffer.used)
     finally:
-        if room.owned:
-            PyMem_Free(room.data)
+        if buffer.owned:
+            PyMem_Free(buffer.data)
 
 
 def encode_command(object words, /):
@@ -451,17 +451,17 @@ def encode_command(object words, /):
     Raises CommandError, naming the first word of any other type.
     """
     cdef char few[OUT_FEW]
-    cdef Out room
+    cdef Out buffer
     cdef tuple all_words = tuple(words)
-    start(&room, few, 2, PY_SSIZE_T_MAX // 4, NULL)
+    start(&buffer, few, 2, PY_SSIZE_T_MAX // 4, NULL)
     try:
-        put_head(&room, 42, PyTuple_GET_SIZE(all_words))
+        put_head(&buffer, 42, PyTuple_GET_SIZE(all_words))
         for number, word in enumerate(all_words):
-            put_word(&room, word, number)
-        return PyBytes_FromStringAndSize(room.data, room.used)
+            put_word(&buffer, word, number)
+        return PyBytes_FromStringAndSize(buffer.data, buffer.used)
     finally:
-        if room.owned:
-            PyMem_Free(room.data)
+        if buffer.owned:
+            PyMem_Free(buffer.data)
 
 
 cdef bytes float_word(object number):

@@ -6,8 +6,8 @@
 # length.
 
 cdef enum:
-    ROOM_FIRST = 16384
-    ROOM_IDLE = 65536  # a larger buffer is released once it is empty
+    CAPACITY_FIRST = 16384
+    CAPACITY_IDLE = 65536  # a larger buffer is released once it is empty
     WINDOW_MIN = 4096  # the least space offered for a read
     LINE_BYTES_LEAST = 32  # the lowest limit on line length; any number fits
 
@@ -15,28 +15,28 @@ cdef enum:
 cdef class _Block:
     """Memory for received bytes. The buffer protocol exposes the part from `free` on."""
 
-    def __cinit__(self, Py_ssize_t room):
-        self.data = <char*> PyMem_Malloc(room)
+    def __cinit__(self, Py_ssize_t capacity):
+        self.data = <char*> PyMem_Malloc(capacity)
         if self.data == NULL:
             raise MemoryError()
-        self.room = room
+        self.capacity = capacity
 
     def __dealloc__(self):
         PyMem_Free(self.data)
 
-    cdef int grow(self, Py_ssize_t room) except -1:
-        cdef void* data = PyMem_Realloc(self.data, room)
+    cdef int grow(self, Py_ssize_t capacity) except -1:
+        cdef void* data = PyMem_Realloc(self.data, capacity)
         if data == NULL:
             raise MemoryError()
         self.data = <char*> data
-        self.room = room
-        use_huge_pages(data, <size_t> room)
+        self.capacity = capacity
+        use_huge_pages(data, <size_t> capacity)
         return 0
 
     def __getbuffer__(self, Py_buffer* view, int flags):
         view.buf = self.data + self.free
         view.obj = self
-        view.len = self.room - self.free
+        view.len = self.capacity - self.free
         view.readonly = 0
         view.itemsize = 1
         view.format = NULL
@@ -67,7 +67,7 @@ cdef class _Inbox:
         PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
         try:
             if view.len:
-                self.make_room(view.len)
+                self.ensure_space(view.len)
                 memcpy(self.data + self.end, view.buf, view.len)
                 self.end += view.len
         finally:
@@ -79,9 +79,9 @@ cdef class _Inbox:
         Fill it from the start and call `buffer_updated`. Do not use it after that.
         """
         cdef Py_ssize_t wanted = WINDOW_MIN
-        if self.busy and self.start == self.end and self.room < ROOM_IDLE:
-            wanted = ROOM_IDLE
-        self.make_room(wanted)
+        if self.busy and self.start == self.end and self.capacity < CAPACITY_IDLE:
+            wanted = CAPACITY_IDLE
+        self.ensure_space(wanted)
         if self.window is None or self.window_at != self.end:
             self.block.free = self.end
             self.window = PyMemoryView_FromObject(self.block)
@@ -95,45 +95,45 @@ cdef class _Inbox:
         """
         if self.window is None or self.window_at != self.end:
             raise ValueError("no buffer was asked for since the last read")
-        if size < 0 or size > self.room - self.end:
+        if size < 0 or size > self.capacity - self.end:
             raise ValueError("more bytes than the buffer has")
         self.end += size
-        self.busy = self.end == self.room
+        self.busy = self.end == self.capacity
 
-    cdef int make_room(self, Py_ssize_t size) except -1:
+    cdef int ensure_space(self, Py_ssize_t size) except -1:
         cdef Py_ssize_t used = self.end - self.start
         if self.parsing:
             raise RuntimeError("fed while it parses")
         if used == 0:
             self.start = self.end = 0
-        if size <= self.room - self.end:
+        if size <= self.capacity - self.end:
             return 0
         if size > PY_SSIZE_T_MAX // 4 - used:
             raise MemoryError()
-        if self.block is not None and self.start >= used and size <= self.room - used:
+        if self.block is not None and self.start >= used and size <= self.capacity - used:
             self.window = None
             if self.block.views == 0:  # this moves no more bytes than were parsed
                 memmove(self.data, self.data + self.start, used)
                 self.start = 0
                 self.end = used
                 return 0
-        cdef Py_ssize_t room = 2 * self.room if self.room else ROOM_FIRST
-        if used == 0 and size <= ROOM_IDLE:
-            room = size if size > ROOM_FIRST else ROOM_FIRST
-        while room < self.end + size:
-            room *= 2
+        cdef Py_ssize_t capacity = 2 * self.capacity if self.capacity else CAPACITY_FIRST
+        if used == 0 and size <= CAPACITY_IDLE:
+            capacity = size if size > CAPACITY_FIRST else CAPACITY_FIRST
+        while capacity < self.end + size:
+            capacity *= 2
         self.window = None
         if used and self.block.views == 0:
-            self.block.grow(room)  # large blocks can grow without copying
+            self.block.grow(capacity)  # large blocks can grow without copying
             self.data = self.block.data
-            self.room = room
+            self.capacity = capacity
             return 0
-        cdef _Block block = _Block(room)
+        cdef _Block block = _Block(capacity)
         if used:
             memcpy(block.data, self.data + self.start, used)
         self.block = block
         self.data = block.data
-        self.room = room
+        self.capacity = capacity
         self.start = 0
         self.end = used
         self.window = None
@@ -149,11 +149,11 @@ cdef class _Inbox:
         """Drop parsed bytes, and release memory if the buffer is empty."""
         if self.start == self.end:
             self.start = self.end = 0
-            if self.room > ROOM_IDLE:
+            if self.capacity > CAPACITY_IDLE:
                 self.block = None
                 self.window = None
                 self.data = NULL
-                self.room = 0
+                self.capacity = 0
 
     cdef int fail(self, str text) except -2:
         """Record the error, and return -1 for the parser to pass on."""
@@ -196,16 +196,16 @@ cdef class _Inbox:
         cdef const char* p = self.data + self.start
         cdef Py_ssize_t text = length - 1 if length and p[length - 1] == 13 else length
         cdef char few[512]
-        cdef char* room = few
+        cdef char* buffer = few
         if text > <Py_ssize_t> sizeof(few):
-            room = <char*> PyMem_Malloc(text)
-            if room == NULL:
+            buffer = <char*> PyMem_Malloc(text)
+            if buffer == NULL:
                 raise MemoryError()
         try:
-            words = split_words(p, p + text, room)
+            words = split_words(p, p + text, buffer)
         finally:
-            if room != few:
-                PyMem_Free(room)
+            if buffer != few:
+                PyMem_Free(buffer)
         if words is None:
             self.fail("unbalanced quotes in request")
             return None
@@ -214,15 +214,15 @@ cdef class _Inbox:
         return words
 
 
-cdef list split_words(const char* p, const char* end, char* room):
+cdef list split_words(const char* p, const char* end, char* buffer):
     """Split a line using redis-cli's quoting rules. None if quotes are unbalanced."""
     cdef list words = []
     cdef Py_ssize_t size
     cdef int found
     while True:
-        found = resp_split_word(&p, end, room, &size)
+        found = resp_split_word(&p, end, buffer, &size)
         if found < 0:
             return None
         if found == 0:
             return words
-        words.append(word_text(room, size) if words else name_text(room, size))
+        words.append(word_text(buffer, size) if words else name_text(buffer, size))

@@ -72,7 +72,7 @@ cdef class Parser(_Inbox):
         """Read an array's header. Empty arrays are skipped."""
         cdef long long count = 0
         cdef Py_ssize_t quick = 0
-        cdef Py_ssize_t room
+        cdef Py_ssize_t capacity
         cdef int found
         cdef const char* after = resp_quick_length(
             self.data + self.start + 1, self.data + self.end, &quick
@@ -91,8 +91,8 @@ cdef class Parser(_Inbox):
             return self.fail("invalid multibulk length")
         if count > 0:
             # Allocate for the words that may have arrived, not for the announced count.
-            room = (self.end - self.start) // 6 + 1
-            self.words = resp_new_list(room if room < count else <Py_ssize_t> count)
+            capacity = (self.end - self.start) // 6 + 1
+            self.words = resp_new_list(capacity if capacity < count else <Py_ssize_t> count)
             self.left = <Py_ssize_t> count
             self.taken = 0
         return 1

@@ -47,7 +47,7 @@ cdef extern from "ring_atomics.h" nogil:
         uint32_t reader_sleeps
         uint32_t writer_waits
         uint64_t turn
-        uint64_t heard
+        uint64_t received
     uint64_t ring_load_position(const uint64_t* word)
     void ring_store_position(uint64_t* word, uint64_t value)
     uint32_t ring_load_once(const uint32_t* word)
@@ -121,7 +121,7 @@ cdef class Ring:
     # writing half
     cdef uint64_t _head
     cdef uint64_t _tail_seen
-    cdef uint64_t _heard
+    cdef uint64_t _received
     cdef bint _waiting
     cdef object _partial  # the record that is partly published
     cdef Py_ssize_t _partial_bytes
@@ -133,7 +133,7 @@ cdef class Ring:
     cdef bytes _assembly  # fragments so far of a large record, with room for the largest
     cdef Py_ssize_t _assembled  # bytes of it
     # statistics
-    cdef uint64_t _published, _full_seen, _wakes, _records_taken, _room_wakes
+    cdef uint64_t _published, _full_seen, _wakes, _records_taken, _space_wakes
 
     def __cinit__(self):
         self._control = NULL
@@ -203,7 +203,7 @@ cdef class Ring:
             "full_seen": self._full_seen,
             "wakes": self._wakes,
             "taken": self._records_taken,
-            "room_wakes": self._room_wakes,
+            "room_wakes": self._space_wakes,
             "used": used,
         }
 
@@ -281,11 +281,11 @@ cdef class Ring:
         ring_write_notice(self._control, words)
         ring_fence()  # visible before any message that depends on them
 
-    def hear(self, uint64_t count, /):
+    def add_received(self, uint64_t count, /):
         """Say that this process has read `count` more bytes from the pipe beside the ring."""
         self._alive()
-        self._heard += count
-        ring_store_position(&self._control.heard, self._heard)
+        self._received += count
+        ring_store_position(&self._control.received, self._received)
 
     cdef int _put_fragments(self, const unsigned char* data, Py_ssize_t length) except -1:
         cdef uint64_t chunk, rest, contiguous
@@ -308,7 +308,7 @@ cdef class Ring:
         cdef uint64_t at = self._head & (self._size - 1)
         cdef uint64_t contiguous = self._size - at
         cdef uint64_t pad = contiguous if frame > contiguous else 0
-        if not self._make_room(pad + frame):
+        if not self._ensure_space(pad + frame):
             return 0
         if pad:
             self._put_header(at, <uint32_t> (pad - FRAME_BYTES), PAD)
@@ -324,19 +324,19 @@ cdef class Ring:
         header[0] = length
         header[1] = flags
 
-    cdef int _make_room(self, uint64_t need) except -1:
+    cdef int _ensure_space(self, uint64_t need) except -1:
         """Return 1 if `need` bytes are free.
 
         Otherwise ask to be woken when half the ring is free. Asking for less would wake this
         process for every record.
         """
         if self._size - (self._head - self._tail_seen) < need:
-            self._look_at_tail()
+            self._load_tail()
             if self._size - (self._head - self._tail_seen) < need:
                 self._waiting = True
                 ring_store_flag(&self._control.writer_waits, <uint32_t> (self._size // 2))
                 ring_fence()
-                self._look_at_tail()
+                self._load_tail()
                 if self._size - (self._head - self._tail_seen) < need:
                     return 0
         if self._waiting:
@@ -344,7 +344,7 @@ cdef class Ring:
             ring_store_flag(&self._control.writer_waits, 0)
         return 1
 
-    cdef int _look_at_tail(self) except -1:
+    cdef int _load_tail(self) except -1:
         cdef uint64_t tail = ring_load_position(&self._control.tail)
         if tail < self._tail_seen or tail > self._head or tail & 7:
             raise InvariantError(
@@ -365,7 +365,7 @@ cdef class Ring:
         """
         self._alive()
         cdef list records = []
-        cdef uint64_t head = self._look_at_head()
+        cdef uint64_t head = self._load_head()
         cdef uint64_t start = self._taken
         try:
             while self._taken != head:
@@ -393,10 +393,10 @@ cdef class Ring:
         wanted = ring_load_flag(&self._control.writer_waits)
         if wanted == 0:
             return False
-        free = self._size - (self._look_at_head() - self._tail)
+        free = self._size - (self._load_head() - self._tail)
         if free < wanted or ring_exchange_flag(&self._control.writer_waits, 0) == 0:
             return False
-        self._room_wakes += 1
+        self._space_wakes += 1
         return True
 
     def posted(self):
@@ -407,10 +407,10 @@ cdef class Ring:
             return words[0], words[1], words[2]
         return None
 
-    def heard(self):
+    def received(self):
         """How many bytes the writer has read from the pipe beside the ring."""
         self._alive()
-        return ring_load_position(&self._control.heard)
+        return ring_load_position(&self._control.received)
 
     def sleep(self):
         """Announce that the reader will sleep.
@@ -421,16 +421,16 @@ cdef class Ring:
         self._alive()
         if self._taken != self._tail:
             raise InvariantError(f"sleep before release of {self._taken - self._tail} bytes")
-        if self._look_at_head() != self._taken:
+        if self._load_head() != self._taken:
             return False
         ring_store_flag(&self._control.reader_sleeps, 1)
         ring_fence()
-        if self._look_at_head() != self._taken:
+        if self._load_head() != self._taken:
             ring_store_flag(&self._control.reader_sleeps, 0)
             return False
         return True
 
-    cdef uint64_t _look_at_head(self) except? 0:
+    cdef uint64_t _load_head(self) except? 0:
         cdef uint64_t head = ring_load_position(&self._control.head)
         if head < self._head_seen or head - self._tail > self._size or head & 7:
             raise InvariantError(
@@ -469,15 +469,15 @@ cdef class Ring:
     cdef int _assemble(
         self, uint32_t flags, const unsigned char* data, Py_ssize_t length, list records
     ) except -1:
-        cdef char* room
+        cdef char* buffer
         if flags == FIRST:  # pages that are never written take no memory
             self._assembly = PyBytes_FromStringAndSize(NULL, RECORD_BYTES_MAX)
             self._assembled = 0
             use_huge_pages(PyBytes_AS_STRING(self._assembly), RECORD_BYTES_MAX)
         if length > RECORD_BYTES_MAX - self._assembled:
             raise InvariantError(f"ring: a record passes {self._assembled + length} bytes")
-        room = PyBytes_AS_STRING(self._assembly)
-        memcpy(room + self._assembled, data, <size_t> length)
+        buffer = PyBytes_AS_STRING(self._assembly)
+        memcpy(buffer + self._assembled, data, <size_t> length)
         self._assembled += length
         if flags == LAST:
             records.append(memoryview(self._assembly)[: self._assembled])
@@ -504,7 +504,7 @@ cdef Ring _ring_over(int fd, _Mapping mapping):
     ring._control = <ring_control*> mapping.base
     ring._data = mapping.base + CONTROL_BYTES
     ring._size = ring._control.size
-    ring._heard = ring_load_position(&ring._control.heard)
+    ring._received = ring_load_position(&ring._control.received)
     ring._head = ring._head_seen = ring_load_position(&ring._control.head)
     ring._tail = ring._tail_seen = ring._taken = ring_load_position(&ring._control.tail)
     return ring

@@ -141,7 +141,7 @@ cdef class Route:
 
 
 @cython.final
-cdef class Checked:
+cdef class RoutedHandler:
     """`run` is a handler that calls `served` if the route allows it, and `other` if not."""
 
     cdef Route _route

@@ -1,11 +1,11 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
 """One batch in shared memory, which grows until the other process takes it.
 
-A batch sent through a pipe is final, however long the receiver stays busy. A batch in the slot
+A batch sent through a pipe is final, however long the receiver stays busy. A batch in the mailbox
 keeps absorbing new commands, so the consumer gets everything at once and no command waits for the
-next batch. A consumer that finds the slot empty is woken when it fills.
+next batch. A consumer that finds the mailbox empty is woken when it fills.
 
-The slot manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
+The mailbox manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
 values are read once and checked, so a faulty process causes an InvariantError rather than a wild
 read. The kernel frees the memory when both processes have exited.
 """
@@ -22,42 +22,42 @@ from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, mun
 from posix.unistd cimport close as close_fd
 
 from pyraft_fast.errors import InvariantError
-from pyraft_fast.limits import SLOT_BYTES as _SLOT_BYTES
+from pyraft_fast.limits import MAILBOX_BYTES as _SLOT_BYTES
 
 include "limits.pxi"
 
 cdef extern from "slot_atomics.h" nogil:
     const uint32_t SLOT_EMPTY, SLOT_FULL, SLOT_ADDING, SLOT_TAKING
-    ctypedef struct slot_control:
+    ctypedef struct mailbox_control:
         uint64_t magic
         uint64_t size
         uint64_t start
         uint64_t number
         uint64_t count
         uint64_t length
-    uint64_t slot_load_once(const uint64_t* word)
-    uint32_t slot_state(const slot_control* control)
-    int slot_claim(slot_control* control, uint32_t claimed)
-    void slot_leave(slot_control* control, uint32_t state)
-    void slot_ask(slot_control* control)
-    int slot_take_asked(slot_control* control)
+    uint64_t mailbox_load_once(const uint64_t* word)
+    uint32_t mailbox_state(const mailbox_control* control)
+    int mailbox_claim(mailbox_control* control, uint32_t claimed)
+    void mailbox_leave(mailbox_control* control, uint32_t state)
+    void mailbox_ask(mailbox_control* control)
+    int mailbox_take_asked(mailbox_control* control)
 
 cdef uint64_t MAGIC = 0x746F6C7374666172  # "raftslot" in memory
 
 NOT_ADDED = 0
 ADDED = 1
-ADDED_TELL = 2
+ADDED_WAKE = 2
 
 
 include "_shared_memory.pxi"
 
 
 @cython.final
-cdef class Slot:
-    """One side of a slot, used either for producing or for consuming. Not thread-safe."""
+cdef class Mailbox:
+    """One side of a mailbox, used either for producing or for consuming. Not thread-safe."""
 
     cdef _Mapping _mapping
-    cdef slot_control* _control
+    cdef mailbox_control* _control
     cdef unsigned char* _data
     cdef uint64_t _size
     cdef int _fd
@@ -79,7 +79,7 @@ cdef class Slot:
 
     @staticmethod
     def create(size=_SLOT_BYTES):
-        """A new, empty slot for batches of up to `size` bytes.
+        """A new, empty mailbox for batches of up to `size` bytes.
 
         Raises InvariantError for a size that is not positive and OSError without memory.
         """
@@ -87,30 +87,30 @@ cdef class Slot:
             raise InvariantError(f"a slot cannot have {size} bytes")
         fd = make_memory("slot", CONTROL_BYTES + size)
         try:
-            slot = _slot_over(fd, _Mapping(fd, CONTROL_BYTES + size))
+            mailbox = _mailbox_over(fd, _Mapping(fd, CONTROL_BYTES + size))
         except BaseException:
             os.close(fd)
             raise
-        slot._control.size = size
-        slot._control.magic = MAGIC
-        slot_ask(slot._control)  # the first batch must wake the consumer
-        return slot
+        mailbox._control.size = size
+        mailbox._control.magic = MAGIC
+        mailbox_ask(mailbox._control)  # the first batch must wake the consumer
+        return mailbox
 
     @staticmethod
     def attach(fd, /):
-        """Open the other side of the slot in `fd`.
+        """Open the other side of the mailbox in `fd`.
 
-        The caller keeps `fd`, which is duplicated. Raises InvariantError if it is not a slot or is
-        not sealed against shrinking.
+        The caller keeps `fd`, which is duplicated. Raises InvariantError if it is not a mailbox or
+        is not sealed against shrinking.
         """
         own = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
         try:
             mapping = map_memory("slot", fd, own, 1)
-            _check_slot(mapping)
+            _check_mailbox(mapping)
         except BaseException:
             os.close(own)
             raise
-        return _slot_over(own, mapping)
+        return _mailbox_over(own, mapping)
 
     @property
     def fd(self):
@@ -142,13 +142,13 @@ cdef class Slot:
         """Store a new batch.
 
         Returns NOT_ADDED if the previous one is still there or this one is too large, and
-        ADDED_TELL if the consumer must be woken.
+        ADDED_WAKE if the consumer must be woken.
         """
         self._alive()
         cdef Py_buffer view
         PyObject_GetBuffer(payload, &view, PyBUF_SIMPLE)
         try:
-            if slot_state(self._control) != SLOT_EMPTY or <uint64_t> view.len > self._size:
+            if mailbox_state(self._control) != SLOT_EMPTY or <uint64_t> view.len > self._size:
                 return NOT_ADDED
             self._control.start = start
             self._control.number = number
@@ -160,7 +160,7 @@ cdef class Slot:
     def add(self, uint64_t count, payload, /):
         """Add commands to the current batch.
 
-        Returns NOT_ADDED if it was taken or is full, and ADDED_TELL if the consumer tried to take
+        Returns NOT_ADDED if it was taken or is full, and ADDED_WAKE if the consumer tried to take
         it meanwhile and must be woken.
         """
         self._alive()
@@ -171,40 +171,40 @@ cdef class Slot:
                 return NOT_ADDED
             if <uint64_t> view.len > self._size - self._length:
                 return NOT_ADDED
-            if not slot_claim(self._control, SLOT_ADDING):
+            if not mailbox_claim(self._control, SLOT_ADDING):
                 return NOT_ADDED
             return self._append(count, &view)
         finally:
             PyBuffer_Release(&view)
 
     cdef int _append(self, uint64_t count, Py_buffer* view) except -1:
-        """Append commands, and release the slot."""
+        """Append commands, and release the mailbox."""
         memcpy(self._data + self._length, view.buf, view.len)
         self._length += view.len
         self._count += count
         self._control.count = self._count
         self._control.length = self._length
-        slot_leave(self._control, SLOT_FULL)
-        return ADDED_TELL if slot_take_asked(self._control) else ADDED
+        mailbox_leave(self._control, SLOT_FULL)
+        return ADDED_WAKE if mailbox_take_asked(self._control) else ADDED
 
     # The consumer
 
     def take(self):
         """Remove the batch, and return (start, number, count, payload).
 
-        Returns None if the slot is empty or being added to; the producer then wakes this side.
-        Raises InvariantError if the slot is corrupt.
+        Returns None if the mailbox is empty or being added to; the producer then wakes this side.
+        Raises InvariantError if the mailbox is corrupt.
         """
         self._alive()
-        cdef slot_control* control = self._control
+        cdef mailbox_control* control = self._control
         cdef uint64_t length, count
-        if not slot_claim(control, SLOT_TAKING):
-            slot_ask(control)
-            if not slot_claim(control, SLOT_TAKING):
+        if not mailbox_claim(control, SLOT_TAKING):
+            mailbox_ask(control)
+            if not mailbox_claim(control, SLOT_TAKING):
                 return None
-            slot_take_asked(control)
-        count = slot_load_once(&control.count)
-        length = slot_load_once(&control.length)
+            mailbox_take_asked(control)
+        count = mailbox_load_once(&control.count)
+        length = mailbox_load_once(&control.length)
         if length > self._size or count > BATCH_COMMANDS_MAX:
             raise InvariantError(
                 f"{count} commands of {length} bytes in a slot of {self._size} bytes"
@@ -213,23 +213,23 @@ cdef class Slot:
             control.start, control.number, count,
             PyBytes_FromStringAndSize(<char*> self._data, <Py_ssize_t> length),
         )
-        slot_leave(control, SLOT_EMPTY)
+        mailbox_leave(control, SLOT_EMPTY)
         return batch
 
 
-cdef int _check_slot(_Mapping mapping) except -1:
-    cdef slot_control* control = <slot_control*> mapping.base
+cdef int _check_mailbox(_Mapping mapping) except -1:
+    cdef mailbox_control* control = <mailbox_control*> mapping.base
     if control.magic != MAGIC or control.size + CONTROL_BYTES != mapping.length:
         raise InvariantError(f"no slot: magic {control.magic:#x}, size {control.size}")
     return 0
 
 
-cdef Slot _slot_over(int fd, _Mapping mapping):
-    """A Slot over a mapping whose control page is good or about to be; owns `fd`."""
-    cdef Slot slot = Slot.__new__(Slot)
-    slot._mapping = mapping
-    slot._control = <slot_control*> mapping.base
-    slot._data = mapping.base + CONTROL_BYTES
-    slot._size = mapping.length - CONTROL_BYTES
-    slot._fd = fd
-    return slot
+cdef Mailbox _mailbox_over(int fd, _Mapping mapping):
+    """A Mailbox over a mapping whose control page is good or about to be; owns `fd`."""
+    cdef Mailbox mailbox = Mailbox.__new__(Mailbox)
+    mailbox._mapping = mapping
+    mailbox._control = <mailbox_control*> mapping.base
+    mailbox._data = mapping.base + CONTROL_BYTES
+    mailbox._size = mapping.length - CONTROL_BYTES
+    mailbox._fd = fd
+    return mailbox

@@ -1,7 +1,7 @@
 # cython: language_level=3, autotestdict=False
-"""System calls: clocks, doorbells, returning memory, and the exit status.
+"""System calls: clocks, wakeups, returning memory, and the exit status.
 
-A doorbell is an eventfd, so ringing it twice wakes its reader once. Callers import these functions
+A wakeup is an eventfd. Two signals in a row wake its reader once. Callers import these functions
 by name, which lets the simulator replace them.
 """
 
@@ -90,24 +90,24 @@ cpdef long long tick_ns() noexcept:
     return clock_ns(CLOCK_MONOTONIC_COARSE)
 
 
-def make_bell():
-    """A new doorbell, which exec closes. Raises OSError."""
-    cdef int bell = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)
-    if bell < 0:
+def make_wakeup():
+    """A new wakeup, which exec closes. Raises OSError."""
+    cdef int wakeup = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)
+    if wakeup < 0:
         PyErr_SetFromErrno(OSError)
-    return bell
+    return wakeup
 
 
-def wake(int bell):
-    """Ring `bell`; whoever watches it for reading wakes up. Raises OSError."""
-    if eventfd_write(bell, 1) < 0 and errno != EAGAIN:  # rung 2**64-2 times and never heard
+def wake(int wakeup):
+    """Signal `wakeup`, which wakes its reader. Raises OSError."""
+    if eventfd_write(wakeup, 1) < 0 and errno != EAGAIN:  # signalled 2**64-2 times, never read
         PyErr_SetFromErrno(OSError)
 
 
-def clear(int bell):
-    """Silence `bell`, before looking for what it was rung for. Raises OSError."""
+def clear(int wakeup):
+    """Reset `wakeup`, before checking why it was signalled. Raises OSError."""
     cdef uint64_t count
-    if eventfd_read(bell, &count) < 0 and errno != EAGAIN:  # it was not rung
+    if eventfd_read(wakeup, &count) < 0 and errno != EAGAIN:  # it was not signalled
         PyErr_SetFromErrno(OSError)
 
 

@@ -103,10 +103,10 @@ cdef class FrameReader:
             if size > KEEP_BYTES:
                 self.buffer = bytearray(READ_BYTES)
         elif self.end == size or self.end - self.start < self.start:
-            self.make_room()
+            self.ensure_space()
         return memoryview(self.buffer)[self.end :]
 
-    cdef int make_room(self) except -1:
+    cdef int ensure_space(self) except -1:
         cdef Py_ssize_t used = self.end - self.start
         cdef Py_ssize_t size = PyByteArray_GET_SIZE(self.buffer)
         cdef bytearray fresh = bytearray(max(READ_BYTES, size * 2 if used > size // 2 else size))
@@ -129,9 +129,9 @@ cdef class FrameReader:
         """Take bytes from elsewhere (tests, files)."""
         at = 0
         while at < len(data):
-            room = self.get_buffer()
-            count = min(len(room), len(data) - at)
-            room[:count] = data[at : at + count]
+            buffer = self.get_buffer()
+            count = min(len(buffer), len(data) - at)
+            buffer[:count] = data[at : at + count]
             self.buffer_updated(count)
             at += count
 

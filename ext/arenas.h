@@ -153,12 +153,12 @@ static usage arenas_usage(size_t most) {
  * list of free blocks is lost, so we mark it as CPython marks a new pool, and it gets a new list. */
 static int arenas_release(size_t most) {
     static size_t at;
-    size_t page = (size_t) sysconf(_SC_PAGESIZE), looks = 16 * most;
+    size_t page = (size_t) sysconf(_SC_PAGESIZE), steps = 16 * most;
     int is_done;
     /* Another interpreter may be allocating under a GIL of its own. */
     if (page >= POOL_BYTES || PyInterpreterState_Next(PyInterpreterState_Head()) != NULL) return 1;
     arenas_take();
-    for (; at < arenas_count * POOLS_EACH && most > 0 && looks > 0; at++, looks--) {
+    for (; at < arenas_count * POOLS_EACH && most > 0 && steps > 0; at++, steps--) {
         pool_head *pool = pool_at(at);
         if (pool == NULL || pool->count > 0) continue;
         pool->size_index = POOL_UNSIZED;
@@ -175,18 +175,18 @@ static int arenas_release(size_t most) {
 /* What `mallinfo2` returns, which glibc has since 2.33; the older `mallinfo` counts up to 4 GB. */
 typedef struct {
     size_t first[4], mapped_bytes, others[2], used_bytes, free_bytes, last;
-} heap_facts;
+} heap_info;
 #endif
 
 /* The usage of malloc, which holds the larger objects. Unknown figures are 0. */
 static usage heap_usage(void) {
     usage sum = {0, 0};
 #ifdef __GLIBC__
-    heap_facts (*read_facts)(void);
-    *(void **) &read_facts = dlsym(RTLD_DEFAULT, "mallinfo2");
-    if (read_facts != NULL) {
-        heap_facts facts = read_facts();
-        return (usage) {facts.used_bytes + facts.mapped_bytes, facts.free_bytes};
+    heap_info (*read_info)(void);
+    *(void **) &read_info = dlsym(RTLD_DEFAULT, "mallinfo2");
+    if (read_info != NULL) {
+        heap_info info = read_info();
+        return (usage) {info.used_bytes + info.mapped_bytes, info.free_bytes};
     }
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"

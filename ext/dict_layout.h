@@ -93,13 +93,13 @@ static inline int dict_probe_finds(const dict_table *table, Py_hash_t hash, Py_s
  * The sizes are checked first, so that a wrong guess never reads outside the table. */
 static inline int dict_matches(PyObject *dict) {
     const dict_table *table = dict_table_of(dict);
-    size_t slots = dict_slots(table), room = slots * 2 / 3, words = (size_t) dict_entry_words(table);
-    size_t bytes = offsetof(dict_table, index) + dict_index_bytes(table) + room * words * sizeof(void *);
+    size_t slots = dict_slots(table), capacity = slots * 2 / 3, words = (size_t) dict_entry_words(table);
+    size_t bytes = offsetof(dict_table, index) + dict_index_bytes(table) + capacity * words * sizeof(void *);
     Py_ssize_t next = 0, count = PyDict_Size(dict);
     PyObject *key = NULL, *value;
     Py_hash_t hash = 0;
     int is_removed;
-    if (table->refcnt != 1 || table->nentries != count || (size_t) (table->usable + count) != room
+    if (table->refcnt != 1 || table->nentries != count || (size_t) (table->usable + count) != capacity
         || dict_index_bytes(table) != slots * dict_slot_bytes(slots)
         || extra_bytes_of(dict) != (Py_ssize_t) bytes)
         return 0;

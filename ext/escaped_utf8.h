@@ -13,23 +13,23 @@
 #include "huge_pages.h"
 
 #define ESCAPED_LEAST 64 /* shorter inputs are left to Python */
-#define ESCAPED_LOOK 256 /* so are those with no invalid byte in this prefix */
+#define ESCAPED_PREFIX 256 /* so are those with no invalid byte in this prefix */
 
 static inline int escaped_follows(unsigned char byte) { return (byte & 0xC0) == 0x80; }
 
 /* The length of the valid multibyte character at `p`, or 0. */
 static inline int escaped_length(const unsigned char *p, const unsigned char *end) {
-    Py_ssize_t room = end - p;
+    Py_ssize_t available = end - p;
     unsigned char first = p[0];
-    if (first < 0xC2 || first > 0xF4 || room < 2 || !escaped_follows(p[1])) return 0;
+    if (first < 0xC2 || first > 0xF4 || available < 2 || !escaped_follows(p[1])) return 0;
     if (first < 0xE0) return 2;
-    if (room < 3 || !escaped_follows(p[2])) return 0;
+    if (available < 3 || !escaped_follows(p[2])) return 0;
     if (first < 0xF0) {
         if (first == 0xE0 && p[1] < 0xA0) return 0; /* fits into two bytes */
         if (first == 0xED && p[1] > 0x9F) return 0; /* a surrogate */
         return 3;
     }
-    if (room < 4 || !escaped_follows(p[3])) return 0;
+    if (available < 4 || !escaped_follows(p[3])) return 0;
     if (first == 0xF0 && p[1] < 0x90) return 0; /* fits into three bytes */
     if (first == 0xF4 && p[1] > 0x8F) return 0; /* beyond Unicode */
     return 4;
@@ -111,7 +111,7 @@ static inline PyObject *escaped_decode(const char *data, Py_ssize_t size) {
     Py_ssize_t length;
     Py_UCS4 all;
     int has_four;
-    if (size < ESCAPED_LEAST || !escaped_is_any(p, p + Py_MIN(size, ESCAPED_LOOK)))
+    if (size < ESCAPED_LEAST || !escaped_is_any(p, p + Py_MIN(size, ESCAPED_PREFIX)))
         return PyUnicode_DecodeUTF8(data, size, "surrogateescape");
     has_four = escaped_has_four(p, end);
     text = PyUnicode_New(size, has_four ? 0x10FFFF : 0xFFFF);

@@ -42,7 +42,7 @@ typedef struct {
     uint64_t mount;
     uint32_t memory_align, offset_align;
     uint64_t rest[12];
-} facts; /* struct statx, which older headers lack or have in part */
+} info; /* struct statx, which older headers lack or have in part */
 
 typedef struct {
     int has_file;  /* `device` and `inode` are valid */
@@ -76,7 +76,7 @@ static void direct_refuse(direct *d) {
 }
 
 /* Ask the kernel about a file, and for nothing but what `mask` names. */
-static int direct_ask(int fd, unsigned int mask, facts *found) {
+static int direct_ask(int fd, unsigned int mask, info *found) {
     memset(found, 0, sizeof *found);
     return syscall(SYS_statx, fd, "", AT_EMPTY_PATH, mask, found) == 0 &&
            (found->mask & mask) == mask;
@@ -86,7 +86,7 @@ static int direct_ask(int fd, unsigned int mask, facts *found) {
  * accept the write and silently use the cache.
  */
 static int direct_is_possible(int fd) {
-    facts found;
+    info found;
     return direct_ask(fd, ASK_ALIGNMENT, &found) && found.memory_align != 0 &&
            found.offset_align != 0 && DIRECT_BLOCK % found.memory_align == 0 &&
            DIRECT_BLOCK % found.offset_align == 0;
@@ -98,12 +98,12 @@ static int direct_is_possible(int fd) {
  * time. Otherwise writes within one clock tick share a time, and only the first dirties the
  * inode, which ext4 without a journal has to write in each sync.
  */
-static int direct_identify(int fd, facts *found) {
+static int direct_identify(int fd, info *found) {
     return direct_ask(fd, ASK_TYPE | ASK_INODE | ASK_SIZE, found) && S_ISREG(found->mode);
 }
 
 /* Reopen the file of `fd` with O_DIRECT, unless that is already done. */
-static int direct_open(direct *d, int fd, const facts *found) {
+static int direct_open(direct *d, int fd, const info *found) {
     const uint64_t device = (uint64_t)found->device_major << 32 | found->device_minor;
     char name[40];
     if (d->has_file && d->device == device && d->inode == found->inode)
@@ -119,7 +119,7 @@ static int direct_open(direct *d, int fd, const facts *found) {
     return d->fd >= 0;
 }
 
-static int direct_has_room(direct *d, size_t length) {
+static int direct_has_space(direct *d, size_t length) {
     void *bytes;
     size_t capacity = d->capacity ? d->capacity : 1 << 16;
     if (length <= d->capacity)
@@ -160,12 +160,12 @@ static int direct_stage(direct *d, int fd, const char *data, size_t length, off_
     const size_t before = (size_t)(offset - start);
     const size_t blocks = (before + length + DIRECT_BLOCK - 1) / DIRECT_BLOCK;
     const size_t total = blocks * DIRECT_BLOCK;
-    facts found;
+    info found;
     if (length == 0 || !direct_identify(fd, &found))
         return 0;
     if (start + (off_t)total > (off_t)found.size) /* it would grow by more than is written */
         return 0;
-    if (!direct_open(d, fd, &found) || !direct_has_room(d, total))
+    if (!direct_open(d, fd, &found) || !direct_has_space(d, total))
         return 0;
     if (!direct_read_before(d, fd, start, before))
         return 0;

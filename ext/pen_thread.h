@@ -1,8 +1,9 @@
 /* A thread that writes: one job at a time, without the interpreter.
  *
- * The owner puts a job into `pen` and wakes the thread; the thread carries it out, notes how it went
- * and writes to the eventfd `bell`. `mutex` guards `state`; every other field belongs to the owner
- * while the state is PEN_IDLE or PEN_DONE, and to the thread while it is PEN_JOB.
+ * The owner puts a job into `wal_writer` and wakes the thread; the thread carries it out, notes how
+ * it went and writes to the eventfd `wakeup`. `mutex` guards `state`; every other field belongs to
+ * the owner while the state is WRITER_IDLE or WRITER_DONE, and to the thread while it is
+ * WRITER_JOB.
  */
 #ifndef PYRAFT_FAST_PEN_THREAD_H
 #define PYRAFT_FAST_PEN_THREAD_H
@@ -22,7 +23,7 @@
 
 #include "pen_direct.h"
 
-enum { PEN_IDLE, PEN_JOB, PEN_DONE, PEN_ENDED };
+enum { WRITER_IDLE, WRITER_JOB, WRITER_DONE, WRITER_ENDED };
 
 typedef struct {
     pthread_mutex_t mutex;
@@ -30,7 +31,7 @@ typedef struct {
     pthread_t thread;
     int state;
     int is_stopping;
-    int bell;
+    int wakeup;
     int fusing; /* 1: this file system syncs a write with RWF_DSYNC; 0: not known; -1: no */
     int fd;          /* the job ... */
     const char *data;
@@ -41,10 +42,10 @@ typedef struct {
     uint64_t took_ns;
     int may_pass; /* synced writes may use direct I/O, because only zeros follow them */
     direct direct;
-} pen;
+} wal_writer;
 
 /* Whether the file system of `fd` is known to honour RWF_DSYNC. Others might ignore it. */
-static int pen_can_fuse(int fd) {
+static int writer_can_fuse(int fd) {
     static const unsigned long known[] = {
         0xEF53, 0x58465342, 0x9123683E, 0xF2F52010, 0x794C7630, 0x01021994,
     }; /* ext2 to ext4, xfs, btrfs, f2fs, overlayfs (the one below does it), tmpfs */
@@ -57,19 +58,19 @@ static int pen_can_fuse(int fd) {
     return 0;
 }
 
-static int pen_fuses(pen *p, int fd) {
+static int writer_fuses(wal_writer *p, int fd) {
     if (p->fusing == 0)
-        p->fusing = pen_can_fuse(fd) ? 1 : -1; /* all files of a log lie in one folder */
+        p->fusing = writer_can_fuse(fd) ? 1 : -1; /* all files of a log lie in one folder */
     return p->fusing > 0;
 }
 
 /* One write, and with `is_synced` what it wrote is durable. */
-static ssize_t pen_write_once(pen *p, const char *data, size_t length, off_t offset) {
+static ssize_t writer_write_once(wal_writer *p, const char *data, size_t length, off_t offset) {
     struct iovec part = {(void *)data, length};
     ssize_t count;
     if (!p->is_synced)
         return pwrite(p->fd, data, length, offset);
-    if (pen_fuses(p, p->fd)) {
+    if (writer_fuses(p, p->fd)) {
         count = pwritev2(p->fd, &part, 1, offset, RWF_DSYNC);
         if (count >= 0 || (errno != EOPNOTSUPP && errno != ENOSYS))
             return count;
@@ -82,14 +83,14 @@ static ssize_t pen_write_once(pen *p, const char *data, size_t length, off_t off
 }
 
 /* Prepare a direct write. Returns 0 if that is not possible. */
-static int pen_stage(pen *p) {
-    return p->may_pass && p->is_synced && pen_fuses(p, p->fd) &&
+static int writer_stage(wal_writer *p) {
+    return p->may_pass && p->is_synced && writer_fuses(p, p->fd) &&
            direct_stage(&p->direct, p->fd, p->data, p->length, p->offset);
 }
 
-static int pen_write_all(pen *p) {
+static int writer_write_all(wal_writer *p) {
     size_t done = 0;
-    if (pen_stage(p)) {
+    if (writer_stage(p)) {
         int error = direct_write(&p->direct);
         if (!direct_is_unable(error))
             return error;
@@ -97,7 +98,7 @@ static int pen_write_all(pen *p) {
     }
     direct_forget(&p->direct);
     while (done < p->length) {
-        ssize_t count = pen_write_once(p, p->data + done, p->length - done, p->offset + (off_t)done);
+        ssize_t count = writer_write_once(p, p->data + done, p->length - done, p->offset + (off_t)done);
         if (count < 0 && errno == EINTR)
             continue;
         if (count < 0)
@@ -109,49 +110,49 @@ static int pen_write_all(pen *p) {
     return 0;
 }
 
-static uint64_t pen_now_ns(void) {
+static uint64_t writer_now_ns(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-static void *pen_run(void *argument) {
-    pen *p = argument;
+static void *writer_run(void *argument) {
+    wal_writer *p = argument;
     const uint64_t one = 1;
     pthread_mutex_lock(&p->mutex);
     for (;;) {
-        while (p->state != PEN_JOB && !p->is_stopping)
+        while (p->state != WRITER_JOB && !p->is_stopping)
             pthread_cond_wait(&p->changed, &p->mutex);
-        if (p->state != PEN_JOB)
+        if (p->state != WRITER_JOB)
             break;
         pthread_mutex_unlock(&p->mutex);
-        uint64_t begun = pen_now_ns();
-        int error = pen_write_all(p);
-        p->took_ns = pen_now_ns() - begun;
+        uint64_t begun = writer_now_ns();
+        int error = writer_write_all(p);
+        p->took_ns = writer_now_ns() - begun;
         p->error = error;
         pthread_mutex_lock(&p->mutex);
-        p->state = PEN_DONE;
+        p->state = WRITER_DONE;
         pthread_cond_broadcast(&p->changed);
         pthread_mutex_unlock(&p->mutex);
-        while (write(p->bell, &one, sizeof one) < 0 && errno == EINTR)
+        while (write(p->wakeup, &one, sizeof one) < 0 && errno == EINTR)
             ;
         pthread_mutex_lock(&p->mutex);
     }
-    p->state = PEN_ENDED;
+    p->state = WRITER_ENDED;
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->mutex);
     return NULL;
 }
 
-/* A started pen, or NULL with errno. Signals are left to the other threads. */
-static pen *pen_start(int bell, int may_pass) {
-    pen *p = calloc(1, sizeof *p);
+/* A started WAL writer, or NULL with errno. Signals are left to the other threads. */
+static wal_writer *writer_start(int wakeup, int may_pass) {
+    wal_writer *p = calloc(1, sizeof *p);
     pthread_condattr_t attributes;
     sigset_t all, before;
     int error;
     if (p == NULL)
         return NULL;
-    p->bell = bell;
+    p->wakeup = wakeup;
     p->may_pass = may_pass;
     direct_begin(&p->direct);
     pthread_mutex_init(&p->mutex, NULL);
@@ -161,7 +162,7 @@ static pen *pen_start(int bell, int may_pass) {
     pthread_condattr_destroy(&attributes);
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    error = pthread_create(&p->thread, NULL, pen_run, p);
+    error = pthread_create(&p->thread, NULL, writer_run, p);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error != 0) {
         free(p);
@@ -173,34 +174,34 @@ static pen *pen_start(int bell, int may_pass) {
 }
 
 /* Hand over a job; the bytes must stay until it is done. */
-static void pen_begin(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
+static void writer_begin(wal_writer *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
     pthread_mutex_lock(&p->mutex);
     p->fd = fd;
     p->data = data;
     p->length = length;
     p->offset = offset;
     p->is_synced = is_synced;
-    p->state = PEN_JOB;
+    p->state = WRITER_JOB;
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->mutex);
 }
 
-/* Run a job on the calling thread, and leave the state PEN_DONE. */
-static void pen_do(pen *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
-    uint64_t begun = pen_now_ns();
+/* Run a job on the calling thread, and leave the state WRITER_DONE. */
+static void writer_do(wal_writer *p, int fd, const char *data, size_t length, off_t offset, int is_synced) {
+    uint64_t begun = writer_now_ns();
     p->fd = fd;
     p->data = data;
     p->length = length;
     p->offset = offset;
     p->is_synced = is_synced;
-    p->error = pen_write_all(p);
-    p->took_ns = pen_now_ns() - begun;
+    p->error = writer_write_all(p);
+    p->took_ns = writer_now_ns() - begun;
     pthread_mutex_lock(&p->mutex);
-    p->state = PEN_DONE;
+    p->state = WRITER_DONE;
     pthread_mutex_unlock(&p->mutex);
 }
 
-static int pen_state(pen *p) {
+static int writer_state(wal_writer *p) {
     pthread_mutex_lock(&p->mutex);
     int state = p->state;
     pthread_mutex_unlock(&p->mutex);
@@ -208,23 +209,23 @@ static int pen_state(pen *p) {
 }
 
 /* The job is reported: another one may come. */
-static void pen_settle(pen *p) {
+static void writer_settle(wal_writer *p) {
     pthread_mutex_lock(&p->mutex);
-    if (p->state == PEN_DONE)
-        p->state = PEN_IDLE;
+    if (p->state == WRITER_DONE)
+        p->state = WRITER_IDLE;
     pthread_mutex_unlock(&p->mutex);
 }
 
 /* Wait until no job is running or, with `ended`, the thread has exited. 0 on a timeout. */
-static int pen_wait(pen *p, double seconds, int ended) {
+static int writer_wait(wal_writer *p, double seconds, int ended) {
     struct timespec until;
     int is_over;
-    uint64_t end = pen_now_ns() + (seconds > 0 ? (uint64_t)(seconds * 1e9) : 0);
+    uint64_t end = writer_now_ns() + (seconds > 0 ? (uint64_t)(seconds * 1e9) : 0);
     until.tv_sec = (time_t)(end / 1000000000u);
     until.tv_nsec = (long)(end % 1000000000u);
     pthread_mutex_lock(&p->mutex);
     for (;;) {
-        is_over = ended ? p->state == PEN_ENDED : p->state != PEN_JOB;
+        is_over = ended ? p->state == WRITER_ENDED : p->state != WRITER_JOB;
         if (is_over || pthread_cond_timedwait(&p->changed, &p->mutex, &until) == ETIMEDOUT)
             break;
     }
@@ -233,16 +234,16 @@ static int pen_wait(pen *p, double seconds, int ended) {
 }
 
 /* Stop the thread after its current job. Returns 0 on a timeout. */
-static int pen_stop(pen *p, double seconds) {
-    uint64_t begun = pen_now_ns();
-    if (!pen_wait(p, seconds, 0))
+static int writer_stop(wal_writer *p, double seconds) {
+    uint64_t begun = writer_now_ns();
+    if (!writer_wait(p, seconds, 0))
         return 0;
-    seconds -= (double)(pen_now_ns() - begun) / 1e9;
+    seconds -= (double)(writer_now_ns() - begun) / 1e9;
     pthread_mutex_lock(&p->mutex);
     p->is_stopping = 1;
     pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->mutex);
-    return pen_wait(p, seconds, 1);
+    return writer_wait(p, seconds, 1);
 }
 
 #endif

@@ -1,6 +1,6 @@
 /* The ring's control page, and the atomic operations on it.
  *
- * Each side writes its own words and reads the other's. The writer owns `head` and `heard`
+ * Each side writes its own words and reads the other's. The writer owns `head` and `received`
  * (which is about the pipe), and the reader owns `tail`. Data are written before a release store
  * of the position, and read after an acquire load. The two flags follow the store-buffer
  * pattern:
@@ -46,7 +46,7 @@ typedef struct {
     uint64_t turn; /* the notice's sequence number; odd during a write */
     uint64_t notice[3];
     char gap5[128 - 32];
-    uint64_t heard; /* bytes that the writer has read from its pipe, since the beginning */
+    uint64_t received; /* bytes that the writer has read from its pipe, since the beginning */
     char gap6[128 - 8];
 } ring_control;
 
@@ -54,7 +54,7 @@ _Static_assert(offsetof(ring_control, head) == 128, "layout of the control page"
 _Static_assert(offsetof(ring_control, tail) == 256, "layout of the control page");
 _Static_assert(offsetof(ring_control, reader_sleeps) == 384, "layout of the control page");
 _Static_assert(offsetof(ring_control, writer_waits) == 512, "layout of the control page");
-_Static_assert(offsetof(ring_control, heard) == 768, "layout of the control page");
+_Static_assert(offsetof(ring_control, received) == 768, "layout of the control page");
 _Static_assert(__atomic_always_lock_free(8, 0), "64-bit atomics must not take locks");
 
 static uint64_t ring_forks; /* forks since the module was loaded */

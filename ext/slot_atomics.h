@@ -1,11 +1,11 @@
-/* A slot's control page. Its state says who owns the data area:
+/* A mailbox's control page. Its state says who owns the data area:
  *
  *     EMPTY   the producer, which may store a batch
  *     FULL    neither side: the first to claim it may add to the batch or take it
  *     ADDING  the producer, for the duration of a copy
  *     TAKING  the consumer, for the duration of a copy
  *
- * A consumer that finds nothing sets `asked` and checks again. A producer makes the slot FULL
+ * A consumer that finds nothing sets `asked` and checks again. A producer makes the mailbox FULL
  * and then checks `asked`. With a full fence in both sequences, at least one side sees the
  * other's store, so no batch goes unnoticed. A consumer that will check again anyway does not
  * ask.
@@ -29,40 +29,40 @@ typedef struct {
     uint64_t count;  /* commands */
     uint64_t length; /* bytes of them */
     char gap1[128 - 40];
-} slot_control;
+} mailbox_control;
 
-_Static_assert(offsetof(slot_control, state) == 128, "layout of the control page");
+_Static_assert(offsetof(mailbox_control, state) == 128, "layout of the control page");
 _Static_assert(__atomic_always_lock_free(4, 0), "32-bit atomics must not take locks");
 
 /* A single load, so that a value cannot change after it was checked. */
-static inline uint64_t slot_load_once(const uint64_t *word) {
+static inline uint64_t mailbox_load_once(const uint64_t *word) {
     return __atomic_load_n(word, __ATOMIC_RELAXED);
 }
 
-static inline uint32_t slot_state(const slot_control *control) {
+static inline uint32_t mailbox_state(const mailbox_control *control) {
     return __atomic_load_n(&control->state, __ATOMIC_ACQUIRE);
 }
 
-/* Try to claim a FULL slot. On success, the other side's earlier writes are visible. */
-static inline int slot_claim(slot_control *control, uint32_t claimed) {
+/* Try to claim a FULL mailbox. On success, the other side's earlier writes are visible. */
+static inline int mailbox_claim(mailbox_control *control, uint32_t claimed) {
     uint32_t full = SLOT_FULL;
     return __atomic_compare_exchange_n(
         &control->state, &full, claimed, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST);
 }
 
-/* Release the slot, publishing all earlier writes. */
-static inline void slot_leave(slot_control *control, uint32_t state) {
+/* Release the mailbox, publishing all earlier writes. */
+static inline void mailbox_leave(mailbox_control *control, uint32_t state) {
     __atomic_store_n(&control->state, state, __ATOMIC_SEQ_CST);
     __atomic_thread_fence(__ATOMIC_SEQ_CST);
 }
 
-static inline void slot_ask(slot_control *control) {
+static inline void mailbox_ask(mailbox_control *control) {
     __atomic_store_n(&control->asked, 1, __ATOMIC_SEQ_CST);
     __atomic_thread_fence(__ATOMIC_SEQ_CST);
 }
 
 /* Return and clear the `asked` flag. */
-static inline int slot_take_asked(slot_control *control) {
+static inline int mailbox_take_asked(mailbox_control *control) {
     return __atomic_load_n(&control->asked, __ATOMIC_SEQ_CST) &&
            __atomic_exchange_n(&control->asked, 0, __ATOMIC_SEQ_CST);
 }

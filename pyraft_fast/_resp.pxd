@@ -7,11 +7,11 @@ cdef class _Block:
     """Memory for received bytes. The buffer protocol exposes the part from `free` on."""
 
     cdef char* data
-    cdef Py_ssize_t room
+    cdef Py_ssize_t capacity
     cdef Py_ssize_t free
     cdef int views
 
-    cdef int grow(self, Py_ssize_t room) except -1
+    cdef int grow(self, Py_ssize_t capacity) except -1
 
 
 cdef class _Inbox:
@@ -19,7 +19,7 @@ cdef class _Inbox:
 
     cdef _Block block
     cdef char* data  # of the block
-    cdef Py_ssize_t room
+    cdef Py_ssize_t capacity
     cdef Py_ssize_t start
     cdef Py_ssize_t end
     cdef Py_ssize_t scanned  # bytes after `start` already searched for a line end
@@ -31,7 +31,7 @@ cdef class _Inbox:
     cdef readonly str failure  # text of the error, once there is one
 
     cpdef feed(self, data)
-    cdef int make_room(self, Py_ssize_t size) except -1
+    cdef int ensure_space(self, Py_ssize_t size) except -1
     cdef int enter(self) except -1
     cdef void tidy(self) noexcept
     cdef int fail(self, str text) except -2

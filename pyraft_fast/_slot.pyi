@@ -4,15 +4,15 @@ from typing import Final, final
 
 NOT_ADDED: Final[int]
 ADDED: Final[int]
-ADDED_TELL: Final[int]
+ADDED_WAKE: Final[int]
 
 @final
-class Slot:
+class Mailbox:
     def __init__(self, *args: object, **kwargs: object) -> None: ...  # raises TypeError
     @staticmethod
-    def create(size: int = ...) -> Slot: ...
+    def create(size: int = ...) -> Mailbox: ...
     @staticmethod
-    def attach(fd: int, /) -> Slot: ...
+    def attach(fd: int, /) -> Mailbox: ...
     @property
     def fd(self) -> int: ...
     @property

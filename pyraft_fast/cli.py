@@ -85,10 +85,10 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
 
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
-    from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser, join_lists
+    from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser, join_lists
     from pyraft_fast.raft import node_of, parse_default_args
 
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast",
         usage=USAGE,
         description=DESCRIPTION,
@@ -116,10 +116,10 @@ def run_node(argv: Sequence[str]) -> int:
 
 def dump_files(argv: Sequence[str]) -> int:
     """Print a node's files, one record per line."""
-    from pyraft_fast.flags import Parser
+    from pyraft_fast.flags import FlagParser
     from pyraft_fast.storage.dump import lines
 
-    parser = Parser(prog="pyraft-fast dump", description=dump_files.__doc__)
+    parser = FlagParser(prog="pyraft-fast dump", description=dump_files.__doc__)
     parser.add_argument("file", nargs="+", help="a raft_*.log or raft_*.dat file")
     for name in parser.parse_args(argv).file:
         for line in lines(name):

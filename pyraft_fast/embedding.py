@@ -18,11 +18,11 @@ from types import TracebackType
 from typing import Final, NoReturn, TypeVar
 
 from pyraft_fast.future import Future, in_thread
-from pyraft_fast.life import Life
-from pyraft_fast.serving.process.signals import LOOK_SECONDS, looking, on_signals
+from pyraft_fast.life import Lifecycle
+from pyraft_fast.serving.process.signals import POLL_SECONDS, on_signals, polling
 
 ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python already turns SIGINT into an exception
-SelfT = TypeVar("SelfT", bound="Embedded")
+SelfT = TypeVar("SelfT", bound="NodeContextManager")
 
 
 @dataclasses.dataclass(slots=True)
@@ -36,7 +36,7 @@ class _WithBlock:
     is_signalled: bool = False  # a signal has asked the block to exit
 
 
-class Embedded(Life):
+class NodeContextManager(Lifecycle):
     """The context manager methods of a node."""
 
     def __init__(self) -> None:
@@ -69,14 +69,14 @@ class Embedded(Life):
 
     async def __aenter__(self: SelfT) -> SelfT:
         """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
-        loop = self._keeper.loop = asyncio.get_running_loop()
+        loop = self._supervisor.loop = asyncio.get_running_loop()
         self._with_block.coroutine = asyncio.current_task()
         self._with_block.is_signalled = False
 
         def end() -> None:
             loop.call_soon_threadsafe(self._interrupt_with_block)
 
-        self._with_block.signals.enter_context(looking(loop))
+        self._with_block.signals.enter_context(polling(loop))
         self._with_block.signals.enter_context(on_signals(end, ENDING))
         starting = self._with_block.starting = in_thread(
             self._start_and_wait, f"pyraft-start-{self.nid}"
@@ -105,7 +105,7 @@ class Embedded(Life):
                 if not self._with_block.is_signalled:
                     raise
             finally:
-                self._keeper.loop = self._with_block.coroutine = None
+                self._supervisor.loop = self._with_block.coroutine = None
         if self._with_block.is_signalled and is_cancelled:
             raise SystemExit(self._exit.status) from None
 
@@ -117,7 +117,7 @@ class Embedded(Life):
             ):  # start() would overlook an earlier shutdown()
                 self.shutdown()
             with contextlib.suppress(Exception):
-                self._with_block.starting.get(LOOK_SECONDS)
+                self._with_block.starting.get(POLL_SECONDS)
         if self.engine.running or not self._stopped.is_set():
             self.shutdown()
         self.join()
@@ -145,7 +145,7 @@ class Embedded(Life):
         loop = asyncio.get_running_loop()
         self._with_block.is_waiting = True
         try:
-            with looking(loop), on_signals(self.shutdown, in_asyncio=True):
+            with polling(loop), on_signals(self.shutdown, in_asyncio=True):
                 await in_thread(self.join, f"pyraft-join-{self.nid}")
         finally:
             self._with_block.is_waiting = False

@@ -54,7 +54,7 @@ def join_lists(argv: Iterable[str]) -> list[str]:
     return words
 
 
-class Parser(argparse.ArgumentParser):
+class FlagParser(argparse.ArgumentParser):
     """Reports errors without the usage. `advice` tells what to do instead of an unknown flag."""
 
     def __init__(self, *args: Any, advice: Mapping[str, str] | None = None, **named: Any) -> None:

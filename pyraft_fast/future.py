@@ -37,7 +37,7 @@ else:  # asyncio goes by the methods, and an abstract base class would slow down
         __slots__ = ()
 
 
-class Pending(_Coroutine[R_co]):
+class AwaitableCall(_Coroutine[R_co]):
     """An awaitable that asyncio also takes for a coroutine, as in `create_task`.
 
     Unlike a coroutine it is under way from the start, and any number of tasks may wait for it.
@@ -96,7 +96,7 @@ def _current_task() -> object:
         return None
 
 
-class Future(Pending[Any]):
+class Future(AwaitableCall[Any]):
     """An answer that another thread sets once.
 
     As in pyraft, `cmd` holds the command's words and `worker_offset` selects its handler table. If
@@ -276,9 +276,10 @@ class Future(Pending[Any]):
         self._pause_changed()
 
     def _pause_changed(self) -> None:
-        source, told = self._source, None
-        while source is not None and told != self.is_paused:  # another thread may change it again
-            told = source.is_paused = self.is_paused
+        source, forwarded = self._source, None
+        # Another thread may change it again.
+        while source is not None and forwarded != self.is_paused:
+            forwarded = source.is_paused = self.is_paused
             source._pause_changed()
 
     def _call(self, callback: Callable[[Future], object]) -> None:
@@ -297,19 +298,19 @@ class Future(Pending[Any]):
                 if not waiter.done():
                     waiter.set_result(None)
 
-            def tell(_: Future) -> None:
+            def forward(_: Future) -> None:
                 try:
                     loop.call_soon_threadsafe(wake)
                 except RuntimeError:  # the waiting loop is closed
                     return
 
             try:
-                if self._join(self._callbacks, tell):
+                if self._join(self._callbacks, forward):
                     yield from waiter
             except GeneratorExit:  # the collector may run here while this thread has the lock
                 raise
             except BaseException:
-                self._leave(self._callbacks, tell)
+                self._leave(self._callbacks, forward)
                 self._give_up()
                 raise
         return self.get(0)
@@ -319,7 +320,7 @@ class Future(Pending[Any]):
         return f"Future({self.cmd!r}: {shown})"
 
 
-class Answered(Future):
+class CompletedFuture(Future):
     """The answer of a command that has run in its caller's thread.
 
     With `gives_way`, awaiting it lets the event loop run other tasks first.

@@ -1,4 +1,4 @@
-"""The life cycle of a node: starting, stopping, exit status and logging.
+"""The lifecycle of a node: starting, stopping, exit status and logging.
 
 `embedding` builds the context managers on top of `start` and `shutdown`.
 """
@@ -18,15 +18,15 @@ from pyraft_fast.link.native import check_host, join_thread, start_apart, start_
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.purity.handlers import HandlerReview
-from pyraft_fast.relay.sharing import Sharing
+from pyraft_fast.relay.sharing import SharedNode
 from pyraft_fast.serving.process import forks, startup
 from pyraft_fast.serving.process.ending import stop_with_program
 from pyraft_fast.serving.process.engine import Engine
-from pyraft_fast.serving.process.exits import Exit, is_heard, say
+from pyraft_fast.serving.process.exits import Exit, has_log_handler, print_error
 from pyraft_fast.serving.process.signals import on_signals, wait_for_end
 from pyraft_fast.serving.replica.roles import LETTERS
 from pyraft_fast.settings import Settings
-from pyraft_fast.tasks.keeper import Keeper
+from pyraft_fast.tasks.keeper import TaskSupervisor
 from pyraft_fast.tasks.services import Services
 from pyraft_fast.worker.data.view import DataView
 from pyraft_fast.worker.worker import Worker
@@ -39,7 +39,7 @@ JOIN_SECONDS: Final = 2.0  # how long to wait for a stopping worker's threads
 HTTP_BACKLOG: Final = 64
 READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
 # Delay before the first "not ready" warning, and later ones.
-READY_SAID_SECONDS: Final = (5.0, 30.0)
+READY_WARN_SECONDS: Final = (5.0, 30.0)
 
 
 class _OpenProperty(Generic[T]):
@@ -57,7 +57,7 @@ class _OpenProperty(Generic[T]):
 class _Run:
     """The state of one run of a node. It is one object because nodes need few attributes."""
 
-    sharing: Sharing | None = None
+    sharing: SharedNode | None = None
     has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
     with_program: threading.Thread | None = None  # stops the node when the program exits
     services: Services = dataclasses.field(default_factory=Services)
@@ -65,7 +65,7 @@ class _Run:
     is_for_all: bool = False  # the other processes of this server must not take the node over
 
 
-class Life(DataView):
+class Lifecycle(DataView):
     """The methods of a node that start and stop it."""
 
     is_shared = False
@@ -78,7 +78,7 @@ class Life(DataView):
     data_lock: threading.RLock
     settings: Settings
     _feed: Feed  # publishes changes to machines
-    _keeper: Keeper  # runs the leader tasks
+    _supervisor: TaskSupervisor  # runs the leader tasks
 
     def __init__(self) -> None:
         super().__init__()
@@ -156,7 +156,7 @@ class Life(DataView):
         for offset, worker in self.worker_map.items():
             self._review.watch(offset, worker)
         is_shared = self.is_shared and self.engine.uses_folder
-        run = self._this_run = _Run(Sharing(self, self._serve) if is_shared else None)
+        run = self._this_run = _Run(SharedNode(self, self._serve) if is_shared else None)
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
@@ -198,7 +198,7 @@ class Life(DataView):
         except Exception:
             self.shutdown()
             raise
-        self._keeper.start()
+        self._supervisor.start()
 
     def _start_web(self) -> None:
         """Serve `--http`. This comes first, so that probes can see that the node is starting."""
@@ -231,7 +231,7 @@ class Life(DataView):
         and TimeoutError after `seconds`.
         """
         began = time.monotonic()
-        first, again = READY_SAID_SECONDS
+        first, again = READY_WARN_SECONDS
         warn_at = began + first
         while not self.shutdown_flag:
             try:
@@ -262,7 +262,7 @@ class Life(DataView):
     def _shut_down(self) -> None:
         run = self._this_run
         sharing = run.sharing
-        log = self.log_debug if sharing is not None and sharing.is_guest else self.log_info
+        log = self.log_debug if sharing is not None and sharing.is_relay_client else self.log_info
         log("stopping")
         try:
             if sharing is not None:
@@ -270,7 +270,7 @@ class Life(DataView):
                     self.engine.stop()  # it may have a long way to go
                     run.has_started.wait()
                 sharing.stop_takeover()
-            self._keeper.stop()
+            self._supervisor.stop()
             run.services.stop()
             if sharing is not None:
                 sharing.withdraw()
@@ -330,10 +330,10 @@ class Life(DataView):
 
     def fail(self, text: str, status: int) -> None:
         """Stop this node because it cannot go on; see `exit_status` and `exit_reason`."""
-        if is_heard(self.logger, logging.ERROR):
+        if has_log_handler(self.logger, logging.ERROR):
             self.log_error(f"this node stops: {text}")
         else:
-            say(f"pyraft-fast: node {self.nid} stops: {text}")
+            print_error(f"pyraft-fast: node {self.nid} stops: {text}")
         self._exit.fail(status, text)
         self.shutdown()
 

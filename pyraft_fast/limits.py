@@ -13,7 +13,7 @@ ARGC_MAX: Final = 1024 * KIB
 INLINE_BYTES_MAX: Final = 64 * KIB
 COMMAND_BYTES_MAX: Final = 64 * MIB  # all words of one command together
 VALUE_BYTES_MAX: Final = 256 * MIB  # all strings of one value in Redis' serialization format
-GLOB_LOOKS_MAX: Final = 128 * MIB  # matching steps of a pattern, beyond a linear allowance
+GLOB_STEPS_MAX: Final = 128 * MIB  # matching steps of a pattern, beyond a linear allowance
 NESTING_MAX: Final = 32  # lists and dicts inside one value, or replies inside replies
 
 # Scripts
@@ -45,7 +45,7 @@ SUBSCRIPTIONS_MAX: Final = 100_000  # per connection
 HELD_MESSAGES_MAX: Final = 100_000  # held while subscribing; more closes the connection
 TRACKED_BYTES_MAX: Final = 128 * MIB  # the tracking table; beyond this, old keys are invalidated
 TRACKED_PREFIXES_MAX: Final = 256  # per client
-PATTERN_LOOKS_MAX: Final = MIB  # like GLOB_LOOKS_MAX, per subscription and message
+PATTERN_STEPS_MAX: Final = MIB  # like GLOB_STEPS_MAX, per subscription and message
 REPLY_BYTES_MAX: Final = 254 * MIB  # one reply: OUTPUT_BYTES_MAX - 2 * OUTPUT_BYTES_PAUSE
 PIPELINE_COMMANDS_MAX: Final = 10_000  # unanswered commands of one connection before it is paused
 CALLS_MAX: Final = 100_000  # unanswered in-process commands; as many more may be queued
@@ -98,7 +98,7 @@ SNAPSHOT_ENTRIES_MAX: Final = 1 * MIB  # entries since the last snapshot before 
 
 # Ring and pipe between the two processes
 RING_BYTES: Final = 8 * MIB
-SLOT_BYTES: Final = 256 * KIB  # larger batches go through the pipe
+MAILBOX_BYTES: Final = 256 * KIB  # larger batches go through the pipe
 PIPE_FRAME_BYTES_MAX: Final = 96 * MIB
 
 # Peers

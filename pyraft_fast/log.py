@@ -19,7 +19,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import LOG_ITEMS_MAX
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OS_DISK
-from pyraft_fast.storage.groups import Broken, parse_group
+from pyraft_fast.storage.groups import BrokenGroup, parse_group
 from pyraft_fast.storage.segments import Segment, find_segments, read_segment
 
 
@@ -61,7 +61,7 @@ class LogFile:
         data = read_segment(OS_DISK, self.segment)
         offset = self.segment.begin
         while (group := parse_group(data, self.segment.head, offset)) is not None:
-            if isinstance(group, Broken):  # partly written or damaged; `dump` tells which
+            if isinstance(group, BrokenGroup):  # partly written or damaged; `dump` tells which
                 return
             for at, head in group.records:
                 if head.kind != KIND_COMMANDS:

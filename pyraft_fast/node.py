@@ -19,9 +19,9 @@ from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from pyraft_fast.address import parse_address
-from pyraft_fast.client.retrying import Retrier, Retrying
+from pyraft_fast.client.retrying import Retrier, RetryingCalls
 from pyraft_fast.client.rules import TIMEOUT_SECONDS
-from pyraft_fast.embedding import Embedded
+from pyraft_fast.embedding import NodeContextManager
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
@@ -30,14 +30,14 @@ from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Position, read_position
 from pyraft_fast.machines.following import Changes, Condition, until
 from pyraft_fast.machines.machine import Machine
-from pyraft_fast.machines.ordered import Ordered
+from pyraft_fast.machines.ordered import OrderedSender
 from pyraft_fast.peer import Peer
 from pyraft_fast.read_level import ReadLevel, parse_level
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.exposed import refuse_stranger
 from pyraft_fast.serving.process.restoring import import_snapshot
 from pyraft_fast.settings import Settings
-from pyraft_fast.tasks.keeper import Keeper
+from pyraft_fast.tasks.keeper import TaskSupervisor
 from pyraft_fast.tasks.lease import Lease
 from pyraft_fast.worker.acl.catalogue import Catalogue
 from pyraft_fast.worker.acl.login import Login
@@ -78,7 +78,7 @@ def _add_zookeeper(settings: Settings, port: int) -> None:
     settings.services = [*settings.services, server]
 
 
-class RaftNode(Embedded):
+class RaftNode(NodeContextManager):
     """One member of a replicated state machine.
 
     `nid` names the node (1 to 128 printable bytes). `addr` is the "ip:port" at which others reach
@@ -115,10 +115,10 @@ class RaftNode(Embedded):
         self._feed = self.machines.feed
         self._feed.cluster = lambda: self.engine.cluster()
         self._retrier = Retrier(self)
-        self._keeper = Keeper(self, self.engine.submit, settings.leader_tasks)
-        if self._keeper:
+        self._supervisor = TaskSupervisor(self, self.engine.submit, settings.leader_tasks)
+        if self._supervisor:
             self.machines.add(Lease)
-            self.engine.on_event = self._keeper.look
+            self.engine.on_event = self._supervisor.wake
 
     # State
 
@@ -149,17 +149,17 @@ class RaftNode(Embedded):
 
     def get_peers(self) -> dict[str, Peer]:
         """The other members by id. The information may be up to a second old."""
-        facts = self.engine.facts()
+        info = self.engine.info()
         found: dict[str, Peer] = {}
-        for member in facts.get("members", []):
+        for member in info.get("members", []):
             nid = str(member["nid"])
             if nid == self.nid:
                 continue
             found[nid] = Peer(
                 nid,
                 str(member["addr"]),
-                state="l" if nid == facts.get("leader_nid") else "f",
-                term=int(facts.get("term", 0)),
+                state="l" if nid == info.get("leader_nid") else "f",
+                term=int(info.get("term", 0)),
                 index=int(member.get("match", 0)),
             )
         return found
@@ -171,7 +171,7 @@ class RaftNode(Embedded):
         """
         if self.state != "l":
             return None
-        members = self.engine.facts().get("members", [])
+        members = self.engine.info().get("members", [])
         waits = [int(member.get("contact_ms", 0)) for member in members]
         return max([0, *waits]) / 1000
 
@@ -212,20 +212,20 @@ class RaftNode(Embedded):
             calls = self._machine_calls[level] = MachineCalls(lambda kind: self._find(kind), ask)
         return calls
 
-    def retrying(self, timeout: float = TIMEOUT_SECONDS) -> Retrying:
+    def retrying(self, timeout: float = TIMEOUT_SECONDS) -> RetryingCalls:
         """Calls that outlast a failover: `await node.retrying(5)[Orders].add("a", "pen", 3)`.
 
         They are retried for `timeout` seconds, as a client's are, and a write takes effect once.
         """
-        return Retrying(self._find, self._ask_retrying, timeout)
+        return RetryingCalls(self._find, self._ask_retrying, timeout)
 
-    def ordered(self) -> Ordered:
+    def ordered(self) -> OrderedSender:
         """Calls that run in the order in which you make them, even if you await none of them.
 
         With `calls = node.ordered()`, `calls[Orders].ship("a")` runs after an earlier
         `calls[Orders].add("a", "pen", 3)`, and not at all if the cluster fails that call.
         """
-        return Ordered(self._find, self._ask)
+        return OrderedSender(self._find, self._ask)
 
     # Routes hold on to these three, and a test cluster may replace what they use later.
 
@@ -330,7 +330,7 @@ class RaftNode(Embedded):
         return self.engine.transfer(nid)
 
     def request_status(self) -> Future:
-        """Fetch the current consensus state as a dict. `info_facts` may be a second old."""
+        """Fetch the current consensus state as a dict. `info_fields` may be a second old."""
         return self.engine.status()
 
     def request_snapshot(self) -> Future:
@@ -420,11 +420,11 @@ class RaftNode(Embedded):
         until = last + 1 if end is None else min(end, last + 1)
         return read_later(self.settings.folder, self.nid, start or 0, until)
 
-    # Settings and facts, for CONFIG and INFO
+    # Settings and status, for CONFIG and INFO
 
-    def info_facts(self) -> dict[str, Any]:
-        """The facts that INFO shows."""
-        return self.engine.facts()
+    def info_fields(self) -> dict[str, Any]:
+        """The fields that INFO shows."""
+        return self.engine.info()
 
     def reset_stats(self) -> None:
         """Zero the counters that INFO shows."""

@@ -44,7 +44,7 @@ from pyraft_fast.common import (
 from pyraft_fast.configuration import directives
 from pyraft_fast.deferred import DeferredNode
 from pyraft_fast.errors import ConfigError, printable
-from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, Parser
+from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
 from pyraft_fast.limits import MIB
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
@@ -409,7 +409,7 @@ def make_default_node(
     node, and a missing variable is an error only when the node starts.
     """
     if parser is None:
-        parser = Parser(
+        parser = FlagParser(
             prog=variable,
             usage="%(prog)s -a IP:PORT [-i ID] [-e LIST] [--dir FOLDER] [FLAG ...]",
             description="A node of a replicated Redis-like store.",

@@ -20,7 +20,7 @@ from pyraft_fast.address import check_nid, parse_address
 from pyraft_fast.consensus import rescue
 from pyraft_fast.consensus.rescue import Survivor
 from pyraft_fast.errors import ConfigError, StartError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.limits import GROUPS_MAX
 from pyraft_fast.sharding.launcher import folder_of
 from pyraft_fast.sharding.siblings import PORT_STEP, shifted
@@ -114,7 +114,7 @@ def _recover(
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast recover",
         description=DESCRIPTION,
         epilog=EPILOG,
@@ -178,7 +178,7 @@ def report(survivor: Survivor, addr: str) -> str:
         f"  committed        up to index {survivor.commit}, as far as this node was told",
         f"  snapshot         {'none' if snapshot is None else os.path.basename(snapshot.path)}",
     ]
-    lines += [f"  note             {note}" for note in survivor.notes]
+    lines += [f"  note             {note}" for note in survivor.warnings]
     lines += ["", "THIS MAKES A NEW CLUSTER OF THIS NODE ALONE, AND MAY LOSE WRITES:"]
     lines += _warnings(survivor)
     if survivor.others:

@@ -838,7 +838,7 @@ class Settings:
         return self.cluster_secret is not None or self.cluster_secret_file is not None
 
     @property
-    def has_door(self) -> bool:
+    def has_peer_auth(self) -> bool:
         """Whether nodes authenticate at all, with a secret or with TLS."""
         return self.has_secret or self.tls_cluster
 

@@ -11,7 +11,7 @@ from typing import Any, Final, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import RaftException
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.moving.backup import fetch, write_file
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
@@ -19,8 +19,8 @@ from pyraft_fast.moving.connecting import (
     client_options,
     explained,
 )
-from pyraft_fast.moving.progress import Progress
-from pyraft_fast.replay.program import Program
+from pyraft_fast.moving.progress import ProgressLine
+from pyraft_fast.replay.program import ReplayProgram
 
 DESCRIPTION: Final = """\
 Show the versions that a running cluster has and those that its nodes could run. With --program,
@@ -41,12 +41,12 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-versions-") as folder:
         path = os.path.join(folder, "backup")
         client = Client(args.address, **client_options(args))
-        with explained(), Progress(err) as progress, client:
+        with explained(), ProgressLine(err) as progress, client:
             report = _report(client)
             if args.program is not None:
                 write_file(path, fetch(client, progress))
         if args.program is not None:
-            with Program(args.program, None) as program:
+            with ReplayProgram(args.program, None) as program:
                 program.ask("forecast", path)
                 report["program"] = program.value()
     lines = [json.dumps(report, indent=2)] if args.json else _lines(report, args.program)
@@ -66,7 +66,7 @@ def _report(client: Client) -> Any:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast versions",
         description=DESCRIPTION,
         epilog=EPILOG,
@@ -94,9 +94,9 @@ def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
         yield f"{name}: {state}" + (f"; all nodes have {possible}" if possible > version else "")
         for nid, versions in machine["nodes"].items():
             yield f"  node {nid} can run {', '.join(map(str, versions)) or 'none'}"
-        for fact in ("migration", "problem", "backup"):
-            if machine[fact]:
-                yield f"  {fact}: {machine[fact]}"
+        for field in ("migration", "problem", "backup"):
+            if machine[field]:
+                yield f"  {field}: {machine[field]}"
     for name, version in report["handlers"].items():
         yield f"handler {name}: version {version}"
     for name, nids in report["refused"].items():

@@ -22,7 +22,7 @@ from typing import Any
 
 from pyraft_fast._ring import Ring
 from pyraft_fast.link import pipe, spawn
-from pyraft_fast.link.ring import Reader, clear, wake
+from pyraft_fast.link.ring import RingReader, clear, wake
 
 WAIT_SECONDS = 60.0  # reached only when a wake-up was lost
 TAKE_BYTES = 16384
@@ -34,36 +34,36 @@ class Gone(Exception):
 
 def stream(seed: int, count: int, length_max: int) -> Iterator[bytes]:
     """`count` records: mostly small, some up to `length_max`."""
-    dice = Random(seed)
+    rng = Random(seed)
     for _ in range(count):
-        limit = length_max if dice.random() < 0.05 else min(length_max, 300)
-        yield dice.randbytes(dice.randint(1, limit))
+        limit = length_max if rng.random() < 0.05 else min(length_max, 300)
+        yield rng.randbytes(rng.randint(1, limit))
 
 
 class Side:
-    """What reader and writer both need: a bell, and a pipe that closes when the peer exits."""
+    """What reader and writer both need: a wakeup, and a pipe that closes when the peer exits."""
 
-    def __init__(self, link: socket.socket, bell: int) -> None:
+    def __init__(self, link: socket.socket, wakeup: int) -> None:
         self.link = link
-        self.bell = bell
+        self.wakeup = wakeup
         self.sleeps = 0
 
     def rest(self) -> None:
-        """Wait for the bell. Raises Gone if the peer exits, or TimeoutError if it never rings."""
+        """Wait for a wakeup. Raises Gone if the peer exits, or TimeoutError if none comes."""
         self.sleeps += 1
-        ready, _, _ = select.select([self.bell, self.link], [], [], WAIT_SECONDS)
+        ready, _, _ = select.select([self.wakeup, self.link], [], [], WAIT_SECONDS)
         if not ready:
             raise TimeoutError("a wake-up was lost")
-        if self.bell in ready:
-            clear(self.bell)
+        if self.wakeup in ready:
+            clear(self.wakeup)
         elif not self.link.recv(1, socket.MSG_PEEK):
             raise Gone
         else:
-            select.select([self.bell], [], [], WAIT_SECONDS)
+            select.select([self.wakeup], [], [], WAIT_SECONDS)
 
 
 def write_stream(
-    side: Side, ring: Ring, other_bell: int, records: Iterator[bytes], turns: Random
+    side: Side, ring: Ring, other_wakeup: int, records: Iterator[bytes], turns: Random
 ) -> tuple[int, int]:
     """Publish everything, in turns of random length; returns (records, checksum)."""
     count = checksum = 0
@@ -71,20 +71,20 @@ def write_stream(
     for record in records:
         while not ring.publish(record):
             if ring.wake_needed():
-                wake(other_bell)
+                wake(other_wakeup)
             side.rest()
         count, checksum = count + 1, zlib.crc32(record, checksum)
         left -= 1
         if left == 0:
             left = turns.choice((1, 1, 2, 7, 40))
             if ring.wake_needed():
-                wake(other_bell)
+                wake(other_wakeup)
     if ring.wake_needed():
-        wake(other_bell)
+        wake(other_wakeup)
     return count, checksum
 
 
-def read_stream(side: Side, reader: Reader, count: int, seen: Callable[[bytes], None]) -> None:
+def read_stream(side: Side, reader: RingReader, count: int, seen: Callable[[bytes], None]) -> None:
     """Take `count` records, sleeping whenever there is nothing."""
     left = count
     while left:
@@ -115,7 +115,7 @@ def play_read(ends: spawn.Ends, wish: dict[str, Any]) -> object:
         nonlocal count, checksum
         count, checksum = count + 1, zlib.crc32(record, checksum)
 
-    read_stream(side, Reader(ends.ring, ends.to_serving), wish["count"], seen)
+    read_stream(side, RingReader(ends.ring, ends.to_serving), wish["count"], seen)
     return [count, checksum, side.sleeps]
 
 
@@ -206,7 +206,7 @@ def main() -> int:
     try:
         wish = receive(ends.pipe).settings
         answer = PARTS[wish["part"]](ends, wish)
-        send(ends.pipe, pipe.Done(0, answer, "", ""))
+        send(ends.pipe, pipe.RequestResult(0, answer, "", ""))
         receive(ends.pipe)
     except (Gone, ConnectionError):
         return 3  # tells the test that the parent went first

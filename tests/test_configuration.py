@@ -14,7 +14,7 @@ from pyraft_fast import raft
 from pyraft_fast.configuration.directives import OWN, SHORT_FLAGS
 from pyraft_fast.configuration.syntax import read_directives
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.settings import SETTINGS, Settings
 from pyraft_fast.sharding.launcher import flags_of
 from tests.setting_values import GOOD, SWITCHES
@@ -33,7 +33,7 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Load:
 
     def read(text: str | bytes, *flags: str, parser: Any = None) -> Settings:
         Path("node.conf").write_bytes(text.encode() if isinstance(text, str) else text)
-        args = raft.parse_default_args(parser or Parser(), ["--config", "node.conf", *flags])
+        args = raft.parse_default_args(parser or FlagParser(), ["--config", "node.conf", *flags])
         return Settings(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
 
     return read
@@ -182,8 +182,8 @@ def test_lines_that_restrict_nothing_are_accepted(load: Load, text: str) -> None
 
 
 def test_a_password_also_closes_the_port_for_nodes(load: Load) -> None:
-    assert not load("bind 127.0.0.1").has_door
-    assert load("bind 127.0.0.1\nrequirepass sesame").has_door
+    assert not load("bind 127.0.0.1").has_peer_auth
+    assert load("bind 127.0.0.1\nrequirepass sesame").has_peer_auth
     assert load(f"{TLS}bind 127.0.0.1\ntls-replication yes\ntls-cluster no").tls_cluster
 
 
@@ -200,7 +200,7 @@ def test_ignored_directives_are_named_once(load: Load, caplog: pytest.LogCapture
 
 def test_each_group_listens_where_the_file_says(load: Load) -> None:
     load("groups 2\nprotected-mode no\nport 7000")
-    args = raft.parse_default_args(Parser(), ["--config", "node.conf"])
+    args = raft.parse_default_args(FlagParser(), ["--config", "node.conf"])
     settings = load(Path("node.conf").read_text(), *flags_of(args, 1))
     assert (settings.bind, settings.port, settings.group_number) == ("0.0.0.0 -::", 7002, 1)
 

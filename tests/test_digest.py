@@ -19,12 +19,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast import _entry
-from pyraft_fast._digest import Keyspace, Noted, Notes, digest, mix
+from pyraft_fast._digest import DigestedRow, Keyspace, KeyTracker, digest, mix
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.worker.data.codes import freeze, thaw
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast.worker.types.sets import Members
+from pyraft_fast.worker.types.sets import SetReply
 from tests.twins import digest_twin
 
 assert Store  # importing it registers the worker's types with the digest
@@ -44,7 +44,7 @@ VALUES = st.recursive(
         | st.frozensets(KEYS)
         | st.sets(KEYS)
         | st.sets(KEYS).map(RedisSet)
-        | st.lists(KEYS, unique=True).map(Members)
+        | st.lists(KEYS, unique=True).map(SetReply)
         | st.dictionaries(st.text(max_size=4), st.floats(allow_nan=False)).map(
             lambda scores: SortedSet(scores.items())
         )
@@ -183,20 +183,20 @@ def test_mix_depends_on_both_words_and_their_order() -> None:
 
 
 STEPS: dict[str, Callable[[dict[Any, Any], str, Random], Any]] = {
-    "get": lambda data, key, dice: data.get(key),
-    "index": lambda data, key, dice: [data[found] for found in (key,) if found in data],
-    "set": lambda data, key, dice: data.__setitem__(key, dice.choice(["x", 1, [1], {"f": 1}])),
-    "delete": lambda data, key, dice: data.__delitem__(key) if key in data else None,
-    "pop": lambda data, key, dice: data.pop(key, None),
-    "setdefault": lambda data, key, dice: data.setdefault(key, []),
-    "update": lambda data, key, dice: data.update({key: dice.random()}),
-    "or": lambda data, key, dice: data.__ior__({key: dice.randint(0, 9)}),
-    "change": lambda data, key, dice: (
+    "get": lambda data, key, rng: data.get(key),
+    "index": lambda data, key, rng: [data[found] for found in (key,) if found in data],
+    "set": lambda data, key, rng: data.__setitem__(key, rng.choice(["x", 1, [1], {"f": 1}])),
+    "delete": lambda data, key, rng: data.__delitem__(key) if key in data else None,
+    "pop": lambda data, key, rng: data.pop(key, None),
+    "setdefault": lambda data, key, rng: data.setdefault(key, []),
+    "update": lambda data, key, rng: data.update({key: rng.random()}),
+    "or": lambda data, key, rng: data.__ior__({key: rng.randint(0, 9)}),
+    "change": lambda data, key, rng: (
         data[key].append(1) if isinstance(data.get(key), list) else None
     ),
-    "walk": lambda data, key, dice: list(data.items()),
-    "clear": lambda data, key, dice: data.clear() if dice.random() < 0.1 else None,
-    "popitem": lambda data, key, dice: data.popitem() if data else None,
+    "walk": lambda data, key, rng: list(data.items()),
+    "clear": lambda data, key, rng: data.clear() if rng.random() < 0.1 else None,
+    "popitem": lambda data, key, rng: data.popitem() if data else None,
 }
 
 
@@ -259,11 +259,11 @@ class Told(dict[Any, Any]):
 
 @pytest.mark.parametrize("seed", range(150))
 def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
-    notes = Notes()
+    notes = KeyTracker()
     data, deadlines = Keyspace(notes), Keyspace(notes)
     book = digest_twin.Book()
     told, told_deadlines = Told(book), Told(book)
-    dice, twin_dice = Random(seed), Random(seed)
+    rng, twin_rng = Random(seed), Random(seed)
     chooser = Random(-seed)
     for number in range(30):
         book.written.clear()
@@ -272,8 +272,8 @@ def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
         notes.begin()
         for _ in range(chooser.randint(0, 5)):
             step, key = chooser.choice(sorted(STEPS)), chooser.choice("abcd")
-            got = STEPS[step](data, key, dice)
-            wanted = STEPS[step](told, key, twin_dice)
+            got = STEPS[step](data, key, rng)
+            wanted = STEPS[step](told, key, twin_rng)
             assert got is data or got == wanted, step
             if chooser.random() < 0.2:
                 deadlines[key] = told_deadlines[key] = number
@@ -284,7 +284,7 @@ def test_random_commands_are_noted_as_the_twin_notes_them(seed: int) -> None:
 
 @pytest.mark.parametrize("changes_in_place", [True, False])
 def test_all_touched_keys_are_seen_in_order(changes_in_place: bool) -> None:
-    notes = Notes()
+    notes = KeyTracker()
     data, deadlines = Keyspace(notes), Keyspace(notes)
     data.update(a="x", b=[1], c=[2])
 
@@ -305,10 +305,10 @@ def command(work: Callable[[Store], Any], name: str = "do") -> int:
     store = Store()
     store.data.update(kept="x", list=[1, 2], big=dict.fromkeys(range(1000)))
     store.deadlines["kept"] = 5
-    store.notes.begin()
+    store.tracker.begin()
     work(store)
     given: Any = (store.data, store.deadlines)
-    return store.notes.end(name, *given)
+    return store.tracker.end(name, *given)
 
 
 NOTHING = command(lambda store: None)
@@ -395,14 +395,14 @@ def test_a_noted_handler_is_logged_by_name_and_effect() -> None:
         return "done"
 
     row = Row("put", put, 0, 9, {})
-    noted = Noted(row, store.notes, store.data, store.deadlines)
+    noted = DigestedRow(row, store.tracker, store.data, store.deadlines)
     assert noted.name == "put" and noted.failure == row.failure
     assert noted.function(None, ["put", "good"]) == "done"
     for _ in range(2):
         with pytest.raises(ValueError, match="at 0x"):
             noted.function(None, ["put", "bad"])
-    names, digests = (log := store.notes.take())[::2], log[1::2]
-    assert names == ["put"] * 3 and store.notes.take() == []
+    names, digests = (log := store.tracker.take())[::2], log[1::2]
+    assert names == ["put"] * 3 and store.tracker.take() == []
     assert digests[0] != digests[1] == digests[2], "an error counts by its type"
 
 
@@ -413,9 +413,9 @@ def test_rebuilding_the_heap_of_deadlines_does_not_alter_the_digest() -> None:
         store = Store()
         for number in range(5000 + earlier):
             store.set_deadline(f"k{number % 5000}", 1_000 + number % 5000)
-        store.notes.begin()
+        store.tracker.begin()
         store.set_deadline("k0", 9_000)
-        return store.notes.end("do", store.data, store.deadlines)
+        return store.tracker.end("do", store.data, store.deadlines)
 
     digests = {refreshed(earlier) for earlier in (0, 5_063, 5_064, 5_065)}
     assert len(digests) == 1
@@ -427,10 +427,10 @@ def test_accesses_from_other_threads_do_not_alter_the_digest() -> None:
     store.data.update(dict.fromkeys(range(5000), "x"), list=[1])
     digests = []
     for look in (lambda: None, lambda: store.data.items(), lambda: store.data["list"].append(2)):
-        store.notes.begin()
+        store.tracker.begin()
         store.data["key"] = "value"
         other = threading.Thread(target=look)
         other.start()
         other.join()
-        digests.append(store.notes.end("do", store.data, store.deadlines))
+        digests.append(store.tracker.end("do", store.data, store.deadlines))
     assert len(set(digests)) == 1

@@ -44,32 +44,32 @@ def walked(order: HashOrder, data: Data, count: int) -> list[Any]:
     return keys
 
 
-def churn(dice: Random, data: Data) -> None:
+def churn(rng: Random, data: Data) -> None:
     """Make a random change that moves keys to other positions."""
     names = ["k", "ü", "\udc80", ""]
-    kind = dice.randrange(9)
+    kind = rng.randrange(9)
     if kind < 3:
-        data.update((f"{dice.choice(names)}{dice.randrange(3000)}", 1) for _ in range(300))
+        data.update((f"{rng.choice(names)}{rng.randrange(3000)}", 1) for _ in range(300))
     elif kind == 3:
-        for key in dice.sample(list(data), len(data) // 3):
+        for key in rng.sample(list(data), len(data) // 3):
             del data[key]
     elif kind == 4:
         for key in list(data)[: len(data) // 2]:  # the oldest
             del data[key]
     elif kind == 5 and data:
-        for _ in range(dice.randrange(1, 5)):
+        for _ in range(rng.randrange(1, 5)):
             data.popitem()
-            data[f"new{dice.randrange(9999)}"] = 1
+            data[f"new{rng.randrange(9999)}"] = 1
     elif kind == 6:
         again = [(f"{key}."[:-1], 1) for key in data]  # in the same order, one of them replaced
         if again:
-            again[dice.randrange(len(again))] = (f"other{dice.randrange(9999)}", 1)
+            again[rng.randrange(len(again))] = (f"other{rng.randrange(9999)}", 1)
         data.clear()
         data.update(again)
     elif kind == 7:
-        data[dice.choice([7, None, b"x", ("t", 1)])] = 1
+        data[rng.choice([7, None, b"x", ("t", 1)])] = 1
     elif data:
-        key = dice.choice(list(data))
+        key = rng.choice(list(data))
         del data[key]
         data[key] = 1  # the same object at the end
 
@@ -78,16 +78,16 @@ def churn(dice: Random, data: Data) -> None:
 def test_all_keys_come_in_the_order_of_their_hashes_whatever_has_become_of_the_dict(
     seed: int,
 ) -> None:
-    dice = Random(seed)
-    order, data = HashOrder(), dict.fromkeys(map(str, range(dice.choice([0, 3, 2000]))))
+    rng = Random(seed)
+    order, data = HashOrder(), dict.fromkeys(map(str, range(rng.choice([0, 3, 2000]))))
     for _ in range(40):
-        for _ in range(dice.randrange(4)):
-            churn(dice, data)
-        if dice.random() < 0.1:
+        for _ in range(rng.randrange(4)):
+            churn(rng, data)
+        if rng.random() < 0.1:
             data = dict(data)  # as a handler may replace its value
-        order.read(data, dice.choice([1, 50, 5000]))
-        if dice.random() < 0.5:
-            keys = walked(order, data, dice.choice([1, 7, 500]))
+        order.read(data, rng.choice([1, 50, 5000]))
+        if rng.random() < 0.5:
+            keys = walked(order, data, rng.choice([1, 7, 500]))
             assert sorted(keys, key=repr) == sorted(data, key=repr)
             assert list(map(place_of, keys)) == sorted(map(place_of, data))
 
@@ -188,19 +188,19 @@ def test_keys_are_found_by_rank(make: Callable[[], Data], gone: int) -> None:
 @pytest.mark.parametrize("kind", [list, deque, RedisList])
 @pytest.mark.parametrize("backwards", [False, True])
 def test_elements_of_lists_are_found(kind: Callable[..., Any], backwards: bool) -> None:
-    dice = Random(5)
+    rng = Random(5)
     values: list[Any] = ["a", "b", "\u00e9", "\u20ac", "", 1, 1.0, None, ("a",), b"a", "a" * 99]
     for size in (0, 1, 31, 32, 33, 64, 200, 700):
-        items = kind(dice.choices(values, k=size))
-        for _ in range(dice.randrange(3) if size > 100 else 0):
+        items = kind(rng.choices(values, k=size))
+        for _ in range(rng.randrange(3) if size > 100 else 0):
             items.pop()
             items.insert(0, "b")  # so that a deque begins anywhere in its first block
         for wanted in (*values, "none"):
-            most, looked = dice.choice([0, 1, 3, size]), dice.choice([0, 5, size, size + 9])
+            most, looked = rng.choice([0, 1, 3, size]), rng.choice([0, 5, size, size + 9])
             order = list(enumerate(items))[:: -1 if backwards else 1][:looked]
             right = [place for place, item in order if item == wanted][:most]
             assert places_of(items, wanted, most, looked, backwards) == right
-        start, stop = dice.randrange(-3, size + 9), dice.randrange(-3, size + 9)
+        start, stop = rng.randrange(-3, size + 9), rng.randrange(-3, size + 9)
         assert between(items, start, stop) == list(items)[max(start, 0) : max(start, stop, 0)]
 
 

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._entry import Chunks, Items, unpackb
+from pyraft_fast._entry import ChunkItems, Chunks, unpackb
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.limits import SNAPSHOT_CHUNK_BYTES
 from tests.samples import examples
@@ -52,29 +52,29 @@ def state(items: Iterable[Any]) -> list[Any]:
 def test_grouped_and_single_items_load_into_the_same_store(items: list[Any]) -> None:
     count, payload = Chunks(items, SNAPSHOT_CHUNK_BYTES).take()
     assert count == len(items)
-    assert state(Items(payload, TEXT)) == state(Items(payload)) == state(unpackb(payload))
+    assert state(ChunkItems(payload, TEXT)) == state(ChunkItems(payload)) == state(unpackb(payload))
 
 
 @settings(deadline=None, max_examples=examples(1000))
 @given(st.lists(ITEMS, min_size=1, max_size=4), st.randoms(use_true_random=False))
-def test_damaged_chunks_are_read_as_by_the_general_decoder(items: list[Any], dice: Random) -> None:
+def test_damaged_chunks_are_read_as_by_the_general_decoder(items: list[Any], rng: Random) -> None:
     damaged = bytearray(Chunks(items, SNAPSHOT_CHUNK_BYTES).take()[1])
-    for _ in range(dice.randint(1, 3)):
-        damaged[dice.randrange(len(damaged))] = dice.randrange(256)
-    del damaged[dice.choice([len(damaged), dice.randrange(len(damaged))]) :]
+    for _ in range(rng.randint(1, 3)):
+        damaged[rng.randrange(len(damaged))] = rng.randrange(256)
+    del damaged[rng.choice([len(damaged), rng.randrange(len(damaged))]) :]
     plain = value_of(damaged)
     if isinstance(plain, list) and all(isinstance(item, list) for item in plain):
-        assert state(Items(damaged, TEXT)) == state(plain)
+        assert state(ChunkItems(damaged, TEXT)) == state(plain)
     else:
         with pytest.raises(ProtocolError):
-            list(Items(damaged, TEXT))
+            list(ChunkItems(damaged, TEXT))
 
 
 def test_neighbours_come_together_up_to_a_bound() -> None:
     items: list[Any] = [(f"key {number}", TEXT, "x" * 50, None) for number in range(5000)]
     items[2000:2000] = [("due", TEXT, "x", 7), ("other", 2, "x", None), (b"k", TEXT, "x", None)]
     _, payload = Chunks(items, SNAPSHOT_CHUNK_BYTES).take()
-    found = list(Items(payload, TEXT))
+    found = list(ChunkItems(payload, TEXT))
     kinds = "".join("t" if isinstance(item, dict) else "i" for item in found)
     assert re.fullmatch("t{2,4}iiit{3,6}", kinds)
     assert max(map(len, found)) < 1200
@@ -83,13 +83,13 @@ def test_neighbours_come_together_up_to_a_bound() -> None:
 @pytest.mark.parametrize("code", [-1, 0x94, 0xC4, 2**31 - 1])
 def test_items_with_another_type_code_are_not_grouped(code: int) -> None:
     _, payload = Chunks([("key", TEXT, "x", None)], SNAPSHOT_CHUNK_BYTES).take()
-    assert list(Items(payload, code)) == unpackb(payload)
+    assert list(ChunkItems(payload, code)) == unpackb(payload)
 
 
 @pytest.mark.parametrize("size", [0, 31, 32, 255, 256, 65535, 65536, 2**20])
 def test_keys_and_texts_of_every_length_are_read_back(size: int) -> None:
     for text in ("x" * size, "é" * (size // 2)):
         _, payload = Chunks([(text, TEXT, text, None)], SNAPSHOT_CHUNK_BYTES).take()
-        assert list(Items(payload, TEXT)) == [{text: text}]
+        assert list(ChunkItems(payload, TEXT)) == [{text: text}]
         with pytest.raises(ProtocolError):
-            list(Items(payload[:-1], TEXT))
+            list(ChunkItems(payload[:-1], TEXT))

@@ -128,9 +128,9 @@ def test_the_corpus_is_not_empty() -> None:
 
 
 def test_a_short_run_of_the_fuzzer_finds_nothing(edge: Edge) -> None:
-    dice = Random(20240229)
+    rng = Random(20240229)
     for _ in range(4000):
-        one_input(dice, edge)
+        one_input(rng, edge)
 
 
 @pytest.mark.parametrize("size", [0, 1, 31, 32, 255, 256, 65535, 65536, 100_000])
@@ -397,9 +397,9 @@ def test_code_that_runs_while_encoding_cannot_harm() -> None:
 
 
 def test_random_values_are_encoded_alike_as_words() -> None:
-    dice = Random(7)
+    rng = Random(7)
     for _ in range(500):
-        words = [random_value(dice), random_value(dice)]
+        words = [random_value(rng), random_value(rng)]
         fast, slow = Batch(), entry_twin.Batch()
         fast.add(words, 5)
         slow.add(words, 5)

@@ -49,9 +49,9 @@ def test_checks_agree_with_the_twin(indexes: list[int], last: int, commit: int) 
 
 
 def test_a_short_run_of_the_fuzzer_finds_nothing() -> None:
-    dice = Random(3)
+    rng = Random(3)
     for number in range(500):
-        assert difference(dice) == "", number
+        assert difference(rng) == "", number
 
 
 def test_a_nearly_blank_sector_is_sealed_as_by_the_twin() -> None:

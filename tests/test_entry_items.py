@@ -21,7 +21,7 @@ from pyraft_fast.limits import (
     RECORD_BYTES_MAX,
     SNAPSHOT_CHUNK_BYTES,
 )
-from pyraft_fast.storage.parts import Joiner
+from pyraft_fast.storage.parts import PartJoiner
 from tests.fuzz.fuzz_items import Keyed, difference, outcome, taken
 from tests.samples import IS_LONG
 from tests.twins import items_twin
@@ -85,9 +85,9 @@ def test_any_items_agree_with_the_twin(items: list[Any], bytes_max: int) -> None
 
 
 def test_a_short_run_of_the_fuzzer_finds_nothing() -> None:
-    dice = Random(3)
+    rng = Random(3)
     for number in range(500):
-        assert difference(dice) == "", number
+        assert difference(rng) == "", number
 
 
 def test_no_items_make_no_chunk() -> None:
@@ -178,7 +178,7 @@ def test_the_longest_key_leaves_room_for_the_longest_value() -> None:
 
 def joined(chunks: list[tuple[int, bytes]]) -> list[Any]:
     """Reassemble the items from their parts."""
-    joiner, found = Joiner(), []
+    joiner, found = PartJoiner(), []
     for count, payload in chunks:
         items = unpackb(payload)
         assert len(items) == count

@@ -89,7 +89,7 @@ def test_sealed_records_are_the_twins(args: tuple[Any, ...]) -> None:
     assert record == entry_twin.seal(*args)
     assert verify(record) and entry_twin.verify(record)
     assert fields(header(record)) == entry_twin.header(record)
-    names = ("kind", "index", "term", "time_ms", "origin", "start", "batch", "count")
+    names = ("kind", "index", "term", "time_ms", "incarnation", "start", "batch", "count")
     assert tuple(getattr(header(record), name) for name in names) == args[:8]
     assert header(record).length == len(record) == HEADER_SIZE + len(args[8])
 
@@ -184,7 +184,7 @@ def test_headers_are_values() -> None:
     assert header(one) == header(bytearray(one))
     assert header(one) != header(other)
     assert len({header(one), header(one), header(other)}) == 2
-    assert "index=1, term=2, time_ms=3, origin=4, start=5, batch=6" in repr(header(one))
+    assert "index=1, term=2, time_ms=3, incarnation=4, start=5, batch=6" in repr(header(one))
     assert header(one) != entry_twin.header(one)
     with pytest.raises(AttributeError):
         header(one).index = 7  # type: ignore[misc]
@@ -223,7 +223,7 @@ def test_a_record_that_contradicts_its_header_is_refused() -> None:
 
 def in_pieces(record: bytes, count_max: int) -> list[tuple[int, list[Any]]]:
     """All commands, as `Commands` gives them."""
-    source = _entry.Commands(record)
+    source = _entry.CommandDecoder(record)
     found: list[tuple[int, list[Any]]] = []
     while piece := source.take(count_max):
         assert len(piece) == count_max or not source.take(1)
@@ -238,8 +238,8 @@ def test_commands_in_pieces_are_those_of_the_record(count: int) -> None:
     for count_max in (1, 2, 3, 16, 100):
         assert in_pieces(record, count_max) == _entry.decode_record(record)
         assert in_pieces(record + b"tail", count_max) == _entry.decode_record(record)
-    assert _entry.Commands(record).take(0) == []
-    assert _entry.Commands(record).take(-1) == []
+    assert _entry.CommandDecoder(record).take(0) == []
+    assert _entry.CommandDecoder(record).take(-1) == []
 
 
 def test_decoding_in_pieces_refuses_a_record_that_contradicts_its_header() -> None:
@@ -250,16 +250,16 @@ def test_decoding_in_pieces_refuses_a_record_that_contradicts_its_header() -> No
             with pytest.raises(ProtocolError, match="announced"):
                 in_pieces(wrong, count_max)
     with pytest.raises(ProtocolError, match="kind 3 has no commands"):
-        _entry.Commands(seal(3, 1, 1, 1, 0, 0, 0, 2, payload))
+        _entry.CommandDecoder(seal(3, 1, 1, 1, 0, 0, 0, 2, payload))
     record = seal(KIND_COMMANDS, 1, 1, 1, 0, 0, 0, 2, payload)
     for cut in range(len(record)):
         with pytest.raises(ProtocolError):
-            _entry.Commands(record[:cut])
+            _entry.CommandDecoder(record[:cut])
     for wrong in ("text", None):
         with pytest.raises(TypeError):
-            _entry.Commands(wrong)  # type: ignore[arg-type]
+            _entry.CommandDecoder(wrong)  # type: ignore[arg-type]
     growing = bytearray(record)
-    held = _entry.Commands(growing)
+    held = _entry.CommandDecoder(growing)
     with pytest.raises(BufferError):
         growing.extend(b"more")
     del held

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._entry import Steps, packb, unpackb
+from pyraft_fast._entry import StepDecoder, packb, unpackb
 from pyraft_fast.errors import InvariantError, ProtocolError
 
 PLAIN = st.recursive(
@@ -25,7 +25,7 @@ LONG = st.lists(SHORT, min_size=16, max_size=20) | st.dictionaries(
 def stepped(data: bytes, most: int) -> Any:
     """The value, or the text of the error."""
     try:
-        steps = Steps(data)
+        steps = StepDecoder(data)
         while steps.step(most):
             pass
         return steps.value
@@ -67,7 +67,7 @@ def test_a_length_beyond_the_data_is_refused(bad: bytes) -> None:
 
 
 def test_a_step_takes_no_more_than_it_may() -> None:
-    steps = Steps(packb(list(range(50))))
+    steps = StepDecoder(packb(list(range(50))))
     assert [steps.step(20), steps.step(0), steps.step(20)] == [True] * 3
     with pytest.raises(InvariantError, match="when it is whole"):
         assert steps.value
@@ -78,7 +78,7 @@ def test_a_step_takes_no_more_than_it_may() -> None:
 
 def test_the_bytes_stay_until_the_end() -> None:
     data = bytearray(packb(["x" * 40] * 40))
-    steps = Steps(data)
+    steps = StepDecoder(data)
     with pytest.raises(BufferError):
         data.clear()
     del steps

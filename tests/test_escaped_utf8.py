@@ -42,19 +42,19 @@ def judge(data: bytes) -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_valid_and_invalid_pieces_survive_in_any_order(seed: int) -> None:
-    dice = Random(seed)
+    rng = Random(seed)
     for _ in range(1500):
-        pieces = dice.choices(PIECES, k=dice.randrange(1, 25))
-        cut = dice.randrange(4)
+        pieces = rng.choices(PIECES, k=rng.randrange(1, 25))
+        cut = rng.randrange(4)
         data = b"".join(pieces)
-        judge(data[cut:] if dice.random() < 0.5 else data[: len(data) - cut])
+        judge(data[cut:] if rng.random() < 0.5 else data[: len(data) - cut])
 
 
 @pytest.mark.parametrize("size", [1, 62, 63, 64, 65, 66, 71, 72, 1000, 100_000])
 def test_random_bytes_and_truncated_characters_survive(size: int) -> None:
-    dice = Random(size)
-    judge(dice.randbytes(size))
-    judge(bytes(dice.choices(range(0x80, 0x100), k=size)))
+    rng = Random(size)
+    judge(rng.randbytes(size))
+    judge(bytes(rng.choices(range(0x80, 0x100), k=size)))
     for piece in PIECES:
         judge(b"a" * (size - 1) + piece)
         judge(piece + b"a" * size)

@@ -16,9 +16,9 @@ HOSTILE = [b"*" + b"a" * 400 + b"b", b"*" + b"?" * 400 + b"b", b"*" + b"[ab]" * 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_patterns_agree_with_the_twin(seed: int) -> None:
-    dice = Random(seed)
+    rng = Random(seed)
     for number in range(5000):
-        assert not difference(dice), f"seed {seed}, input {number}"
+        assert not difference(rng), f"seed {seed}, input {number}"
 
 
 def test_a_star_gives_back_only_what_a_later_one_does_not_take() -> None:

@@ -126,7 +126,7 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
 
-def room_of(path: Path) -> str:
+def package_of(path: Path) -> str:
     parts = path.relative_to(PACKAGE).with_suffix("").parts
     return parts[0]
 
@@ -134,12 +134,12 @@ def room_of(path: Path) -> str:
 def test_imports_follow_the_law() -> None:
     wrong = []
     for path in PYTHON:
-        room = room_of(path)
-        assert room in LAW, f"{path} stands in no known room"
+        package = package_of(path)
+        assert package in LAW, f"{path} stands in no known room"
         for name, line in imports(path):
             target = name.split(".")[1] if "." in name else "__init__"
-            if name.startswith("pyraft_fast") and target != room and target not in LAW[room]:
-                wrong.append(f"{path}:{line}: {room} may not import {target}")
+            if name.startswith("pyraft_fast") and target != package and target not in LAW[package]:
+                wrong.append(f"{path}:{line}: {package} may not import {target}")
     assert not wrong
 
 
@@ -165,10 +165,10 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
     """The modules of ours that a module imports, with line numbers."""
     for _, node in nodes_of([path]):
         if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("pyraft_fast"):
-            room = (node.module or "").removeprefix("pyraft_fast").removeprefix(".")
+            package = (node.module or "").removeprefix("pyraft_fast").removeprefix(".")
             for alias in node.names:
-                name = f"{room}.{alias.name}".removeprefix(".")
-                yield (name if name in NAMES else room), node.lineno
+                name = f"{package}.{alias.name}".removeprefix(".")
+                yield (name if name in NAMES else package), node.lineno
 
 
 def test_modules_import_in_one_direction() -> None:
@@ -203,7 +203,7 @@ def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
         assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"
 
 
-def test_the_rules_know_no_io_clock_or_dice() -> None:
+def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
     for path in (PACKAGE / "core").glob("*.py"):
         for name, line in imports(path):
             top = name.split(".")[0]
@@ -217,7 +217,7 @@ def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:
     assert found == ["rescue.py"]  # a tool for stopped nodes
 
 
-def test_dice_are_only_typed_in_the_core() -> None:
+def test_the_core_imports_random_only_for_its_type() -> None:
     """The core may import `random` only to annotate the generator that it is given."""
     for path in (PACKAGE / "core").glob("*.py"):
         for _, node in nodes_of([path]):

@@ -200,38 +200,38 @@ def _is_order(order: Sequence[Operation]) -> bool:
     return True
 
 
-def random_history(dice: random.Random) -> list[Operation]:
+def random_history(rng: random.Random) -> list[Operation]:
     """Up to five overlapping operations with plausible answers."""
-    kinds = dice.choice([["set", "get"], ["incr", "get"], ["append", "get"]])
+    kinds = rng.choice([["set", "get"], ["incr", "get"], ["append", "get"]])
     found = []
-    for number in range(dice.randint(2, 5)):
-        kind = dice.choice(kinds)
+    for number in range(rng.randint(2, 5)):
+        kind = rng.choice(kinds)
         argument = f"<{number}>" if kind in ("set", "append") else None
-        begin = dice.randint(0, 8)
-        group = dice.choice([0, 0, 1])
+        begin = rng.randint(0, 8)
+        group = rng.choice([0, 0, 1])
         place = number if group else 0
-        if dice.random() < 0.3:
+        if rng.random() < 0.3:
             found.append(unknown(kind, argument, begin, group=group, place=place))
             continue
         result: object = None
         if kind == "get" and kinds[0] == "incr":
-            result = dice.choice([None, "1", "2"])
+            result = rng.choice([None, "1", "2"])
         elif kind == "get":
-            result = dice.choice([None, "<0>", "<1>", "<0><1>", "<1><0>"])
+            result = rng.choice([None, "<0>", "<1>", "<0><1>", "<1><0>"])
         elif kind == "incr":
-            result = dice.randint(1, 3)
+            result = rng.randint(1, 3)
         elif kind == "append":
-            result = dice.choice([3, 6, 9])
-        end = begin + dice.choice([0.5, 2.5, 5.5])
+            result = rng.choice([3, 6, 9])
+        end = begin + rng.choice([0.5, 2.5, 5.5])
         found.append(ok(kind, argument, begin, end, result, group=group, place=place))
     return found
 
 
 def test_the_search_agrees_with_trying_everything() -> None:
-    dice = random.Random(20261123)
+    rng = random.Random(20261123)
     accepted = 0
     for _ in range(3000):
-        history = random_history(dice)
+        history = random_history(rng)
         told = by_trying_all(history)
         kept = [op for op in history if op.outcome is Outcome.OK or op.kind != "get"]
         assert is_linearizable(kept) == told, history

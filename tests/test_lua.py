@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._lua import Function, State
+from pyraft_fast._lua import LuaFunction, LuaState
 from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.limits import MIB
 from pyraft_fast.protocol.replies import Map, Status
@@ -45,8 +45,8 @@ class Journal:
 
 def made(
     reply: Any = None, memory: int = 16 * MIB, steps: int = 10_000_000, **host: Any
-) -> tuple[Function, Journal]:
-    state = State(memory, steps, TOO_LONG)
+) -> tuple[LuaFunction, Journal]:
+    state = LuaState(memory, steps, TOO_LONG)
     state.begin(Journal(reply))
     (run,) = state.load(RUN, b"=run", {name.encode(): value for name, value in host.items()})
     return run, state.journal

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._pen import Pen
+from pyraft_fast._pen import WalWriter
 from pyraft_fast.errors import InvariantError
 from tests.wal_writer import Bench
 
@@ -50,18 +50,18 @@ def test_the_caller_and_the_thread_take_turns(bench: Bench, synced: bool) -> Non
 
 def test_a_failed_write_of_the_caller_is_told_when_it_is_taken(bench: Bench) -> None:
     with pytest.raises(OSError) as caught:
-        bench.write_here(b"x", fd=bench.bell + 10_000)
+        bench.write_here(b"x", fd=bench.wakeup + 10_000)
     assert caught.value.errno == errno.EBADF
     bench.write_here(b"good")
     assert bench.path.read_bytes() == b"good"
 
 
 def test_the_caller_writes_only_when_nothing_is_under_way_or_untaken(bench: Bench) -> None:
-    bench.pen.write_here(bench.fd, b"a", 0, False)
-    for write in (bench.pen.write, bench.pen.write_here):
+    bench.writer.write_here(bench.fd, b"a", 0, False)
+    for write in (bench.writer.write, bench.writer.write_here):
         with pytest.raises(InvariantError):
             write(bench.fd, b"b", 0, False)
-    bench.pen.take()
+    bench.writer.take()
     assert bench.path.read_bytes() == b"a"
 
 
@@ -79,7 +79,7 @@ def test_nothing_to_write_is_done_at_once(bench: Bench) -> None:
 def test_a_failed_write_gives_the_reason_and_the_writer_continues(bench: Bench) -> None:
     for synced in (True, False):
         with pytest.raises(OSError) as caught:
-            bench.write(b"x", 0, synced, fd=bench.bell + 10_000)
+            bench.write(b"x", 0, synced, fd=bench.wakeup + 10_000)
         assert caught.value.errno == errno.EBADF
         bench.write(b"good", 0, synced)
     assert bench.path.read_bytes() == b"good"
@@ -99,21 +99,21 @@ def test_a_write_that_only_fits_in_part_is_an_error(tmp_path: Path) -> None:
     """At the process's file size limit, the first write is short and the rest fails."""
     program = f"""
 import os, resource, select, signal
-from pyraft_fast._pen import Pen
+from pyraft_fast._pen import WalWriter
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 resource.setrlimit(resource.RLIMIT_FSIZE, (10_000, 10_000))
 bell = os.eventfd(0, os.EFD_NONBLOCK)
 fd = os.open({str(tmp_path / "file")!r}, os.O_RDWR | os.O_CREAT, 0o600)
 for synced in (True, False):
-    pen = Pen(bell)
-    pen.write(fd, b"y" * 20_000, 0, synced)
+    writer = WalWriter(bell)
+    writer.write(fd, b"y" * 20_000, 0, synced)
     select.select([bell], [], [])
     os.eventfd_read(bell)
     try:
-        pen.take()
+        writer.take()
     except OSError as error:
         print(error.errno, os.fstat(fd).st_size)
-    assert pen.stop(20)
+    assert writer.stop(20)
 """
     ran = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=60
@@ -138,25 +138,25 @@ def test_a_file_without_synced_writes_falls_back_to_fdatasync(bench: Bench) -> N
 
 
 def test_only_one_write_runs_at_a_time(bench: Bench) -> None:
-    bench.pen.write(bench.fd, b"a", 0, False)
+    bench.writer.write(bench.fd, b"a", 0, False)
     with pytest.raises(InvariantError, match="one write at a time"):
-        bench.pen.write(bench.fd, b"b", 0, False)
-    assert bench.pen.wait(20)
+        bench.writer.write(bench.fd, b"b", 0, False)
+    assert bench.writer.wait(20)
     with pytest.raises(InvariantError, match="one write at a time"):
-        bench.pen.write(bench.fd, b"b", 0, False)
-    bench.pen.take()
+        bench.writer.write(bench.fd, b"b", 0, False)
+    bench.writer.take()
     with pytest.raises(InvariantError, match="no write is finished"):
-        bench.pen.take()
+        bench.writer.take()
     assert bench.path.read_bytes() == b"a"
 
 
 def test_stop_finishes_the_write_under_way(tmp_path: Path) -> None:
     made = Bench(tmp_path)
-    made.pen.write(made.fd, b"z" * 5_000_000, 0, True)
-    assert made.pen.stop(20)
+    made.writer.write(made.fd, b"z" * 5_000_000, 0, True)
+    assert made.writer.stop(20)
     assert made.path.read_bytes() == b"z" * 5_000_000
     os.close(made.fd)
-    os.close(made.bell)
+    os.close(made.wakeup)
 
 
 def test_signals_are_left_to_the_other_threads(tmp_path: Path) -> None:
@@ -173,4 +173,4 @@ def test_signals_are_left_to_the_other_threads(tmp_path: Path) -> None:
 
 def test_a_writer_that_was_not_started_is_refused() -> None:
     with pytest.raises(InvariantError, match="not started"):
-        Pen.__new__(Pen).take()
+        WalWriter.__new__(WalWriter).take()

@@ -25,7 +25,7 @@ FILE_BYTES = 1 << 20
 
 
 class Log(Bench):
-    """A pen, and a zero-filled file that is written from the start."""
+    """A WAL writer, and a zero-filled file that is written from the start."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder, blank_behind=True)
@@ -46,7 +46,7 @@ class Log(Bench):
         self.written = bytearray()
 
     def send(self, data: bytes) -> None:
-        self.pen.write(self.fd, data, len(self.written), True)
+        self.writer.write(self.fd, data, len(self.written), True)
         self.written += data
 
     def append(self, data: bytes) -> None:
@@ -86,16 +86,16 @@ def passes_the_cache(folder: Path) -> bool:
 @pytest.mark.parametrize("seed", range(8))
 def test_all_ways_of_writing_give_the_same_file(log: Log, seed: int) -> None:
     """Lengths around blocks and sectors, three ways to write, and a new file now and then."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     for _ in range(120):
-        length = dice.choice(
-            [1, 8, 511, 512, 513, BLOCK - 1, BLOCK, BLOCK + 1, dice.randint(1, 3 * BLOCK)]
+        length = rng.choice(
+            [1, 8, 511, 512, 513, BLOCK - 1, BLOCK, BLOCK + 1, rng.randint(1, 3 * BLOCK)]
         )
-        if len(log.written) + length > log.size_bytes or dice.random() < 0.02:
+        if len(log.written) + length > log.size_bytes or rng.random() < 0.02:
             assert log.is_as_written()
             log.begin()
-        way = dice.choice([log.append, log.append, log.append_here, log.append_through_cache])
-        way(dice.randbytes(length))
+        way = rng.choice([log.append, log.append, log.append_here, log.append_through_cache])
+        way(rng.randbytes(length))
     assert log.is_as_written()
 
 
@@ -117,7 +117,7 @@ def test_a_block_that_was_filled_exactly_is_left_alone(log: Log) -> None:
 
 
 def test_a_file_that_was_written_before_keeps_what_stands_before(log: Log) -> None:
-    """As after a restart: the pen has never seen the beginning of the block."""
+    """As after a restart: the WAL writer has never seen the beginning of the block."""
     log.append_through_cache(os.urandom(BLOCK + 700))
     log.append_here(b"x" * 10)
     assert log.is_as_written()
@@ -139,7 +139,8 @@ def test_the_kernel_need_not_note_the_exact_time_of_each_write(log: Log) -> None
     """Nothing reads the time, so writes within one clock tick can leave the inode unchanged.
 
     Once the kernel has noted an exact time for any file, it gives all files at least that time.
-    Another process can therefore spoil an attempt, but a pen that reads the time spoils them all.
+    Another process can therefore spoil an attempt, but a WAL writer that reads the time spoils them
+    all.
     """
     until = time.monotonic() + 30
     while True:
@@ -156,8 +157,8 @@ def test_the_kernel_need_not_note_the_exact_time_of_each_write(log: Log) -> None
 def test_wait_returns_when_a_submitted_write_is_done(log: Log) -> None:
     log.append(b"first")
     log.send(os.urandom(300_000))
-    assert log.pen.wait(20)
-    log.pen.take()
+    assert log.writer.wait(20)
+    log.writer.take()
     assert log.is_as_written()
 
 
@@ -173,20 +174,20 @@ def test_a_submitted_write_that_fails_is_reported(tmp_path: Path) -> None:
     """Both the thread and the caller hit the file size limit, and later writes still work."""
     program = f"""
 import os, resource, select, signal
-from pyraft_fast._pen import Pen
+from pyraft_fast._pen import WalWriter
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 fd = os.open({str(tmp_path / "file")!r}, os.O_RDWR | os.O_CREAT, 0o600)
 os.write(fd, bytes(1 << 16))
 resource.setrlimit(resource.RLIMIT_FSIZE, (8192, 8192))
 bell = os.eventfd(0, os.EFD_NONBLOCK)
-pen = Pen(bell, True)
+writer = WalWriter(bell, True)
 def write(data, offset):
-    pen.write(fd, data, offset, True)
+    writer.write(fd, data, offset, True)
     select.select([bell], [], [])
     os.eventfd_read(bell)
-    pen.take()
+    writer.take()
 write(b"a" * 100, 0)
-for way in (write, lambda *job: pen.write_here(fd, *job, True) or pen.take()):
+for way in (write, lambda *job: writer.write_here(fd, *job, True) or writer.take()):
     try:
         way(b"b" * 100, 12_000)
     except OSError as error:
@@ -194,7 +195,7 @@ for way in (write, lambda *job: pen.write_here(fd, *job, True) or pen.take()):
 write(b"c" * 100, 100)
 print(os.pread(fd, 300, 0) == b"a" * 100 + b"c" * 100 + bytes(100))
 print(not any(os.pread(fd, 1 << 16, 4096)))
-assert pen.stop(20)
+assert writer.stop(20)
 """
     ran = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=60

@@ -16,24 +16,24 @@ from pyraft_fast.link.pipe import (
     OPS,
     READ_BYTES,
     ROLES,
-    Applied,
-    Change,
+    AppliedIndex,
+    ChangeRequest,
     Decoder,
-    Done,
     Fatal,
-    Log,
+    LogLine,
     Message,
     Propose,
-    Read,
+    ReadRequest,
     Ready,
+    RequestResult,
     Resend,
-    RoleFact,
+    RoleStatus,
     Shutdown,
+    SnapshotRequest,
     SnapshotTaken,
-    SnapshotWanted,
     Start,
-    Status,
-    Transfer,
+    StatusRequest,
+    TransferRequest,
     encode,
     propose_head,
 )
@@ -43,22 +43,24 @@ MESSAGES: list[Message] = [
     Start({"nid": "1", "ensemble": [["2", "host:5020"]], "fsync": "always", "load": False}),
     Propose(1, 2, 3, b"payload \x00\xff"),
     Propose(2**64 - 1, 2**64 - 1, 2**32 - 1, b""),
-    Read(2**64 - 1),
-    Read(1, by_lease=True),
-    Applied(0),
+    ReadRequest(2**64 - 1),
+    ReadRequest(1, by_lease=True),
+    AppliedIndex(0),
     SnapshotTaken("/folder/raft_1\udcff.dat", 7, 3),
-    *(Change(1, op, "3", "host:5030") for op in OPS),
-    Transfer(2, ""),
-    Status(3),
+    *(ChangeRequest(1, op, "3", "host:5030") for op in OPS),
+    TransferRequest(2, ""),
+    StatusRequest(3),
     Shutdown(),
     Ready(2**64 - 1, "é", 2**32 - 1, 4, "", 0),
     Ready(1, "1", 2, 3, "/path", 5),
-    *(RoleFact(role, 9, "", "", role == "leader") for role in ROLES),
+    *(RoleStatus(role, 9, "", "", role == "leader") for role in ROLES),
     Resend(),
-    Done(3, {"role": "leader", "peers": [{"contact_ms": -1, "lag": 0.5}], "none": None}, "", ""),
-    Done(4, None, "TRYAGAIN", "later"),
-    Log(30, "a line\nand another"),
-    SnapshotWanted(),
+    RequestResult(
+        3, {"role": "leader", "peers": [{"contact_ms": -1, "lag": 0.5}], "none": None}, "", ""
+    ),
+    RequestResult(4, None, "TRYAGAIN", "later"),
+    LogLine(30, "a line\nand another"),
+    SnapshotRequest(),
     Fatal(1, "why"),
 ]
 
@@ -81,7 +83,7 @@ def packed(number: int, *fields: Any) -> bytes:
 def test_every_message_comes_back_as_it_was(message: Message) -> None:
     raw = encode(message)
     assert decode(raw) == [message]
-    assert decode(raw + encode(Read(1))[:-1]) == [message]
+    assert decode(raw + encode(ReadRequest(1))[:-1]) == [message]
 
 
 def test_messages_come_byte_by_byte_each_once() -> None:
@@ -109,9 +111,9 @@ def test_any_cuts_give_the_same_messages(cuts: list[int]) -> None:
     decoder, got = Decoder(), []
     while at < len(raw):
         for cut in cuts:
-            room = decoder.get_buffer()
-            data = raw[at : at + min(cut, len(room))]
-            room[: len(data)] = data
+            buffer = decoder.get_buffer()
+            data = raw[at : at + min(cut, len(buffer))]
+            buffer[: len(data)] = data
             decoder.buffer_updated(len(data))
             got += list(decoder.messages())
             at += len(data)
@@ -181,9 +183,9 @@ def test_a_message_that_cannot_be_encoded_is_not_sent() -> None:
 )
 def test_bad_frames_are_refused_and_stay_refused(raw: bytes) -> None:
     decoder = Decoder()
-    decoder.feed(encode(Status(1)) + raw)
+    decoder.feed(encode(StatusRequest(1)) + raw)
     messages = decoder.messages()
-    assert next(messages) == Status(1)
+    assert next(messages) == StatusRequest(1)
     with pytest.raises(ProtocolError):
         next(messages)
     with pytest.raises(ProtocolError):
@@ -192,16 +194,16 @@ def test_bad_frames_are_refused_and_stay_refused(raw: bytes) -> None:
 
 def test_the_bound_can_be_narrower() -> None:
     decoder = Decoder(frame_bytes_max=10)
-    decoder.feed(encode(Log(1, "a longer line")))
+    decoder.feed(encode(LogLine(1, "a longer line")))
     with pytest.raises(ProtocolError, match="claims 16 bytes"):
         list(decoder.messages())
 
 
 def test_more_than_the_room_cannot_be_claimed() -> None:
     decoder = Decoder()
-    room = len(decoder.get_buffer())
+    buffer = len(decoder.get_buffer())
     with pytest.raises(InvariantError):
-        decoder.buffer_updated(room + 1)
+        decoder.buffer_updated(buffer + 1)
 
 
 @settings(max_examples=examples(300), deadline=None)

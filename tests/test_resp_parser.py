@@ -162,16 +162,16 @@ def test_reads_land_in_the_parser() -> None:
     """The sequence of asyncio.BufferedProtocol: get_buffer, fill, buffer_updated."""
     parser = Parser()
     stream = b"".join(encode_command(["SET", f"key{i}", "v" * (i * 37 % 9000)]) for i in range(300))
-    dice, at, words = Random(1), 0, []
+    rng, at, words = Random(1), 0, []
     while at < len(stream):
-        room = parser.get_buffer(65536)
-        assert isinstance(room, memoryview) and not room.readonly and len(room) >= 4096
-        part = stream[at : at + dice.randrange(1, min(len(room), 5000) + 1)]
-        room[: len(part)] = part
-        parser.buffer_updated(len(part))  # `room` is still alive here, as it is in asyncio
+        buffer = parser.get_buffer(65536)
+        assert isinstance(buffer, memoryview) and not buffer.readonly and len(buffer) >= 4096
+        part = stream[at : at + rng.randrange(1, min(len(buffer), 5000) + 1)]
+        buffer[: len(part)] = part
+        parser.buffer_updated(len(part))  # `buffer` is still alive here, as it is in asyncio
         at += len(part)
-        if dice.random() < 0.5:
-            words += parser.take(dice.randrange(1, 9))
+        if rng.random() < 0.5:
+            words += parser.take(rng.randrange(1, 9))
     words += parser.take()
     assert [command[1] for command in words] == [f"key{i}" for i in range(300)]
     assert all(len(command[2]) == i * 37 % 9000 for i, command in enumerate(words))
@@ -179,10 +179,10 @@ def test_reads_land_in_the_parser() -> None:
 
 def test_a_busy_connection_gets_more_room() -> None:
     parser = Parser()
-    room = parser.get_buffer(-1)
-    assert len(room) == 16384
-    room[:] = b"\n" * len(room)
-    parser.buffer_updated(len(room))
+    buffer = parser.get_buffer(-1)
+    assert len(buffer) == 16384
+    buffer[:] = b"\n" * len(buffer)
+    parser.buffer_updated(len(buffer))
     assert parser.take() == []
     assert len(parser.get_buffer(-1)) == 65536
 
@@ -311,11 +311,11 @@ def test_a_reader_of_both_sides_takes_text_and_inline_requests() -> None:
 
 @pytest.mark.parametrize("path", CORPUS, ids=lambda path: path.stem)
 def test_the_twin_agrees_on_the_corpus(path: Path) -> None:
-    data, dice = path.read_bytes(), Random(path.name)
+    data, rng = path.read_bytes(), Random(path.name)
     for options in ({}, fuzz_resp.REQUEST_LIMITS):
-        fuzz_resp.judge(Parser, resp_twin.Parser, data, dice, options)
+        fuzz_resp.judge(Parser, resp_twin.Parser, data, rng, options)
     for options in ({}, {"text": True, "inline": True}, fuzz_resp.REPLY_LIMITS):
-        fuzz_resp.judge(ReplyParser, resp_twin.ReplyParser, data, dice, options)
+        fuzz_resp.judge(ReplyParser, resp_twin.ReplyParser, data, rng, options)
 
 
 @pytest.mark.parametrize("seed", range(4))

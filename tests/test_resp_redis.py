@@ -94,7 +94,7 @@ def test_inline_commands_are_parsed_as_in_redis(redis_port: int) -> None:
 
 
 def test_random_inline_commands_are_parsed_as_in_redis(redis_port: int) -> None:
-    dice = Random(3)
+    rng = Random(3)
     for _ in range(1500):
-        line = b"".join(dice.choices(PIECES, k=dice.randrange(1, 12)))
-        judge_line(redis_port, line + dice.choice((b"\n", b"\r\n")))
+        line = b"".join(rng.choices(PIECES, k=rng.randrange(1, 12)))
+        judge_line(redis_port, line + rng.choice((b"\n", b"\r\n")))

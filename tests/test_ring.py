@@ -174,28 +174,28 @@ def test_a_reader_does_not_sleep_on_what_has_come(ends: tuple[Any, Any]) -> None
 
 
 def test_the_reader_frees_the_parts_of_a_long_record_and_wakes_the_writer() -> None:
-    ring, bell = Ring.create(SIZE), doorbells.make_bell()
-    writer, reader = Ring.attach(ring.fd), doorbells.Reader(ring, bell)
-    doorbells.clear(bell)  # silencing a silent bell does not block
+    ring, wakeup = Ring.create(SIZE), doorbells.make_wakeup()
+    writer, reader = Ring.attach(ring.fd), doorbells.RingReader(ring, wakeup)
+    doorbells.clear(wakeup)  # clearing an unsignalled wakeup does not block
     record = content(0, 3 * SIZE)
     while not writer.publish(record):
         assert reader.take(1 << 20) == []
-        assert os.eventfd_read(bell) == 1
+        assert os.eventfd_read(wakeup) == 1
     assert reader.take(1 << 20) == [record]
     assert reader.take(1 << 20) == []
     reader.release()
     assert reader.sleep()
-    doorbells.wake(bell)
-    doorbells.wake(bell)
-    assert os.eventfd_read(bell) == 2
-    os.close(bell)
+    doorbells.wake(wakeup)
+    doorbells.wake(wakeup)
+    assert os.eventfd_read(wakeup) == 2
+    os.close(wakeup)
     ring.close()
     writer.close()
 
 
 def test_an_empty_take_frees_nothing_that_was_handed_out_before() -> None:
-    ring, bell = Ring.create(SIZE), doorbells.make_bell()
-    writer, reader = Ring.attach(ring.fd), doorbells.Reader(ring, bell)
+    ring, wakeup = Ring.create(SIZE), doorbells.make_wakeup()
+    writer, reader = Ring.attach(ring.fd), doorbells.RingReader(ring, wakeup)
     writer.publish(b"held")
     held = reader.take(1 << 20)
     used = ring.stats()["used"]
@@ -205,7 +205,7 @@ def test_an_empty_take_frees_nothing_that_was_handed_out_before() -> None:
     reader.release()
     assert ring.stats()["used"] == 0
     held.clear()
-    os.close(bell)
+    os.close(wakeup)
     ring.close()
     writer.close()
 
@@ -259,7 +259,7 @@ def test_a_forgotten_ring_leaves_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    "call", ["publish", "wake_needed", "take", "release", "sleep", "stats", "posted", "heard"]
+    "call", ["publish", "wake_needed", "take", "release", "sleep", "stats", "posted", "received"]
 )
 def test_a_closed_ring_refuses(call: str) -> None:
     ring = Ring.create(SIZE)
@@ -427,17 +427,18 @@ def test_a_notice_that_is_being_written_is_not_seen(product: tuple[Ring, Ring]) 
 
 def test_the_reader_knows_how_much_of_the_pipe_was_read(ends: tuple[Any, Any]) -> None:
     writer, reader = ends
-    assert reader.heard() == 0
+    assert reader.received() == 0
     for count, total in ((5, 5), (2**32, 2**32 + 5), (1, 2**32 + 6)):
-        writer.hear(count)
-        assert reader.heard() == total
+        writer.add_received(count)
+        assert reader.received() == total
 
 
 # Against the twin
 
 
 NAMES = (
-    "publish", "publish", "take", "release", "sleep", "wake", "post", "posted", "hear", "heard",
+    "publish", "publish", "take", "release", "sleep", "wake", "post", "posted", "add_received",
+    "received",
 )  # fmt: skip
 CALLS = st.lists(
     st.tuples(

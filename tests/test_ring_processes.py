@@ -1,7 +1,7 @@
 """Two real processes on one ring: no record is lost or changed, and no wake-up is missed.
 
 A seed determines the stream, so the reader knows every byte to expect. Each side waits only for a
-bell or the end of the pipe, so a lost wake-up shows as TimeoutError.
+wakeup or the end of the pipe, so a lost wake-up shows as TimeoutError.
 """
 
 from __future__ import annotations
@@ -136,10 +136,10 @@ def test_a_notice_is_seen_whole_or_not_at_all() -> None:
 @pytest.mark.parametrize("seed", range(12))
 def test_a_killed_writer_leaves_a_prefix_of_its_stream(seed: int) -> None:
     """SIGKILL at a random moment: every record that can be taken is whole, in order, unchanged."""
-    dice = Random(seed)
-    ring_bytes = dice.choice((4096, 65536, MIB))
-    length_max = dice.choice((300, 20_000))
-    stop_after = dice.randint(1, 2_000)
+    rng = Random(seed)
+    ring_bytes = rng.choice((4096, 65536, MIB))
+    length_max = rng.choice((300, 20_000))
+    stop_after = rng.randint(1, 2_000)
     got: list[bytes] = []
 
     def seen(record: bytes) -> None:

@@ -82,7 +82,7 @@ def test_the_child_gets_its_seven_descriptors_and_no_other(
     os.set_inheritable(stray, True)
     report = report_of(listener, lock)
     os.close(stray)
-    # standard streams; pipe, ring, slot, two bells, listener, lock; the folder that was listed
+    # standard streams; pipe, ring, mailbox, two wakeups, listener, lock; the folder that was listed
     assert len(report["fds"]) == 3 + 7 + 1
     assert report["inheritable"] == []
     assert tuple(report["listen"]) == listener.getsockname()

@@ -14,7 +14,7 @@ import tests
 from pyraft_fast import _entry
 from pyraft_fast._resp import encode_command
 from pyraft_fast.errors import InvariantError, RaftException
-from pyraft_fast.serving.replica.apply import RIDING, NodeFailure
+from pyraft_fast.serving.replica.apply import PIGGYBACKED, NodeFailure
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.rounds import Rounds
 from tests import ROOT
@@ -114,7 +114,7 @@ def test_replies_go_to_the_sender_of_each_command() -> None:
     assert bytes(line.out) == (
         b"$1\r\nA\r\n$1\r\nR\r\n-ERR handler 'v' failed: ValueError: odd\r\n"
     )
-    assert [entry[-1] for entry in ran(world)] == [0, RIDING | 1, 1, 2, 3]
+    assert [entry[-1] for entry in ran(world)] == [0, PIGGYBACKED | 1, 1, 2, 3]
     told = [entry[-1] for entry in world.log if entry[0] == "call"]
     assert told == ["A", ("RaftException", "no")]
     assert world.dirty == [line, call]
@@ -230,7 +230,7 @@ def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> No
     assert (begun, group.origins, group.count) == ([group], [one, two, one], 4)
     assert rounds.take() is group
     other = rounds.open
-    one.level.rounds = rounds
+    one.read_mode.rounds = rounds
     assert one.run([["get", "ok"], ["get", "ok"]]) == 2
     assert (begun, other.origins, other.count) == ([group, other], [one], 2)
 
@@ -239,7 +239,7 @@ def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyP
     lower(monkeypatch, LOW_BOUNDS)
     world = World()
     line = world.slots[0]
-    line.level = world.levels[1]  # its reads run at once
+    line.read_mode = world.levels[1]  # its reads run at once
     most = LOW_BOUNDS["pipeline_commands_max"]
     words = [["set", "huge"], *[["ping"]] * (most - 1), *[["get", "ok"]] * 3]
     world.come(0, b"".join(map(encode_command, words)), [4000])
@@ -270,7 +270,7 @@ def test_reads_around_a_write_wait_for_a_slow_client(
     lower(monkeypatch, {**LOW_BOUNDS, "pipeline_commands_max": 100})
     world = World()
     line = world.slots[0]
-    line.level = world.levels[level]
+    line.read_mode = world.levels[level]
     world.stall(0)
     world.come(0, b"".join(map(encode_command, words)), [4000])
     for _ in range(3 * BIG_READS):
@@ -293,7 +293,7 @@ def test_a_few_reads_are_piggybacked_on_the_write_before_them() -> None:
     words = [["set", "ok"], *[["get", "ok"]] * most]
     assert world.slots[0].run(words) == len(words)
     assert len(world.proposer.open.ops) == len(words)
-    assert (world.rounds.open.count, world.slots[0].rides) == (0, most)
+    assert (world.rounds.open.count, world.slots[0].piggybacks) == (0, most)
 
 
 def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:

@@ -23,9 +23,9 @@ from tests.twins import wire_twin
 
 
 def test_the_codec_and_its_twin_agree() -> None:
-    dice = Random(11)
+    rng = Random(11)
     for _ in range(4000):
-        one_input(dice)
+        one_input(rng)
 
 
 def framed(head: bytes) -> FrameReader:

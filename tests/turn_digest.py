@@ -22,12 +22,12 @@ def lower(patch: pytest.MonkeyPatch, low: dict[str, int]) -> None:
 
 def play(seed: int) -> str:
     """Return a digest of everything observable in one script."""
-    dice = random.Random(f"turn {seed}")
-    password = dice.choice([None, None, "secret"])
+    rng = random.Random(f"turn {seed}")
+    password = rng.choice([None, None, "secret"])
     seen = hashlib.sha256()
     with pytest.MonkeyPatch.context() as patch:
-        lower(patch, {name: low for name, low in LOW_BOUNDS.items() if dice.random() < 0.6})
+        lower(patch, {name: low for name, low in LOW_BOUNDS.items() if rng.random() < 0.6})
         world = World(password)
-        for step in script(dice, STEPS):
+        for step in script(rng, STEPS):
             seen.update(repr(world.play(*step)).encode())
     return seen.hexdigest()

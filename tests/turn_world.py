@@ -24,9 +24,9 @@ from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.reader import Reader
-from pyraft_fast.serving.replica.rounds import Level, ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds import ReadGroup, ReadMode, Rounds
 from pyraft_fast.serving.replica.row import Row
-from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.serving.replica.timing import CommandStats, Stopwatch
 from pyraft_fast.worker.gate import Gate
 from pyraft_fast.worker.notifications.channels import Channels
 
@@ -142,7 +142,7 @@ class Caller(Origin):
     def __init__(self, world: World) -> None:
         super().__init__()
         self.world, self.name = world, "call"
-        self.level = world.levels[0]
+        self.read_mode = world.levels[0]
 
     def deliver(self, value: Any, source: Any) -> None:
         self.world.log.append((self.name, "answer", shown(value)))
@@ -168,7 +168,7 @@ class World:
         self.rounds.open = self.new_group()
         local = ReadGroup("local", confirmed=True)
         self.levels = [
-            Level(ReadLevel("any"), Allowance(left), local, self.rounds)
+            ReadMode(ReadLevel("any"), Allowance(left), local, self.rounds)
             for left in (0, 1 << 30, FRESH_JOINS)
         ]
         self.asked: deque[Any] = deque()
@@ -202,7 +202,7 @@ class World:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
-            stopwatch=Stopwatch(), unknown=Tally(),
+            stopwatch=Stopwatch(), unknown=CommandStats(),
         )  # fmt: skip
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(
@@ -229,10 +229,10 @@ class World:
         row = Row(name, partial(self.handle, name), least, most, {name: 1})
         row.write, row.read = kind == "write", kind == "read"
         row.before_auth = name in ("auth", "hello")
-        row.idle = self.idle if name == "once" else None
-        row.idle_score = 40  # its writes are taken for idle at first
-        row.weigh = self.weigh if name in ("swap", "add") else None
-        row.weigh_least = 2 if name == "swap" else 3
+        row.noop = self.idle if name == "once" else None
+        row.noop_score = 40  # its writes are taken for idle at first
+        row.estimate_reply = self.weigh if name in ("swap", "add") else None
+        row.estimate_least = 2 if name == "swap" else 3
         row.connection, row.at_once = kind in ("connection", "at_once"), kind == "at_once"
         return row
 
@@ -279,7 +279,7 @@ class World:
         elif name == "hello":
             subject.proto = 5 - subject.proto
         elif name == "level":
-            subject.level = self.levels[int(words[2])]
+            subject.read_mode = self.levels[int(words[2])]
         elif name == "mute":
             subject.mute = int(words[2])
         elif name == "multi":
@@ -389,7 +389,7 @@ class World:
             row = self.rows[words[0].lower()]
             if not row.write:
                 self.front.reader.read(self.call, row, words)
-            elif offset or not self.front.reader.write_idle(self.call, row, words):
+            elif offset or not self.front.reader.write_noop(self.call, row, words):
                 try:
                     self.proposer.write(self.call, words, offset)
                 except CommandError as error:
@@ -449,8 +449,8 @@ class World:
             "waiting": origin.waiting,
             "reads": [(group.context, row.name, words) for group, row, words in origin.reads],
             "serial": origin.batch_serial,
-            "rides": origin.rides,
-            "idle": origin.idle_writes,
+            "rides": origin.piggybacks,
+            "idle": origin.noop_writes,
             "out": bytes(origin.out),
             "dirty": origin.dirty,
             "may read": origin.may_read(),
@@ -458,7 +458,7 @@ class World:
 
     def line(self, line: Any) -> dict[str, Any]:
         plain = (
-            "answered", "unanswered", "unconfirmed", "due_bytes", "unweighed", "blocked",
+            "answered", "unanswered", "unconfirmed", "due_bytes", "unestimated", "blocked",
             "has_input", "mute",
             "closing", "reading", "writing_paused", "is_held", "seen", "held", "proto",
         )  # fmt: skip

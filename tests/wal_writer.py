@@ -6,30 +6,30 @@ import os
 import select
 from pathlib import Path
 
-from pyraft_fast._pen import Pen
+from pyraft_fast._pen import WalWriter
 
 
 class Bench:
-    """A pen, its bell and a file."""
+    """A WAL writer, its wakeup and a file."""
 
     def __init__(self, folder: Path, blank_behind: bool = False) -> None:
-        self.bell = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        self.pen = Pen(self.bell, blank_behind)
+        self.wakeup = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self.writer = WalWriter(self.wakeup, blank_behind)
         self.path = folder / "file"
         self.fd = os.open(self.path, os.O_RDWR | os.O_CREAT, 0o600)
 
     def write(self, data: bytes, offset: int = 0, synced: bool = True, fd: int = -1) -> int:
-        self.pen.write(self.fd if fd < 0 else fd, data, offset, synced)
-        assert select.select([self.bell], [], [], 20)[0]
-        assert os.eventfd_read(self.bell) == 1
-        return self.pen.take()
+        self.writer.write(self.fd if fd < 0 else fd, data, offset, synced)
+        assert select.select([self.wakeup], [], [], 20)[0]
+        assert os.eventfd_read(self.wakeup) == 1
+        return self.writer.take()
 
     def write_here(self, data: bytes, offset: int = 0, synced: bool = True, fd: int = -1) -> int:
-        self.pen.write_here(self.fd if fd < 0 else fd, data, offset, synced)
-        assert not select.select([self.bell], [], [], 0)[0]
-        return self.pen.take()
+        self.writer.write_here(self.fd if fd < 0 else fd, data, offset, synced)
+        assert not select.select([self.wakeup], [], [], 0)[0]
+        return self.writer.take()
 
     def close(self) -> None:
-        assert self.pen.stop(20)
+        assert self.writer.stop(20)
         os.close(self.fd)
-        os.close(self.bell)
+        os.close(self.wakeup)

@@ -24,7 +24,7 @@ from pyraft_fast.bench import report
 from pyraft_fast.bench.processes import STOP_SIGNALS
 from pyraft_fast.bench.session import PEERS, Options, Session
 from pyraft_fast.bench.suites import SUITES
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 
 OPEN_FILES: Final = 12_000  # for 10,000 blocked clients; shells default to 1024
 QUICK: Final = Options(seconds=0.5, rounds=2, keys=10_000, many_keys=50_000)
@@ -131,7 +131,7 @@ def _build(text: str) -> Path:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast bench",
         description="Compare pyraft-fast with Valkey or Redis, and with other installed servers.\n"
         "Keep the machine otherwise idle, and compare only figures from the same run.",

@@ -26,7 +26,7 @@ CREDENTIALS: Final = re.compile(r"(?<=://)(?:(?!\?ssl_\w+=).)*(?=@)", re.DOTALL)
 MALFORMED: Final = "an address is neither HOST:PORT nor rediss://USER:PASSWORD@HOST:PORT/DATABASE"
 
 
-class Named(NamedTuple):
+class ParsedAddresses(NamedTuple):
     """The members and connection options found in the addresses."""
 
     members: list[Address]
@@ -36,7 +36,7 @@ class Named(NamedTuple):
     context: ssl.SSLContext | None = None  # for TLS
 
 
-def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None) -> Named:
+def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None) -> ParsedAddresses:
     """Parse a list of members. `tls` is a CA certificate file or an SSL context.
 
     Raises ConfigError.
@@ -45,7 +45,7 @@ def read_members(members: str | Iterable[str], tls: ssl.SSLContext | str | None)
     listed = [member for text in texts for member in _split(text)]
     if not listed:
         raise ConfigError("name at least one member, as in Client('127.0.0.1:5010')")
-    found = Named([])
+    found = ParsedAddresses([])
     files: dict[str, str] = {}
     has_tls = tls is not None
     for text in listed:
@@ -88,7 +88,7 @@ def _parse_url(text: str) -> SplitResult:
         raise ConfigError(MALFORMED) from None
 
 
-def _with_url(found: Named, url: SplitResult) -> Named:
+def _with_url(found: ParsedAddresses, url: SplitResult) -> ParsedAddresses:
     if url.scheme not in ("redis", "rediss"):
         raise ConfigError(f"{url.scheme}:// is not supported; use redis:// or rediss://")
     database = url.path.strip("/")

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyraft_fast.client.failures import failure_of
 from pyraft_fast.client.groups import guess_slot
-from pyraft_fast.client.rules import READ, Cluster, Errand, encode_checked
+from pyraft_fast.client.rules import READ, ClusterState, Operation, encode_checked
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, ReplyError, Uncertain
 
@@ -27,13 +27,13 @@ class Batches(Client):
         """
         answers: list[Any] = [None] * len(commands)
         left = list(range(len(commands)))
-        errand = Errand(self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout)
+        operation = Operation(self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout)
         while left:
-            group, chosen = self._next_group(commands, left, errand)
+            group, chosen = self._next_group(commands, left, operation)
             member = group.current
             failure: BaseException | None = None
             try:
-                replies = self._exchange(group, [commands[at] for at in chosen], errand)
+                replies = self._exchange(group, [commands[at] for at in chosen], operation)
             except (OSError, RaftException) as error:
                 failure = error
             else:
@@ -41,35 +41,35 @@ class Batches(Client):
                 for at, reply in zip(chosen, replies, strict=True):
                     answers[at] = reply
                     if isinstance(reply, ReplyError):
-                        answers[at] = said = failure_of(reply, self._cluster.failures)
-                        if isinstance(said, Moved):
-                            self._cluster.map.moved(str(said))
-                        if isinstance(said, (*SURELY_NOT, Moved, Uncertain)):
-                            failure = said
+                        answers[at] = raised = failure_of(reply, self._cluster.failures)
+                        if isinstance(raised, Moved):
+                            self._cluster.map.moved(str(raised))
+                        if isinstance(raised, (*SURELY_NOT, Moved, Uncertain)):
+                            failure = raised
                             done.remove(at)
                 left = [at for at in left if at not in done]
             if failure is not None:
-                time.sleep(errand.refused(failure, member, time.monotonic()))
+                time.sleep(operation.refused(failure, member, time.monotonic()))
         return answers
 
     def _next_group(
-        self, commands: Sequence[Sequence[Any]], left: list[int], errand: Errand
-    ) -> tuple[Cluster, list[int]]:
+        self, commands: Sequence[Sequence[Any]], left: list[int], operation: Operation
+    ) -> tuple[ClusterState, list[int]]:
         """Choose the group of the first command that is left, and all commands for that group."""
         known = self._cluster.map
         if not known.is_needed:
-            return errand.route(), left
-        errand.slot = guess_slot(commands[left[0]], 1)
-        group = errand.route()
+            return operation.route(), left
+        operation.slot = guess_slot(commands[left[0]], 1)
+        group = operation.route()
         owners = {at: known.group_of("", guess_slot(commands[at], 1)) for at in left}
         return group, [at for at in left if owners[at] == group.number]
 
     def _exchange(
-        self, group: Cluster, commands: Sequence[Sequence[Any]], errand: Errand
+        self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: Operation
     ) -> list[Any]:
-        line = self._line(group, errand.left(time.monotonic()))
+        line = self._line(group, operation.left(time.monotonic()))
         try:
-            line.limit(min(self.silence, errand.left(time.monotonic())))
+            line.limit(min(self.silence, operation.left(time.monotonic())))
             line.send(b"".join(map(encode_checked, commands)))
             replies = line.receive(len(commands))
         except BaseException:

@@ -22,9 +22,9 @@ from pyraft_fast.client.rules import (
     SILENCE_SECONDS,
     TIMEOUT_SECONDS,
     UNDER_WAY_MAX,
-    Cluster,
-    Errand,
-    Kind,
+    ClusterState,
+    CommandKind,
+    Operation,
 )
 from pyraft_fast.client.typed import asking
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain, Uncertain
@@ -47,7 +47,7 @@ async def within(seconds: float, work: Awaitable[T], otherwise: str) -> T:
         raise TimeoutError(f"{otherwise} within {seconds:.3g} s") from None
 
 
-class Line(asyncio.BufferedProtocol):
+class AsyncLine(asyncio.BufferedProtocol):
     """One connection. When it closes, all pending replies fail with an OSError."""
 
     def __init__(self, member: Address, silence: float) -> None:
@@ -56,7 +56,7 @@ class Line(asyncio.BufferedProtocol):
         self._silence = silence  # seconds to wait for a pending reply; 0 means forever
         self._parser = ReplyParser(text=True)
         self._waiting: deque[asyncio.Future[Any]] = deque()
-        self._heard = 0.0  # when data last arrived, or when waiting began
+        self._last_contact = 0.0  # when data last arrived, or when waiting began
         self._is_last = False  # close after the last pending reply
         self._timer: asyncio.TimerHandle | None = None
         self._out: list[bytes] = []  # written at the end of this loop iteration
@@ -70,7 +70,7 @@ class Line(asyncio.BufferedProtocol):
         silence: float,
         seconds: float,
         context: ssl.SSLContext | None = None,
-    ) -> Line:
+    ) -> AsyncLine:
         """Connect. Raises OSError."""
         loop = asyncio.get_running_loop()
         connecting = loop.create_connection(lambda: cls(member, silence), *member, ssl=context)
@@ -83,9 +83,9 @@ class Line(asyncio.BufferedProtocol):
             raise ConnectionResetError("the connection is closed")
         answers = [self._loop.create_future() for _ in range(count)]
         if not self._waiting:
-            self._heard = self._loop.time()
+            self._last_contact = self._loop.time()
             if self._timer is None and self._silence:
-                self._timer = self._loop.call_later(self._silence, self._look)
+                self._timer = self._loop.call_later(self._silence, self._check_silence)
         self._waiting += answers
         if not self._out:
             self._loop.call_soon(self._write)
@@ -97,16 +97,16 @@ class Line(asyncio.BufferedProtocol):
         if self.is_open:
             self._transport.write(data)
 
-    def _look(self) -> None:
+    def _check_silence(self) -> None:
         """Close the connection if a reply is overdue."""
         self._timer = None
         if not self._waiting:
             return
-        left = self._heard + self._silence - self._loop.time()
+        left = self._last_contact + self._silence - self._loop.time()
         if left <= 0:
             self.close(f"no answer within {self._silence:g} s")
         else:
-            self._timer = self._loop.call_later(left, self._look)
+            self._timer = self._loop.call_later(left, self._check_silence)
 
     def finish(self) -> None:
         """Close the connection once all pending replies have arrived."""
@@ -137,7 +137,7 @@ class Line(asyncio.BufferedProtocol):
         return self._parser.get_buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
-        self._heard = self._loop.time()
+        self._last_contact = self._loop.time()
         self._parser.buffer_updated(nbytes)
         try:
             replies = self._parser.take()
@@ -157,7 +157,7 @@ class Line(asyncio.BufferedProtocol):
         self.close(str(error or "the node closed the connection"))
 
 
-class Sent(Future):
+class SentCall(Future):
     """The pending reply to a machine call."""
 
     __slots__ = ("task",)
@@ -190,7 +190,7 @@ class AsyncClient:
     ) -> None:
         self.timeout = timeout
         self.silence = silence
-        self._cluster = Cluster(
+        self._cluster = ClusterState(
             members,
             user=user,
             password=password,
@@ -200,9 +200,9 @@ class AsyncClient:
             tls=tls,
             group=group,
         )
-        self._lines: set[Line] = set()  # every connection that may still be open
-        self._shared: dict[Cluster, Line] = {}  # by group
-        self._connecting: defaultdict[Cluster, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._lines: set[AsyncLine] = set()  # every connection that may still be open
+        self._shared: dict[ClusterState, AsyncLine] = {}  # by group
+        self._connecting: defaultdict[ClusterState, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._places = asyncio.Semaphore(UNDER_WAY_MAX)
         self._tasks: set[asyncio.Task[None]] = set()  # machine calls in flight
         self._calls: dict[type[Machine], Calls] = {}
@@ -226,8 +226,8 @@ class AsyncClient:
             calls = self._calls[machine] = Calls(machine, asking(machine, self._send))
         return calls  # type: ignore[return-value]
 
-    def _send(self, words: list[Any], kind: Kind, read: Callable[[Any], Any]) -> Future:
-        answer = Sent(words)
+    def _send(self, words: list[Any], kind: CommandKind, read: Callable[[Any], Any]) -> Future:
+        answer = SentCall(words)
 
         async def run() -> None:
             try:
@@ -270,7 +270,7 @@ class AsyncClient:
 
     # One command
 
-    async def _run(self, words: Any, kind: Kind, timeout: float | None) -> Any:
+    async def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
         seconds = self.timeout if timeout is None else timeout
         if kind.waits:
             return await self._repeat(self._wait, words, kind, seconds)
@@ -279,77 +279,77 @@ class AsyncClient:
 
     async def _repeat(
         self,
-        attempt: Callable[[Errand], Awaitable[float | None]],
+        attempt: Callable[[Operation], Awaitable[float | None]],
         words: Any,
-        kind: Kind,
+        kind: CommandKind,
         seconds: float,
     ) -> Any:
         """Send a command until it gets a final reply."""
-        errand = Errand(self._cluster, words, kind, time.monotonic(), seconds)
+        operation = Operation(self._cluster, words, kind, time.monotonic(), seconds)
         try:
             while not self._is_closed:
-                pause = await attempt(errand)
+                pause = await attempt(operation)
                 if pause is None:
-                    return errand.answer
+                    return operation.answer
                 await asyncio.sleep(pause)
-            raise errand.closed()
+            raise operation.closed()
         finally:
-            errand.end()
+            operation.end()
 
-    async def _try(self, errand: Errand) -> float | None:
+    async def _try(self, operation: Operation) -> float | None:
         """Make one attempt. Returns None when done, or the seconds to wait before the next."""
-        group = errand.route()
+        group = operation.route()
         member = group.current
         try:
-            line = self._ready(group) or await self._line(group, errand.left(time.monotonic()))
+            line = self._ready(group) or await self._line(group, operation.left(time.monotonic()))
         except (OSError, RaftException) as error:
-            return errand.refused(error, member, time.monotonic())
+            return operation.refused(error, member, time.monotonic())
         try:
-            answer = line.ask(errand.frame(time.monotonic()))[0]
-            left = errand.left(time.monotonic())
+            answer = line.ask(operation.frame(time.monotonic()))[0]
+            left = operation.left(time.monotonic())
             if left < self.silence and not (await asyncio.wait([answer], timeout=left))[0]:
                 answer.cancel()
                 raise TimeoutError("the command timed out")
             reply = await answer
         except OSError as error:
-            return errand.lost(error, line.member, time.monotonic())
-        return errand.took(reply, line.member, time.monotonic())
+            return operation.lost(error, line.member, time.monotonic())
+        return operation.took(reply, line.member, time.monotonic())
 
-    async def _wait(self, errand: Errand) -> float | None:
+    async def _wait(self, operation: Operation) -> float | None:
         """Like `_try` for a blocking command, with health checks while the node is silent."""
-        group = errand.route()
+        group = operation.route()
         member = group.current
         try:
-            left = errand.left(time.monotonic())
+            left = operation.left(time.monotonic())
             line = await within(left, self._connect(group, member, 0), "no connection")
         except (OSError, RaftException) as error:
-            return errand.refused(error, member, time.monotonic())
+            return operation.refused(error, member, time.monotonic())
         try:
-            answer = line.ask(errand.frame(time.monotonic()))[0]
+            answer = line.ask(operation.frame(time.monotonic()))[0]
             while not (await asyncio.wait([answer], timeout=self.silence))[0]:
                 if not await self._is_well(group, member):
                     raise TimeoutError(f"no answer within {self.silence:g} s")
-                errand.goes_on(time.monotonic())
+                operation.goes_on(time.monotonic())
             reply = answer.result()
         except OSError as error:
-            return errand.lost(error, member, time.monotonic())
+            return operation.lost(error, member, time.monotonic())
         finally:
             line.close()
-        return errand.took(reply, member, time.monotonic())
+        return operation.took(reply, member, time.monotonic())
 
     # Connections
 
-    def _ready(self, group: Cluster) -> Line | None:
+    def _ready(self, group: ClusterState) -> AsyncLine | None:
         """The shared connection, if it is open and goes to the current member."""
         line = self._shared.get(group)
         is_ready = line is not None and line.is_open and line.member == group.current
         return line if is_ready else None
 
-    async def _line(self, group: Cluster, seconds: float) -> Line:
+    async def _line(self, group: ClusterState, seconds: float) -> AsyncLine:
         """Open the shared connection. One caller connects while the others wait."""
         return await within(seconds, self._share(group), "no connection")
 
-    async def _share(self, group: Cluster) -> Line:
+    async def _share(self, group: ClusterState) -> AsyncLine:
         async with self._connecting[group]:
             line = self._ready(group)
             if line is None:
@@ -359,8 +359,8 @@ class AsyncClient:
                 self._shared[group] = line
         return line
 
-    async def _connect(self, group: Cluster, member: Address, silence: float) -> Line:
-        line = await Line.open(member, silence, CONNECT_SECONDS, self._cluster.context)
+    async def _connect(self, group: ClusterState, member: Address, silence: float) -> AsyncLine:
+        line = await AsyncLine.open(member, silence, CONNECT_SECONDS, self._cluster.context)
         self._lines = {one for one in self._lines if one.is_open} | {line}
         try:
             if self._is_closed:
@@ -375,7 +375,7 @@ class AsyncClient:
             raise
         return line
 
-    async def _is_well(self, group: Cluster, member: Address) -> bool:
+    async def _is_well(self, group: ClusterState, member: Address) -> bool:
         """Whether a silent node still serves new connections."""
         try:
             (await self._connect(group, member, self.silence)).close()

@@ -15,8 +15,14 @@ from typing import Any, Final, Protocol, TypeVar
 
 from pyraft_fast._resp import ReplyParser
 from pyraft_fast.client.failures import OURS, failure_of
-from pyraft_fast.client.rules import SILENCE_SECONDS, UNDER_WAY_MAX, Cluster, Errand, Kind
-from pyraft_fast.client.timers import Clock, Timers
+from pyraft_fast.client.rules import (
+    SILENCE_SECONDS,
+    UNDER_WAY_MAX,
+    ClusterState,
+    CommandKind,
+    Operation,
+)
+from pyraft_fast.client.timers import LoopClock, Timers
 from pyraft_fast.client.typed import kind_of
 from pyraft_fast.errors import (
     SURELY_NOT,
@@ -40,7 +46,7 @@ TIMEOUT_SECONDS_MAX: Final = 24 * 3600.0  # RAFT.ONCE takes no later deadline
 MEMBER: Final = "127.0.0.1:1"  # the rules need an address; nothing connects to it
 
 
-class Host(Protocol):
+class RetrierHost(Protocol):
     """The parts of a node that a retrier uses."""
 
     @property
@@ -60,7 +66,7 @@ class Host(Protocol):
         """Whether it has been told to stop."""
 
 
-class Retrying:
+class RetryingCalls:
     """A node's machines, for calls that are retried until `timeout` seconds have passed."""
 
     def __init__(
@@ -91,15 +97,15 @@ class Retrying:
 class Retrier:
     """The sessions and timers of one node's retried calls. Any thread may use it."""
 
-    def __init__(self, node: Host, clock: Clock | None = None) -> None:
+    def __init__(self, node: RetrierHost, clock: LoopClock | None = None) -> None:
         self.node = node
         self._given_clock = clock
         self._start_anew()
 
     def _start_anew(self) -> None:
         """A forked process must not share its parent's sessions, and lacks its threads."""
-        self.cluster = Cluster(MEMBER)
-        self.clock: Clock = self._given_clock or Timers()
+        self.cluster = ClusterState(MEMBER)
+        self.clock: LoopClock = self._given_clock or Timers()
         self.measured_until = float("-inf")
         self._lock = threading.Lock()
         self._places = UNDER_WAY_MAX  # every write in flight needs a session
@@ -123,7 +129,7 @@ class Retrier:
         retry.begin()
         return retry
 
-    def ended(self, kind: Kind) -> None:
+    def ended(self, kind: CommandKind) -> None:
         """Give the place of a finished call to the next one."""
         if _needs_place(kind):
             with self._lock:
@@ -134,7 +140,7 @@ class Retrier:
             self.clock.call_later(0, retry.begin)
 
 
-def _needs_place(kind: Kind) -> bool:
+def _needs_place(kind: CommandKind) -> bool:
     return kind.is_write and not kind.waits
 
 
@@ -142,12 +148,19 @@ class Retry(Future):
     """One call and its attempts, which follow one another. Only its timeout comes in between."""
 
     __slots__ = (
-        "_began", "_errand", "_is_late", "_is_sent", "_kind", "_read", "_retrier", "_seconds",
+        "_began",
+        "_is_late",
+        "_is_sent",
+        "_kind",
+        "_operation",
+        "_read",
+        "_retrier",
+        "_seconds",
         "_timer",
     )  # fmt: skip
 
     def __init__(
-        self, retrier: Retrier, words: list[Any], kind: Kind, seconds: float,
+        self, retrier: Retrier, words: list[Any], kind: CommandKind, seconds: float,
         read: Callable[[Any], Any],
     ) -> None:  # fmt: skip
         super().__init__(words)
@@ -155,7 +168,7 @@ class Retry(Future):
         self._kind = kind
         self._seconds = seconds
         self._read = read
-        self._errand: Errand | None = None
+        self._operation: Operation | None = None
         self._is_sent = self._is_late = False
         self._began = retrier.clock.time()
         self._timer = retrier.clock.call_later(seconds, self._time_out)
@@ -163,100 +176,102 @@ class Retry(Future):
     def begin(self) -> None:
         """Make the first attempt."""
         cluster = self._retrier.cluster
-        self._errand = Errand(cluster, self.cmd, self._kind, self._began, self._seconds)
-        self._try(self._errand)
+        self._operation = Operation(cluster, self.cmd, self._kind, self._began, self._seconds)
+        self._try(self._operation)
         if self._source is not None:
             self.giver = self._source.giver
 
-    def _try(self, errand: Errand) -> None:
+    def _try(self, operation: Operation) -> None:
         retrier = self._retrier
         now = retrier.clock.time()
         if self.is_abandoned:
-            self._end(errand, errand.failure("was cancelled"))
-        elif errand.kind.is_write and retrier.measured_until <= now < errand.deadline:
-            self._send(["RAFT.CLOCK"], partial(self._measured, errand, now))
+            self._end(operation, operation.failure("was cancelled"))
+        elif operation.kind.is_write and retrier.measured_until <= now < operation.deadline:
+            self._send(["RAFT.CLOCK"], partial(self._measured, operation, now))
         else:
-            self._send_command(errand)
+            self._send_command(operation)
 
-    def _send_command(self, errand: Errand) -> None:
+    def _send_command(self, operation: Operation) -> None:
         now = self._retrier.clock.time()
         self._is_sent = True  # before looking at `_is_late`; `_time_out` does the reverse
-        if now >= errand.deadline or (self._is_late and not errand.kind.waits):
-            self._end(errand, self._timed_out(errand))
+        if now >= operation.deadline or (self._is_late and not operation.kind.waits):
+            self._end(operation, self._timed_out(operation))
         else:
-            self._send(errand.words(now), partial(self._answered, errand, now))
+            self._send(operation.words(now), partial(self._answered, operation, now))
 
     def _send(self, words: Sequence[Any], then: Callable[[Future], None]) -> None:
         attempt = self._retrier.node.engine.submit(words)
         self.depend_on(attempt)
         attempt.add_done_callback(then)
 
-    def _measured(self, errand: Errand, sent: float, attempt: Future) -> None:
+    def _measured(self, operation: Operation, sent: float, attempt: Future) -> None:
         retrier = self._retrier
         if isinstance(attempt.value, BaseException):
-            self._failed(errand, attempt.value)
+            self._failed(operation, attempt.value)
             return
         now = retrier.clock.time()
-        retrier.cluster.look_at_clock(attempt.value, sent, now)
+        retrier.cluster.sample_clock(attempt.value, sent, now)
         retrier.measured_until = now + MEASURED_SECONDS
-        self._try(errand)
+        self._try(operation)
 
-    def _answered(self, errand: Errand, sent: float, attempt: Future) -> None:
+    def _answered(self, operation: Operation, sent: float, attempt: Future) -> None:
         now = self._retrier.clock.time()
-        if errand.kind.waits and now - sent > SILENCE_SECONDS:  # it was blocked, as it asked to be
-            errand.goes_on(now)
+        # It was blocked, as it asked to be.
+        if operation.kind.waits and now - sent > SILENCE_SECONDS:
+            operation.goes_on(now)
         value = attempt.value
-        if errand.kind.is_write:
+        if operation.kind.is_write:
             try:
-                value = answer_of(value, errand.kind.module)
+                value = answer_of(value, operation.kind.module)
                 value = value if isinstance(value, BaseException) else self._read(value)
             except Exception as error:  # or the caller would never get an answer
                 value = error
         if isinstance(value, BaseException):
-            self._failed(errand, value)
+            self._failed(operation, value)
         else:
-            self._end(errand, value)
+            self._end(operation, value)
 
-    def _failed(self, errand: Errand, error: BaseException) -> None:
+    def _failed(self, operation: Operation, error: BaseException) -> None:
         retrier = self._retrier
         now, member = retrier.clock.time(), retrier.cluster.current
-        if isinstance(error, TooLate) and errand.is_early(now):
+        if isinstance(error, TooLate) and operation.is_early(now):
             retrier.measured_until = float("-inf")  # local reads may show an old time
             error = TryAgain(str(error))
-        if not (isinstance(error, RaftException) and _is_passing(error, errand.kind)):
+        if not (isinstance(error, RaftException) and _is_passing(error, operation.kind)):
             self._take_traceback(self._source)
-            self._end(errand, error)
+            self._end(operation, error)
             return
         try:
-            pause = errand.took(ReplyError(error.wire()), member, now)
+            pause = operation.took(ReplyError(error.wire()), member, now)
         except RaftException:
-            self._end(errand, self._timed_out(errand))
+            self._end(operation, self._timed_out(operation))
             return
         if retrier.node.shutdown_flag:
-            self._end(errand, errand.failure(f"ended because node {retrier.node.nid} stops"))
+            self._end(operation, operation.failure(f"ended because node {retrier.node.nid} stops"))
             return
         self._is_sent = False
-        retrier.clock.call_later(pause or 0, partial(self._try, errand))
+        retrier.clock.call_later(pause or 0, partial(self._try, operation))
 
     def _time_out(self) -> None:
         self._is_late = True
-        errand = self._errand
-        if errand is None:
+        operation = self._operation
+        if operation is None:
             self.set(TryAgain(f"{self.cmd[0]} did not happen: too many writes were ahead of it"))
-        elif not errand.kind.waits:  # a blocked call has its own timeout, and may be taking a job
-            self.set(self._timed_out(errand, self._is_sent))
+        # A blocked call has its own timeout, and may be taking a job.
+        elif not operation.kind.waits:
+            self.set(self._timed_out(operation, self._is_sent))
 
-    def _timed_out(self, errand: Errand, is_in_flight: bool = False) -> RaftException:
-        return errand.failure(f"got no answer within {self._seconds:g} s", is_in_flight)
+    def _timed_out(self, operation: Operation, is_in_flight: bool = False) -> RaftException:
+        return operation.failure(f"got no answer within {self._seconds:g} s", is_in_flight)
 
-    def _end(self, errand: Errand, value: Any) -> None:
+    def _end(self, operation: Operation, value: Any) -> None:
         self._timer.cancel()
-        errand.end()
-        self._retrier.ended(errand.kind)
+        operation.end()
+        self._retrier.ended(operation.kind)
         self.set(value)
 
 
-def _is_passing(error: RaftException, kind: Kind) -> bool:
+def _is_passing(error: RaftException, kind: CommandKind) -> bool:
     """Whether the client's rules would retry after this error."""
     if type(error) is Uncertain or (isinstance(error, SURELY_NOT) and error.code in OURS):
         return True

@@ -1,15 +1,15 @@
 """The logic that both clients share: which member to ask, what to send, and what a reply means.
 
-A `Cluster` holds what a client knows: members, sessions and the cluster's clock. An `Errand` is one
-command, retried until it gets a final reply. A write is wrapped in RAFT.ONCE with the same number
-on every attempt, so it takes effect once. Other commands are sent as they are and may run
-repeatedly.
+A `ClusterState` holds what a client knows: members, sessions and the cluster's clock. An
+`Operation` is one command, retried until it gets a final reply. A write is wrapped in RAFT.ONCE
+with the same number on every attempt, so it takes effect once. Other commands are sent as they are
+and may run repeatedly.
 
 TRYAGAIN, CLUSTERDOWN and LOADING mean that the attempt had no effect. After UNCERTAIN or a lost
 connection, resending the write reveals its outcome. A write may take effect only in the first part
 of its timeout, which leaves the client time to learn that a late one was refused.
 
-With several groups, each has a `Cluster` of its own, since it has its own members and clock. A
+With several groups, each has a `ClusterState` of its own, since it has its own members and clock. A
 write that is redirected keeps its session and number, which have moved along with its slot.
 
 Nothing here does I/O or reads a clock. Callers pass `now`, in seconds of a monotonic clock.
@@ -70,7 +70,7 @@ REFUSED: Final = frozenset(
 )  # fmt: skip
 
 
-class Kind(NamedTuple):
+class CommandKind(NamedTuple):
     """The properties of a command that decide how the client sends it."""
 
     is_write: bool = False
@@ -81,7 +81,7 @@ class Kind(NamedTuple):
     key_at: int = 0  # the position of its first key, if that is fixed
 
 
-READ: Final = Kind(is_read=True)
+READ: Final = CommandKind(is_read=True)
 
 
 def encode_checked(words: Sequence[Any]) -> bytes:
@@ -105,7 +105,7 @@ def _size(word: Any) -> int:
     return len(str(word).encode("utf-8", "surrogateescape"))
 
 
-class Session:
+class ClientSession:
     """A numbered sequence of writes, one at a time; see `worker.commands.once`."""
 
     __slots__ = ("name", "number", "until", "until_ms")
@@ -117,7 +117,7 @@ class Session:
         self.until = 0.0  # and by ours
 
 
-class Cluster:
+class ClusterState:
     """What a client knows. Threads may share it."""
 
     def __init__(
@@ -141,7 +141,7 @@ class Cluster:
         self.members = self._given
         self.current = self._given[0]  # the member to send to
         self.failures = failures_with(errors)
-        self.kinds: dict[str, Kind] = {}
+        self.kinds: dict[str, CommandKind] = {}
         self.unpinned_until: dict[tuple[Address, str], float] = {}  # by member and pinned name
         level = "default" if reads is None else str(parse_level(reads))
         self._greeting = [
@@ -162,16 +162,16 @@ class Cluster:
     def _forget(self) -> None:
         self._token = secrets.token_urlsafe(12)
         self._names = count(1)
-        self._sessions: list[Session] = []  # idle sessions
-        self._groups: dict[int | None, Cluster] = {}
+        self._sessions: list[ClientSession] = []  # idle sessions
+        self._groups: dict[int | None, ClusterState] = {}
 
-    def twin(self) -> Cluster:
+    def twin(self) -> ClusterState:
         """A copy with its own sessions, for a forked process."""
         other = copy(self)
         other._forget()
         return other
 
-    def group(self, name: str, slot: int | None) -> Cluster:
+    def group(self, name: str, slot: int | None) -> ClusterState:
         """Route a command. The result without a number only serves to fetch the map."""
         if not self.map.is_needed:
             return self
@@ -215,9 +215,9 @@ class Cluster:
         if GROUPS in self._greeting:
             if self.map.learn(replies[4]) != self.number or self.number is None:
                 raise TryAgain("it is not known to be in the right group")
-            self.look_at_clock(replies[2], sent, received)
+            self.sample_clock(replies[2], sent, received)
             return
-        self.look_at_clock(replies[2], sent, received)
+        self.sample_clock(replies[2], sent, received)
         slots = [] if isinstance(replies[4], ReplyError) else replies[4][0][2:]
         found = [Address(node[0], node[1]) for node in slots if node[0]]
         if self.context is not None and not self._ports(found) & self._ports(self._given):
@@ -229,7 +229,7 @@ class Cluster:
     def _ports(members: Iterable[Address]) -> set[int]:
         return {member.port for member in members}
 
-    def look_at_clock(self, clock_ms: int, sent: float, received: float) -> None:
+    def sample_clock(self, clock_ms: int, sent: float, received: float) -> None:
         """Update the clock offset if this measurement contradicts it or is more precise."""
         least, most = clock_ms - received * 1000, clock_ms - sent * 1000
         if not least <= self._ahead_ms <= most or received - sent < self._clock_seconds:
@@ -250,7 +250,7 @@ class Cluster:
 
     # Commands
 
-    def kind_of(self, name: str) -> Kind | None:
+    def kind_of(self, name: str) -> CommandKind | None:
         """A command's kind, or None if a node must be asked. Raises CommandError."""
         kind = self.kinds.get(name)
         if kind is None and name.lower() in REFUSED:
@@ -260,7 +260,7 @@ class Cluster:
             )
         return kind
 
-    def learn(self, name: str, reply: Any) -> Kind:
+    def learn(self, name: str, reply: Any) -> CommandKind:
         """Record a command's kind from the reply to COMMAND INFO."""
         described = reply[0] if reply else None
         if described is None:
@@ -268,22 +268,22 @@ class Cluster:
         flags = described[2]
         # Groups share functions by themselves, and accept the same change twice.
         is_write = "write" in flags and not (self.map.is_needed and name.lower() == "function")
-        kind = Kind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
+        kind = CommandKind(is_write, "readonly" in flags, "blocking" in flags, key_at=described[3])
         self.kinds[name] = kind
         return kind
 
-    def take_session(self) -> Session:
+    def take_session(self) -> ClientSession:
         """Take an idle session, or create one."""
         try:
             return self._sessions.pop()
         except IndexError:
-            return Session(f"{self._token}.{next(self._names)}")
+            return ClientSession(f"{self._token}.{next(self._names)}")
 
-    def free_session(self, session: Session) -> None:
+    def free_session(self, session: ClientSession) -> None:
         """Return a session whose write was answered or abandoned."""
         self._sessions.append(session)
 
-    def farewells(self) -> list[tuple[Cluster, bytes]]:
+    def farewells(self) -> list[tuple[ClusterState, bytes]]:
         """The commands that end all sessions, each with the group to send it to."""
         if not self.map.is_needed:
             return [(self, command) for command in self.farewell()]
@@ -309,7 +309,7 @@ class Cluster:
         ]
 
 
-class Errand:
+class Operation:
     """One command and its retries."""
 
     __slots__ = (
@@ -318,7 +318,12 @@ class Errand:
     )  # fmt: skip
 
     def __init__(
-        self, cluster: Cluster, words: Sequence[Any], kind: Kind, now: float, seconds: float
+        self,
+        cluster: ClusterState,
+        words: Sequence[Any],
+        kind: CommandKind,
+        now: float,
+        seconds: float,
     ) -> None:
         self._cluster = self._group = cluster
         self.slot: int | None = None
@@ -331,13 +336,13 @@ class Errand:
         self._tries = 0
         self._has_doubts = False  # it was sent, and may have happened
         self._last: BaseException | None = None
-        self._session: Session | None = None
+        self._session: ClientSession | None = None
         if kind.is_write:
             self._session = cluster.take_session()
             self._session.number += 1
             self._session.until = self._session.until_ms = 0
 
-    def route(self) -> Cluster:
+    def route(self) -> ClusterState:
         """Choose the group for the next attempt. Raises RaftException."""
         if self._moved is not None and not self._cluster.map.is_needed:
             raise failure_of(self._moved, self._cluster.failures, self.kind.module)  # a script's

@@ -21,9 +21,9 @@ from pyraft_fast.client.rules import (
     READ,
     SILENCE_SECONDS,
     TIMEOUT_SECONDS,
-    Cluster,
-    Errand,
-    Kind,
+    ClusterState,
+    CommandKind,
+    Operation,
 )
 from pyraft_fast.client.typed import asking
 from pyraft_fast.errors import RaftException
@@ -73,7 +73,7 @@ class Client:
     ) -> None:
         self.timeout = timeout
         self.silence = silence
-        self._cluster = Cluster(
+        self._cluster = ClusterState(
             members,
             user=user,
             password=password,
@@ -84,7 +84,7 @@ class Client:
             group=group,
         )
         self._lines: set[Line] = set()  # all connections
-        self._free: defaultdict[Cluster, list[Line]] = defaultdict(list)  # idle ones, by group
+        self._free: defaultdict[ClusterState, list[Line]] = defaultdict(list)  # idle ones, by group
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
         self._is_closed = False
@@ -109,7 +109,7 @@ class Client:
         return calls
 
     def _calls_of(self, machine: type[M]) -> M:
-        def send(words: list[Any], kind: Kind, read: Callable[[Any], Any]) -> Future:
+        def send(words: list[Any], kind: CommandKind, read: Callable[[Any], Any]) -> Future:
             answer = Future(words)
             answer.set(read(self._run(words, kind, None)))
             return answer
@@ -161,40 +161,40 @@ class Client:
 
     # One command
 
-    def _run(self, words: Any, kind: Kind, timeout: float | None) -> Any:
+    def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
         if self._pid != os.getpid():
             self._start_anew()
         seconds = self.timeout if timeout is None else timeout
-        errand = Errand(self._cluster, words, kind, time.monotonic(), seconds)
+        operation = Operation(self._cluster, words, kind, time.monotonic(), seconds)
         try:
             while not self._is_closed:
-                pause = self._try(errand)
+                pause = self._try(operation)
                 if pause is None:
                     break
                 time.sleep(pause)
             else:
-                raise errand.closed()
+                raise operation.closed()
         finally:
-            errand.end()
-        return errand.answer
+            operation.end()
+        return operation.answer
 
-    def _try(self, errand: Errand) -> float | None:
+    def _try(self, operation: Operation) -> float | None:
         """Make one attempt. Returns None when done, or the seconds to wait before the next."""
-        group = errand.route()
+        group = operation.route()
         member = self._only or group.current
         try:
-            line = self._line(group, errand.left(time.monotonic()))
+            line = self._line(group, operation.left(time.monotonic()))
         except (OSError, RaftException) as error:
             _raise_if_signalled(error)
-            return errand.refused(error, member, time.monotonic())
+            return operation.refused(error, member, time.monotonic())
         try:
-            line.limit(min(self.silence, errand.left(time.monotonic())))
-            line.send(errand.frame(time.monotonic()))
-            reply = self._receive(group, line, errand)
+            line.limit(min(self.silence, operation.left(time.monotonic())))
+            line.send(operation.frame(time.monotonic()))
+            reply = self._receive(group, line, operation)
         except OSError as error:
             self._drop(line)
             _raise_if_signalled(error)
-            return errand.lost(error, line.member, time.monotonic())
+            return operation.lost(error, line.member, time.monotonic())
         except BaseException:
             self._drop(line)
             raise
@@ -202,21 +202,21 @@ class Client:
             self._drop(line)
         else:
             self._free[group].append(line)
-        return errand.took(reply, line.member, time.monotonic())
+        return operation.took(reply, line.member, time.monotonic())
 
-    def _receive(self, group: Cluster, line: Line, errand: Errand) -> Any:
+    def _receive(self, group: ClusterState, line: Line, operation: Operation) -> Any:
         while True:
             try:
                 return line.receive(1)[0]
             except TimeoutError as error:
                 _raise_if_signalled(error)
-                if not (errand.kind.waits and self._is_well(group, line.member)):
+                if not (operation.kind.waits and self._is_well(group, line.member)):
                     raise
-                errand.goes_on(time.monotonic())
+                operation.goes_on(time.monotonic())
 
     # Connections
 
-    def _line(self, group: Cluster, seconds: float) -> Line:
+    def _line(self, group: ClusterState, seconds: float) -> Line:
         """An idle or new connection to the current member."""
         member = self._only or group.current
         with contextlib.suppress(IndexError):
@@ -227,7 +227,7 @@ class Client:
                 self._drop(line)
         return self._connect(group, member, seconds)
 
-    def _connect(self, group: Cluster, member: Address, seconds: float) -> Line:
+    def _connect(self, group: ClusterState, member: Address, seconds: float) -> Line:
         line = Line(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
         self._lines.add(line)
         try:
@@ -242,7 +242,7 @@ class Client:
             raise
         return line
 
-    def _is_well(self, group: Cluster, member: Address) -> bool:
+    def _is_well(self, group: ClusterState, member: Address) -> bool:
         """Whether a silent node still serves new connections."""
         try:
             self._drop(self._connect(group, member, self.silence))

@@ -22,7 +22,7 @@ class Handle(Protocol):
         """Prevent the call."""
 
 
-class Clock(Protocol):
+class LoopClock(Protocol):
     """The part of an event loop that keeps time."""
 
     def time(self) -> float:
@@ -47,7 +47,7 @@ class _Timer:
 
 
 class Timers:
-    """A `Clock` that any thread may use. Its own thread runs only while there are timers.
+    """A `LoopClock` that any thread may use. Its own thread runs only while there are timers.
 
     The node's loop would not do, because a slow handler holds it up.
     """
@@ -61,7 +61,7 @@ class Timers:
         self._is_running = False
 
     def call_later(self, delay: float, function: Callable[[], object], /) -> Handle:
-        """See `Clock`."""
+        """See `LoopClock`."""
         timer = _Timer(self.time() + delay, function)
         with self._changed:
             if len(self._heap) >= self._sweep_at:

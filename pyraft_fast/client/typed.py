@@ -11,14 +11,15 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast.client.rules import Kind
+from pyraft_fast.client.rules import CommandKind
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines.calls import Ask
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import Method, shape_of
 
-Send = Callable[[list[Any], Kind, Callable[[Any], Any]], Future]  # words, kind, reply decoder
+# Words, kind, reply decoder.
+Send = Callable[[list[Any], CommandKind, Callable[[Any], Any]], Future]
 
 
 def asking(machine: type[Machine], send: Send) -> Ask:
@@ -39,9 +40,9 @@ def asking(machine: type[Machine], send: Send) -> Ask:
     return ask
 
 
-def kind_of(machine: type[Machine], method: Method) -> Kind:
+def kind_of(machine: type[Machine], method: Method) -> CommandKind:
     """How a machine's command is sent."""
-    return Kind(
+    return CommandKind(
         method.is_write, not method.is_write, method.waits, machine.__module__, method.pinned
     )
 

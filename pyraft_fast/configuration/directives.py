@@ -189,7 +189,11 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     has_login = values.get("password") or values.get("password_file")
     has_tls = values.get("tls_port") == settings.port
     is_fenced = settings.protected and not is_loopback(settings.bind_host)
-    if settings.has_door or settings.accept_unproven or not (has_login or has_tls or is_fenced):
+    if (
+        settings.has_peer_auth
+        or settings.accept_unproven
+        or not (has_login or has_tls or is_fenced)
+    ):
         return None
     port = settings.port + 1
     has_groups = settings.group_count > 1 or settings.group_number is not None

@@ -1,6 +1,6 @@
 """The consensus process. The serving process starts it; it is not meant to be run by hand.
 
-    python -m pyraft_fast.consensus --pipe FD --ring FD --slot FD --to-serving FD
+    python -m pyraft_fast.consensus --pipe FD --ring FD --mailbox FD --to-serving FD
         --to-consensus FD --listen FD --lock FD
 
 It ignores SIGINT and SIGTERM, and exits when the serving process tells it to or dies. It imports no
@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast.consensus.node import Node
+from pyraft_fast.consensus.node import ConsensusNode
 from pyraft_fast.consensus.parent import ParentPipe, watch_parent
 from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.link.loop import new_loop
@@ -31,16 +31,16 @@ from pyraft_fast.storage.lock import HeldLock
 GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles
 
 
-class Process:
-    """Connects the pipe, the ring and the doorbells to the node."""
+class ConsensusProcess:
+    """Connects the pipe, the ring and the wakeups to the node."""
 
     def __init__(self, ends: Ends, parent_pid: int, system: ConsensusSystem = OS) -> None:
         self._system = system
         self._ends = ends
         self._parent_pid = parent_pid
-        self._node: Node | None = None
+        self._node: ConsensusNode | None = None
         self._parent = ParentPipe(
-            self._start, self._shut_down, self._describe, ends.ring.hear, system.exit
+            self._start, self._shut_down, self._describe, ends.ring.add_received, system.exit
         )
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -49,19 +49,19 @@ class Process:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unhandled)
         await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
-        loop.add_reader(self._ends.to_consensus, self._bell)
+        loop.add_reader(self._ends.to_consensus, self._on_wakeup)
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         await watch_parent(self._parent_pid)
 
-    def _start(self, settings: dict[str, object]) -> Node:
+    def _start(self, settings: dict[str, object]) -> ConsensusNode:
         given = Settings.from_serving(settings)
-        node = Node(
+        node = ConsensusNode(
             given,
             self._parent,
             self._ends.ring,
-            self._ends.slot,
+            self._ends.mailbox,
             partial(self._system.wake, self._ends.to_serving),
             self._system,
             self._lock(given),
@@ -73,14 +73,14 @@ class Process:
     def _lock(self, settings: Settings) -> HeldLock | None:
         return HeldLock(settings.folder, settings.nid, self._ends.lock_fd)
 
-    async def _serve(self, node: Node) -> None:
+    async def _serve(self, node: ConsensusNode) -> None:
         await node.server.start(self._ends.listener)
         node.begin()
 
-    def _bell(self) -> None:
+    def _on_wakeup(self) -> None:
         self._system.clear(self._ends.to_consensus)
         if self._node is not None:
-            self._node.on_bell()
+            self._node.on_wakeup()
 
     def _shut_down(self) -> None:
         self._spawn(self._end())
@@ -118,7 +118,7 @@ def main() -> None:
     parent_pid = os.getppid()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    process = Process(take_ends(sys.argv[1:]), parent_pid, system)
+    process = ConsensusProcess(take_ends(sys.argv[1:]), parent_pid, system)
     loop = new_loop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(process.run())

@@ -15,13 +15,13 @@ from typing import Final, Protocol
 
 from pyraft_fast.consensus.control import JOIN, OBSERVE, Control
 from pyraft_fast.consensus.dialing import Unreachable, ask, look_up
-from pyraft_fast.consensus.door import Door
+from pyraft_fast.consensus.door import Authenticator
 from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.consensus.joining import (
     JOIN_SECONDS_MAX,
     PROBE_SECONDS_MAX,
-    Answer,
+    ProbeReply,
     ask_leader,
     read_answer,
 )
@@ -42,7 +42,7 @@ AGAIN_SECONDS: Final = 1.0
 # How long a restarted node waits for a leader before it explains why. Without -e, the user may
 # have forgotten that its files belong to a cluster, so it says so sooner.
 WAIT_SECONDS, UNLISTED_WAIT_SECONDS = 10.0, 2.0
-FAILURES_SAID: Final = 5  # failed announcements before a warning is logged
+FAILURES_BEFORE_WARNING: Final = 5  # failed announcements before a warning is logged
 
 
 class Announcer(Protocol):
@@ -55,7 +55,7 @@ class Announcer(Protocol):
     @property
     def links(self) -> PeerLinks: ...
     @property
-    def door(self) -> Door | None: ...
+    def auth(self) -> Authenticator | None: ...
     def log(self, level: int, text: str) -> None: ...
     def crash(self, error: BaseException) -> None: ...
 
@@ -66,7 +66,7 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
     Returns when this node is removed or permanently refused.
     """
     rng = driver.system.new_rng()
-    is_told = False
+    is_announced = False
     failures = 0
     strangers: set[str] = set()  # listed nodes of another cluster, already reported
     loop = asyncio.get_running_loop()
@@ -77,19 +77,19 @@ async def announce(driver: Driver, control: Control, node: Announcer) -> None:
         me = driver.raft.membership.get(node.identity.nid)
         is_right = me is not None and (me.role == OBSERVER or not node.settings.observer)
         if is_right and me is not None and me.addr == node.identity.addr and driver.raft.leader:
-            is_told = True
+            is_announced = True
         try:
-            if not (is_told and _reaches_all(driver, node)):
+            if not (is_announced and _reaches_all(driver, node)):
                 await _find_members(driver, node, strangers)
             # Try even if no leader is known. There may be one that this node has never heard of,
             # and that is dialling its old address.
             is_moved = me is None or me.addr != node.identity.addr
-            if not is_told and (driver.raft.leader or is_moved):
-                await _tell_leader(driver, control, node)
-                is_told = True
+            if not is_announced and (driver.raft.leader or is_moved):
+                await _notify_leader(driver, control, node)
+                is_announced = True
         except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
             failures += 1
-            level = logging.WARNING if failures == FAILURES_SAID else logging.DEBUG
+            level = logging.WARNING if failures == FAILURES_BEFORE_WARNING else logging.DEBUG
             node.log(level, f"the cluster does not know this node's address yet: {error}")
         except RunsTwice as error:
             node.crash(error)
@@ -120,7 +120,7 @@ def _reaches_all(driver: Driver, node: Announcer) -> bool:
     return all(node.links.is_up(nid) for nid in nids if nid != node.identity.nid)
 
 
-async def _tell_leader(driver: Driver, control: Control, node: Announcer) -> None:
+async def _notify_leader(driver: Driver, control: Control, node: Announcer) -> None:
     args: dict[str, object] = {
         "cluster": node.identity.cluster,
         "nid": node.identity.nid,
@@ -138,7 +138,7 @@ async def _tell_leader(driver: Driver, control: Control, node: Announcer) -> Non
     listed = [address for _, address in node.settings.others]
     for address in dict.fromkeys([*listed, *known]):
         try:
-            await ask_leader(address, op, args, JOIN_SECONDS_MAX, node.door)
+            await ask_leader(address, op, args, JOIN_SECONDS_MAX, node.auth)
             return
         except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
             last = error
@@ -153,7 +153,7 @@ async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) ->
     """
     own = node.identity.cluster
     for _, text in node.settings.others:
-        for answer in await _probe_all(text, node.door):
+        for answer in await _probe_all(text, node.auth):
             member = driver.raft.membership.get(answer.nid)
             if (
                 member is not None
@@ -173,14 +173,14 @@ async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) ->
                 )
 
 
-async def _probe_all(text: str, door: Door | None = None) -> list[Answer]:
+async def _probe_all(text: str, auth: Authenticator | None = None) -> list[ProbeReply]:
     """Probe every address that `text` resolves to, and return the answers that arrive."""
-    answers: list[Answer] = []
+    answers: list[ProbeReply] = []
     try:
         addresses = await look_up(text)
     except Unreachable:
         return answers
     for address in addresses:
         with contextlib.suppress(Unreachable, ProtocolError, MembershipError, TryAgain):
-            answers.append(read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, door)))
+            answers.append(read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, auth)))
     return answers

@@ -8,7 +8,7 @@ from pyraft_fast._wire import Frame, FrameReader
 from pyraft_fast.errors import ProtocolError
 
 
-class Answers(asyncio.BufferedProtocol):
+class ReplyProtocol(asyncio.BufferedProtocol):
     """Passes each complete frame to `on_frame`, and any ProtocolError to `fail`."""
 
     def __init__(self) -> None:

@@ -21,7 +21,7 @@ from pyraft_fast.storage.small import read_small, write_small
 MOVED_MS: Final = 100  # how far the offset may drift before the file is rewritten
 
 
-class Told(Protocol):
+class TimeSource(Protocol):
     """The source of the latest cluster time seen, which is the Raft core."""
 
     clock_ms: int
@@ -30,13 +30,15 @@ class Told(Protocol):
 class ClusterClock:
     """The cluster time. `is_sure` is false while an unknown downtime may be missing from it."""
 
-    def __init__(self, told: Told, folder: str, nid: str, cluster: int, system: System) -> None:
+    def __init__(
+        self, source: TimeSource, folder: str, nid: str, cluster: int, system: System
+    ) -> None:
         self._system = system
-        self._told = told
+        self._source = source
         self._cluster = cluster
         self._path = names.joined(folder, names.clock_name(nid))
         self._steady_ms = self._system.steady_ms()
-        self._now_ms = told.clock_ms  # the cluster time at `_steady_ms`
+        self._now_ms = source.clock_ms  # the cluster time at `_steady_ms`
         self.follows_wall = False
         noted = self._read()
         self.is_sure = noted is not None
@@ -48,8 +50,8 @@ class ClusterClock:
         """The cluster time, after catching up with any later time that peers have sent."""
         steady = self._system.steady_ms()
         now = self._now_ms + steady - self._steady_ms
-        if self._told.clock_ms > now:
-            now = self._told.clock_ms
+        if self._source.clock_ms > now:
+            now = self._source.clock_ms
         self._steady_ms, self._now_ms = steady, now
         return self._system.wall_ms() if self.follows_wall else now
 

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 
 from pyraft_fast.address import check_nid, parse_address
 from pyraft_fast.consensus.dialing import Unanswered, Unreachable, ask_any
-from pyraft_fast.consensus.door import Door
+from pyraft_fast.consensus.door import Authenticator
 from pyraft_fast.consensus.frames import ChangeArgs, ControlArgs, JoinArgs, TransferArgs
 from pyraft_fast.consensus.joining import PROBE_SECONDS_MAX, ask_leader, read_answer
 from pyraft_fast.consensus.witness import twice
@@ -43,7 +43,7 @@ JOIN: Final = "JOIN"
 OBSERVE: Final = "OBSERVE"
 
 
-class Leading(Protocol):
+class ControlHost(Protocol):
     """What `Control` needs from the running node."""
 
     @property
@@ -58,7 +58,7 @@ class Leading(Protocol):
         ...
 
     @property
-    def door(self) -> Door | None: ...
+    def auth(self) -> Authenticator | None: ...
     @property
     def leader_nid(self) -> str: ...
     @property
@@ -82,7 +82,7 @@ class Leading(Protocol):
 class Control:
     """Executes control requests on the leader, and forwards them on other nodes."""
 
-    def __init__(self, member: Leading) -> None:
+    def __init__(self, member: ControlHost) -> None:
         self._member = member
         self._observers: set[int] = set()  # incarnations invited as observers
 
@@ -130,7 +130,7 @@ class Control:
         if not member.leader_addr:
             raise ClusterDown("no leader is known; nothing was changed")
         try:
-            await ask_leader(member.leader_addr, op, args, FORWARD_SECONDS_MAX, member.door)
+            await ask_leader(member.leader_addr, op, args, FORWARD_SECONDS_MAX, member.auth)
         except Unanswered as error:
             kind = TryAgain if op in (JOIN, OBSERVE) else Uncertain
             raise kind(f"the leader may still do it: {error}") from error
@@ -178,10 +178,10 @@ class Control:
 
     async def _check_reachable(self, nid: str, addr: str, incarnation: int) -> None:
         """Raise TryAgain unless the node is reachable at the address it advertises."""
-        door = self._member.door
+        auth = self._member.auth
         advice = f"start node {nid} with -a set to the address at which others reach it"
         try:
-            found = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, door))
+            found = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, auth))
         except (Unreachable, ProtocolError) as error:
             text = f"node {self._member.nid} does not find it at {addr} ({error})"
             raise TryAgain(f"{text}; {advice}") from error
@@ -190,9 +190,9 @@ class Control:
 
     async def _check_old_address(self, known: Member, addr: str) -> None:
         """Raise RunsTwice if a node that has moved still answers at its old address."""
-        door = self._member.door
+        auth = self._member.auth
         try:
-            found = read_answer(await ask_any(known.addr, "PROBE", {}, PROBE_SECONDS_MAX, door))
+            found = read_answer(await ask_any(known.addr, "PROBE", {}, PROBE_SECONDS_MAX, auth))
         except RaftException:
             return
         if found.incarnation == known.incarnation and found.addr != addr:
@@ -215,7 +215,7 @@ class Control:
         if known is not None:
             raise MembershipError(f"node {nid} is a member already, at {known.addr}")
         try:
-            answer = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, member.door))
+            answer = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, member.auth))
             if answer.nid != nid:
                 raise MembershipError(f"the node at {addr} is {answer.nid}, not {nid}")
             if answer.removed:
@@ -228,7 +228,7 @@ class Control:
             if observes:
                 self._observers.add(answer.incarnation)
             invitation: dict[str, object] = {"addr": member.leader_addr}
-            await ask_any(addr, "INVITE", invitation, PROBE_SECONDS_MAX, member.door)
+            await ask_any(addr, "INVITE", invitation, PROBE_SECONDS_MAX, member.auth)
         except (Unreachable, ProtocolError) as error:
             raise MembershipError(
                 f"node {nid} does not answer at {addr}; start it first, with -e naming a member"

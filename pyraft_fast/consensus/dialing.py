@@ -12,8 +12,8 @@ from typing import Any, Final, TypeVar
 
 from pyraft_fast._wire import VERSION, Frame, encode_frame
 from pyraft_fast.address import Address, parse_address
-from pyraft_fast.consensus.answers import Answers
-from pyraft_fast.consensus.door import Door, Opening, Unproven
+from pyraft_fast.consensus.answers import ReplyProtocol
+from pyraft_fast.consensus.door import Authenticator, ClientHandshake, Unproven
 from pyraft_fast.consensus.frames import FrameType, Response
 from pyraft_fast.errors import (
     ClusterDown,
@@ -68,27 +68,27 @@ async def look_up(text: str) -> list[Address]:
 
 
 async def connect(
-    protocol: Connected, client_address: Address, door: Door | None = None, to: str = ""
+    protocol: Connected, client_address: Address, auth: Authenticator | None = None, to: str = ""
 ) -> tuple[asyncio.Transport, Connected]:
     """Connect `protocol` to the peer port of `client_address`, which must have an IP.
 
-    With a `door`, both sides authenticate first. `to` is the expected node id, if known. Raises
+    With an `auth`, both sides authenticate first. `to` is the expected node id, if known. Raises
     Unreachable on failure or timeout.
     """
-    if door is None:
+    if auth is None:
         return await _connect(protocol, client_address), protocol
     trouble = ""
-    for way in door.ways():
+    for way in auth.ways():
         if not any(way):  # perhaps a node without authentication
             return await _connect(protocol, client_address), protocol
-        proven = await _prove(Opening(protocol, door, way, to), client_address)
+        proven = await _prove(ClientHandshake(protocol, auth, way, to), client_address)
         if not isinstance(proven, Unproven):
             return proven, protocol
         trouble = trouble or str(proven)
     raise Unreachable(f"{client_address.peer} cannot be contacted: {trouble}")
 
 
-async def _prove(opening: Opening, client_address: Address) -> asyncio.Transport | Unproven:
+async def _prove(opening: ClientHandshake, client_address: Address) -> asyncio.Transport | Unproven:
     """Connect and authenticate. Returns the transport or the refusal; raises Unreachable."""
     transport = await _connect(opening.first, client_address)
     is_through = False
@@ -125,7 +125,7 @@ async def _connect(protocol: Any, client_address: Address) -> asyncio.Transport:
     return transport
 
 
-class _Question(Answers):
+class _Question(ReplyProtocol):
     """Waits for the response on a one-shot connection."""
 
     def __init__(self) -> None:
@@ -152,13 +152,13 @@ async def ask(
     op: str,
     args: dict[str, object],
     seconds: float,
-    door: Door | None = None,
+    auth: Authenticator | None = None,
 ) -> dict[str, object]:
     """Send one request to the node at `address`, which must have an IP, and return its answer.
 
     Raises Unreachable, ProtocolError, or the error that the node answered with.
     """
-    transport, question = await connect(_Question(), address, door)
+    transport, question = await connect(_Question(), address, auth)
     try:
         transport.write(
             encode_frame(FrameType.REQUEST, {"version": VERSION, "op": op, "args": args})
@@ -189,13 +189,13 @@ _ANSWERED: Final[dict[str, type[RaftException]]] = {
 
 
 async def ask_any(
-    text: str, op: str, args: dict[str, object], seconds: float, door: Door | None = None
+    text: str, op: str, args: dict[str, object], seconds: float, auth: Authenticator | None = None
 ) -> dict[str, object]:
     """`ask` each address that `text` resolves to, until one is reachable."""
     last: RaftException = Unreachable(f"{text} does not resolve to any address")
     for address in await look_up(text):
         try:
-            return await ask(address, op, args, seconds, door)
+            return await ask(address, op, args, seconds, auth)
         except Unreachable as error:
             last = error
     raise last

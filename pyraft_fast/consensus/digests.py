@@ -7,7 +7,7 @@ never block, and are dropped if a link is down.
 from __future__ import annotations
 
 from pyraft_fast._wire import Frame, encode_frame
-from pyraft_fast.consensus.frames import Digests, FrameType
+from pyraft_fast.consensus.frames import DigestsHeader, FrameType
 from pyraft_fast.consensus.peers import PeerLinks
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.limits import DIGESTS_BYTES_MAX
@@ -26,4 +26,4 @@ def send_note(links: PeerLinks, membership: Membership, nid: str, note: bytes) -
 
 def read_note(frame: Frame) -> bytes:
     """The note in a frame; raises ProtocolError."""
-    return convert(frame.header, Digests, "a note").note
+    return convert(frame.header, DigestsHeader, "a note").note

@@ -4,12 +4,12 @@ Jobs complete in the order they were submitted. While one group is being written
 accumulate into the next, so a slow disk makes groups larger instead of the queue longer. Errors are
 final: after a failed write or sync the disk's contents are unknown, so the node stops.
 
-Groups go to the pen, a thread outside the interpreter that writes each in one system call. Longer
-jobs (a new segment, a `Call`, syncing earlier unsynced writes) go to the helper, a Python thread.
-Only one of the two works at a time, so both can use the Wal, which allows a single writer.
+Groups go to the WAL writer, a thread outside the interpreter that writes each in one system call.
+Longer jobs (a new segment, a `CallJob`, syncing earlier unsynced writes) go to the helper, a Python
+thread. Only one of the two works at a time, so both can use the Wal, which allows a single writer.
 
 If its jobs allow it (`may_wait`) and the disk has been fast lately, the loop writes a small group
-itself. That is cheaper than waking the pen and being woken by it.
+itself. That is cheaper than waking the WAL writer and being woken by it.
 
 If there is no space for another segment, the jobs stay queued and are retried for as long as
 `on_full` allows. Only `compact` runs in the meantime, since it frees space.
@@ -32,12 +32,12 @@ from functools import partial
 from threading import Thread
 from typing import Final, NamedTuple, cast
 
-from pyraft_fast.consensus.helper import tell
+from pyraft_fast.consensus.helper import call_in_loop
 from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.errors import StorageError
 from pyraft_fast.storage.disk import FULL
-from pyraft_fast.storage.groups import State
+from pyraft_fast.storage.groups import HardStateView
 
 ALWAYS: Final = "always"
 EVERYSEC: Final = "everysec"
@@ -52,7 +52,7 @@ SYNC_CLASSES: Final = 26  # histogram buckets; each doubles, and the last is unb
 SLOW_US: Final = 50_000  # cap on one sample, so that 40 quick writes outweigh it
 
 
-class Write:
+class WriteJob:
     """Append records with consecutive indexes, together with a hard state.
 
     `first_index` is the index of records[0], if any. `may_wait` allows the loop to block briefly.
@@ -60,7 +60,7 @@ class Write:
 
     def __init__(
         self,
-        state: State,
+        state: HardStateView,
         records: Sequence[bytes],
         first_index: int,
         done: Callable[[], None],
@@ -73,20 +73,20 @@ class Write:
         self.may_wait = may_wait
 
 
-class Call(NamedTuple):
+class CallJob(NamedTuple):
     """Run `call` on the helper thread between groups, then `done` on the loop."""
 
     call: Callable[[], object]
     done: Callable[[], None]
 
 
-class After(NamedTuple):
+class AfterJob(NamedTuple):
     """Call `done` once all earlier jobs have completed."""
 
     done: Callable[[], None]
 
 
-Job = Write | Call | After
+Job = WriteJob | CallJob | AfterJob
 
 
 class WalStats(NamedTuple):
@@ -99,13 +99,13 @@ class WalStats(NamedTuple):
     syncs: list[int]  # how many took less than 1 us, 2, 4, 8 ...; each is counted once
 
 
-class Group:
+class JobGroup:
     """Jobs that are carried out together: one write, or none at all."""
 
     def __init__(
         self,
         jobs: list[Job],
-        state: State | None,
+        state: HardStateView | None,
         records: Sequence[bytes],
         may_wait: bool = False,
     ) -> None:
@@ -115,7 +115,7 @@ class Group:
         self.may_wait = may_wait
 
 
-NO_JOBS: Final = Group([], None, [])
+NO_JOBS: Final = JobGroup([], None, [])
 
 
 def _give_up(error: StorageError) -> StorageError | None:
@@ -131,7 +131,7 @@ class LogWriter:
         wal: Wal,
         fsync: str,
         on_error: Callable[[BaseException], None],
-        on_note: Callable[[str], None],
+        on_warning: Callable[[str], None],
         system: ConsensusSystem = OS,
     ) -> None:
         self._system = system
@@ -140,18 +140,19 @@ class LogWriter:
         self._wal = wal
         self._fsync = fsync
         self._on_error = on_error
-        self._on_note = on_note
+        self._on_warning = on_warning
         self._loop = asyncio.get_running_loop()
-        self._bell = system.make_bell()
-        self._pen = system.make_pen(self._bell, blank_behind=True)  # zeros are written ahead
+        self._wakeup = system.make_wakeup()
+        # Zeros are written ahead.
+        self._wal_writer = system.make_wal_writer(self._wakeup, blank_behind=True)
         self._helper = system.make_helper(self._helped)
-        self._loop.add_reader(self._bell, self._written)
+        self._loop.add_reader(self._wakeup, self._written)
         self._jobs: deque[Job] = deque()
         self._waiting = 0  # jobs handed over and not yet reported
-        self._group: Group | None = None  # in progress, on the pen or the helper
-        self._is_writing = False  # the pen has the group
-        self._is_synced = False  # the pen's current write includes a sync
-        self._fd = -1  # the file of the pen's latest write
+        self._group: JobGroup | None = None  # in progress, on the WAL writer or the helper
+        self._is_writing = False  # the WAL writer has the group
+        self._is_synced = False  # the WAL writer's current write includes a sync
+        self._fd = -1  # the file of the WAL writer's latest write
         self._usual_us = 2.0 * QUICK_US_MAX  # average write time; assume slow at first
         self._is_stopped = self._is_finished = False
         self._is_lost = False  # a job has failed
@@ -201,13 +202,13 @@ class LogWriter:
     def stop(self, seconds_max: float) -> bool:
         """Finish all jobs without reporting them, and stop. Returns False on a timeout."""
         self._is_stopped = True
-        self._loop.remove_reader(self._bell)
+        self._loop.remove_reader(self._wakeup)
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         if self._full_timer is not None:
             self._full_timer.cancel()
         self._helper.run(partial(self._finish, seconds_max))
-        is_over = self._helper.stop(seconds_max) and self._pen.stop(seconds_max)
+        is_over = self._helper.stop(seconds_max) and self._wal_writer.stop(seconds_max)
         is_over = is_over and self._is_finished
         if self._upkeep is not None:
             self._upkeep.join(seconds_max)
@@ -227,29 +228,29 @@ class LogWriter:
             job = self._jobs[0]
             if self._is_sync_due():
                 self._help(NO_JOBS, self._sync)
-            elif isinstance(job, Call):
+            elif isinstance(job, CallJob):
                 self._jobs.popleft()
-                self._help(Group([job], None, []), partial(self._call, job.call))
+                self._help(JobGroup([job], None, []), partial(self._call, job.call))
             else:
                 self._begin(self._gather())
 
-    def _gather(self) -> Group:
+    def _gather(self) -> JobGroup:
         """Collect as many queued jobs as can share one write."""
         if len(self._jobs) == 1:
             job = self._jobs.popleft()
-            if isinstance(job, Write):
-                return Group([job], job.state, job.records, job.may_wait)
-            return Group([job], None, [])
+            if isinstance(job, WriteJob):
+                return JobGroup([job], job.state, job.records, job.may_wait)
+            return JobGroup([job], None, [])
         jobs: list[Job] = []
         may_wait = True
-        state: State | None = None
+        state: HardStateView | None = None
         records: list[bytes] = []
         next_index = 0
         while self._jobs:
             job = self._jobs[0]
-            if isinstance(job, Call):
+            if isinstance(job, CallJob):
                 break
-            if isinstance(job, Write):
+            if isinstance(job, WriteJob):
                 if job.records:
                     if records and job.first_index != next_index:
                         break  # it replaces some of these
@@ -258,9 +259,9 @@ class LogWriter:
                 state = job.state
                 may_wait = may_wait and job.may_wait
             jobs.append(self._jobs.popleft())
-        return Group(jobs, state, records, may_wait)
+        return JobGroup(jobs, state, records, may_wait)
 
-    def _begin(self, group: Group) -> None:
+    def _begin(self, group: JobGroup) -> None:
         state = group.state
         if state is None:
             self._report(group)
@@ -279,35 +280,35 @@ class LogWriter:
         waits = (
             group.may_wait and self._usual_us <= QUICK_US_MAX and len(piece.data) <= QUICK_BYTES_MAX
         )
-        write = self._pen.write_here if waits else self._pen.write
+        write = self._wal_writer.write_here if waits else self._wal_writer.write
         self._fd = piece.fd
         write(piece.fd, piece.data, piece.offset, synced)
         if waits and self._is_landed(group):
             self._group = None
 
-    def _must_sync(self, state: State) -> bool:
+    def _must_sync(self, state: HardStateView) -> bool:
         """Whether this group needs a sync. Call once per group, in order, to track the vote."""
         vote = (state.term, state.vote)
         is_new = vote != self._vote
         self._vote = vote
         return is_new or self._fsync == ALWAYS
 
-    def _help(self, group: Group, call: Callable[[], None]) -> None:
+    def _help(self, group: JobGroup, call: Callable[[], None]) -> None:
         """Run `call` on the helper, and then report the group."""
         self._group = group
-        self._helper.run(partial(self._carry_out, call))
+        self._helper.run(partial(self._run_call, call))
 
     # What the two threads report
 
     def _written(self) -> None:
-        """Handle the pen's doorbell."""
-        self._clear(self._bell)
+        """Handle the WAL writer's wakeup."""
+        self._clear(self._wakeup)
         group = self._group
         if self._is_writing and group is not None and self._is_landed(group):
             self._loop.call_soon(self._start_next_group)
 
-    def _is_landed(self, group: Group) -> bool:
-        """Report the pen's group, or its failure. Returns whether it was written."""
+    def _is_landed(self, group: JobGroup) -> bool:
+        """Report the WAL writer's group, or its failure. Returns whether it was written."""
         error = self._collect_write()
         if error is not None:
             self._fail(error)
@@ -321,9 +322,9 @@ class LogWriter:
         self._advance()
 
     def _collect_write(self) -> StorageError | None:
-        """Collect the result of the pen's write. Returns the fatal error, if any."""
+        """Collect the result of the WAL writer's write. Returns the fatal error, if any."""
         try:
-            took_us = self._pen.take()
+            took_us = self._wal_writer.take()
         except OSError as error:
             return self._wal.lost(error)
         self._is_writing = False
@@ -352,7 +353,7 @@ class LogWriter:
             self._report(group)
             self._advance()
 
-    def _put_back(self, group: Group) -> None:
+    def _put_back(self, group: JobGroup) -> None:
         """Requeue a group that found no space, and retry shortly."""
         self._is_lost = False
         self._jobs.extendleft(reversed(group.jobs))
@@ -364,7 +365,7 @@ class LogWriter:
         self._is_blocked = False
         self._advance()
 
-    def _report(self, group: Group) -> None:
+    def _report(self, group: JobGroup) -> None:
         self._waiting -= len(group.jobs)
         if group.state is not None:
             self._written_at = self._monotonic()
@@ -399,7 +400,7 @@ class LogWriter:
 
     # On the helper thread
 
-    def _carry_out(self, call: Callable[[], None]) -> None:
+    def _run_call(self, call: Callable[[], None]) -> None:
         """Run `call`, and record a failure at once so that nothing is written after it."""
         try:
             call()
@@ -417,7 +418,7 @@ class LogWriter:
         self._sync()
         call()
 
-    def _append(self, state: State, records: Sequence[bytes], synced: bool) -> None:
+    def _append(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> None:
         self._wal.append(state, records)
         self._count_group()
         if synced:
@@ -437,15 +438,15 @@ class LogWriter:
 
     def _finish(self, seconds_max: float) -> None:
         """Carry out everything that is left; the loop waits for it."""
-        if not self._pen.wait(seconds_max) or self._is_lost:
+        if not self._wal_writer.wait(seconds_max) or self._is_lost:
             return
         if self._is_writing and self._collect_write() is not None:
             return
         while self._jobs:
             job = self._jobs.popleft()
-            if isinstance(job, Call):
+            if isinstance(job, CallJob):
                 self._call(job.call)
-            elif isinstance(job, Write):
+            elif isinstance(job, WriteJob):
                 self._append(job.state, job.records, self._must_sync(job.state))
         self._sync()
         self._is_finished = True
@@ -491,7 +492,7 @@ class LogWriter:
             self._wal.delete_old()
             self._prepare_next()
         except BaseException as error:
-            tell(self._loop, self._fail, error)
+            call_in_loop(self._loop, self._fail, error)
 
     def _prepare_next(self) -> None:
         try:
@@ -499,5 +500,7 @@ class LogWriter:
         except StorageError as error:  # nothing is lost: the current segment still has room
             self._upkeep_not_before = self._monotonic() + PREPARE_AGAIN_SECONDS
             if error.errno in FULL:
-                return  # `Room` handles a full disk
-            tell(self._loop, self._on_note, f"the next log segment cannot be made yet: {error}")
+                return  # `DiskSpace` handles a full disk
+            call_in_loop(
+                self._loop, self._on_warning, f"the next log segment cannot be made yet: {error}"
+            )

@@ -10,9 +10,9 @@ there is no cluster secret:
 
 The caller proves itself first, so a stranger never receives anything derived from the secret.
 
-A node that has `None` instead of a `Door` skips all this, like releases without authentication.
-While a cluster is switching authentication on (`--accept-unproven`), a caller falls back to weaker
-methods, and every caller is accepted.
+A node that has `None` instead of an `Authenticator` skips all this, like releases without
+authentication. While a cluster is switching authentication on (`--accept-unproven`), a caller falls
+back to weaker methods, and every caller is accepted.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import astuple
 
 from pyraft_fast._wire import Frame, encode_frame
-from pyraft_fast.consensus.answers import Answers
+from pyraft_fast.consensus.answers import ReplyProtocol
 from pyraft_fast.consensus.frames import Challenge, FrameType, Proof, Prove, Refusal
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.security.certificates import NodeContexts, files_of, reason_of
-from pyraft_fast.security.kept import Kept
-from pyraft_fast.security.lobby import Lobby
+from pyraft_fast.security.kept import Reloadable
+from pyraft_fast.security.lobby import PendingHandshakes
 from pyraft_fast.security.secrets import (
     CALLED,
     CALLING,
@@ -41,7 +41,7 @@ from pyraft_fast.security.secrets import (
     key_of,
     read_secret,
 )
-from pyraft_fast.security.tunnel import MutualTunnel, Tunnel, make_room
+from pyraft_fast.security.tunnel import MutualTunnel, Tunnel, make_buffer
 from pyraft_fast.serialization import convert
 from pyraft_fast.settings import Settings
 
@@ -52,14 +52,14 @@ REFUSED_UNPROVEN: Final = "unproven"
 NO_SECRET: Final = "it asks for a cluster secret: give this one the same --cluster-secret-file"
 
 
-class Who(NamedTuple):
+class Principal(NamedTuple):
     """The identity that an authentication code vouches for."""
 
     cluster: int  # 0 while it has none
     nid: str
 
 
-class Way(NamedTuple):
+class DialMode(NamedTuple):
     """How a connection is opened."""
 
     has_tls: bool
@@ -70,21 +70,21 @@ class Unproven(ProtocolError):
     """One side lacks the credentials that the other requires."""
 
 
-class Door:
+class Authenticator:
     """The credentials that a node presents and requires. Raises ConfigError for unusable files."""
 
     def __init__(
-        self, settings: Settings, who: Callable[[], Who], log: Callable[[int, str], None]
+        self, settings: Settings, who: Callable[[], Principal], log: Callable[[int, str], None]
     ) -> None:
         def warn(text: str) -> None:
             log(logging.WARNING, text)
 
         self.who = who
         self.accepts_unproven = settings.accept_unproven
-        self._secret: Kept[Secret] | None = None
-        self._contexts: Kept[NodeContexts] | None = None
+        self._secret: Reloadable[Secret] | None = None
+        self._contexts: Reloadable[NodeContexts] | None = None
         if settings.has_secret:
-            self._secret = Kept(
+            self._secret = Reloadable(
                 "cluster secret",
                 lambda: read_secret(settings.cluster_secret, settings.cluster_secret_file),
                 Secret.check_successor,
@@ -92,15 +92,15 @@ class Door:
                 warn,
             )
         if settings.tls_cluster:
-            self._contexts = Kept(
+            self._contexts = Reloadable(
                 "certificate for nodes",
                 lambda: NodeContexts(settings),
                 NodeContexts.check_successor,
                 lambda: files_of(settings),
                 warn,
             )
-            self._room = make_room()
-            self._lobby: Lobby | None = None
+            self._buffer = make_buffer()
+            self._handshakes: PendingHandshakes | None = None
 
     @property
     def has_tls(self) -> bool:
@@ -112,28 +112,28 @@ class Door:
         """The accepted keys of the cluster secret; empty if none is required."""
         return [] if self._secret is None else self._secret.get().accepted
 
-    def facts(self) -> list[dict[str, object]]:
+    def info(self) -> list[dict[str, object]]:
         """Reload the files if they have changed, and describe them for monitoring."""
-        found = [] if self._secret is None else [self._secret.facts()]
+        found = [] if self._secret is None else [self._secret.info()]
         if self._contexts is not None:
-            found.append({**self._contexts.facts(), "expires": self._tls_contexts().expires})
+            found.append({**self._contexts.info(), "expires": self._tls_contexts().expires})
         return found
 
-    def ways(self) -> list[Way]:
+    def ways(self) -> list[DialMode]:
         """The ways to open a connection, in the order in which to try them."""
         keys = [b""] if self._secret is None else self._secret.get().offered
-        ways = [Way(self.has_tls, key) for key in keys]
+        ways = [DialMode(self.has_tls, key) for key in keys]
         if self.accepts_unproven:
-            ways += [Way(False, key) for key in (*keys, b"")]
+            ways += [DialMode(False, key) for key in (*keys, b"")]
         return list(dict.fromkeys(ways))
 
-    def lead_out(self, opening: Opening) -> Tunnel:
+    def lead_out(self, opening: ClientHandshake) -> Tunnel:
         """Wrap an outgoing connection in TLS."""
         contexts, failed = self._tls_contexts(), opening.connection_lost
-        above: Opening | Tunnel = opening
+        above: ClientHandshake | Tunnel = opening
         if contexts.is_server_only:  # see MutualTunnel
-            above = Tunnel(opening, contexts.server, self._room, is_server=True, failed=failed)
-        return Tunnel(above, contexts.client, self._room, is_server=False, failed=failed)
+            above = Tunnel(opening, contexts.server, self._buffer, is_server=True, failed=failed)
+        return Tunnel(above, contexts.client, self._buffer, is_server=False, failed=failed)
 
     def lead_in(self, caller: Any, failed: Callable[[Exception | None], None]) -> Any:
         """Return the protocol for an accepted connection: `caller`, wrapped in TLS if enabled.
@@ -142,16 +142,16 @@ class Door:
         """
         if not self.has_tls:
             return caller
-        if self._lobby is None:
+        if self._handshakes is None:
             loop = asyncio.get_running_loop()
-            self._lobby = Lobby(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
+            self._handshakes = PendingHandshakes(loop, HANDSHAKES_MAX, HANDSHAKE_SECONDS_MAX)
         contexts = self._tls_contexts()
         return MutualTunnel(
             caller,
             contexts.server,
-            self._room,
+            self._buffer,
             verifier=contexts.client,
-            lobby=self._lobby,
+            handshakes=self._handshakes,
             failed=failed,
             is_plain_taken=True,
         )
@@ -162,18 +162,18 @@ class Door:
         return self._contexts.get()
 
 
-def make_door(
-    settings: Settings, who: Callable[[], Who], log: Callable[[int, str], None]
-) -> Door | None:
-    """Build the Door that the settings ask for, if any. Raises ConfigError."""
-    return Door(settings, who, log) if settings.has_door else None
+def make_authenticator(
+    settings: Settings, who: Callable[[], Principal], log: Callable[[int, str], None]
+) -> Authenticator | None:
+    """Build the `Authenticator` that the settings ask for, if any. Raises ConfigError."""
+    return Authenticator(settings, who, log) if settings.has_peer_auth else None
 
 
-class Entry:
+class ServerHandshake:
     """The accepting side of the handshake."""
 
-    def __init__(self, door: Door | None, is_encrypted: bool) -> None:
-        self._door = door
+    def __init__(self, auth: Authenticator | None, is_encrypted: bool) -> None:
+        self._auth = auth
         self._is_encrypted = is_encrypted
         self._nonces: list[bytes] = []
         self._caller = ""  # the authenticated caller, and the node it asked for
@@ -183,22 +183,22 @@ class Entry:
     @property
     def lack(self) -> str:
         """A message that tells the caller what it still lacks, or "" if it may proceed."""
-        door = self._door
-        if door is None or door.accepts_unproven:
+        auth = self._auth
+        if auth is None or auth.accepts_unproven:
             return ""
-        if door.has_tls and not self._is_encrypted:
+        if auth.has_tls and not self._is_encrypted:
             return "it asks for TLS between nodes: start this one with --tls-cluster, too"
-        if door.keys and not self.is_proven:
+        if auth.keys and not self.is_proven:
             return NO_SECRET
         return ""
 
     @property
     def is_known(self) -> bool:
         """Whether the caller has presented every kind of credential that this node has."""
-        door = self._door
-        if door is None:
+        auth = self._auth
+        if auth is None:
             return False
-        return (self._is_encrypted or not door.has_tls) and (self.is_proven or not door.keys)
+        return (self._is_encrypted or not auth.has_tls) and (self.is_proven or not auth.keys)
 
     def answer(self, frame: Frame) -> bytes:
         """The answer to PROVE or PROOF. Raises Unproven, or ProtocolError."""
@@ -212,19 +212,19 @@ class Entry:
         theirs = prove.nonce
         if prove.version != PROVING_VERSION or len(theirs) != NONCE_BYTES:
             raise ProtocolError("unsupported version of the authentication protocol")
-        is_asked = self._door is not None and bool(self._door.keys)
+        is_asked = self._auth is not None and bool(self._auth.keys)
         own = os.urandom(NONCE_BYTES) if is_asked else b""
         self._nonces = [theirs, own] if own else [theirs]
         return encode_frame(FrameType.CHALLENGE, {"nonce": own})
 
     def _prove(self, proof: Proof) -> bytes:
-        door = self._door
-        who, to = Who(proof.cluster, proof.nid), proof.to
-        keys = [] if door is None else door.keys
+        auth = self._auth
+        who, to = Principal(proof.cluster, proof.nid), proof.to
+        keys = [] if auth is None else auth.keys
         key = key_of(keys, proof.code, CALLING, self._nonces, *who, to)
-        if key is None or door is None:
+        if key is None or auth is None:
             raise Unproven("it has a different cluster secret")
-        me = door.who()
+        me = auth.who()
         if to not in ("", me.nid):
             raise Unproven(f"there is node {me.nid}")
         self._caller, self._wanted, self.is_proven = who.nid, to, True
@@ -238,28 +238,28 @@ class Entry:
             )
 
 
-def _proof(key: bytes, side: str, nonces: list[bytes], who: Who, to: str) -> bytes:
+def _proof(key: bytes, side: str, nonces: list[bytes], who: Principal, to: str) -> bytes:
     code = code_of(key, side, nonces, *who, to)
     return encode_frame(FrameType.PROOF, {**who._asdict(), "to": to, "code": code})
 
 
-class Opening(Answers):
+class ClientHandshake(ReplyProtocol):
     """The calling side of the handshake, which then hands the connection to `protocol`.
 
     `done` resolves to the transport, or to the reason for the failure.
     """
 
-    def __init__(self, protocol: Any, door: Door, way: Way, to: str) -> None:
+    def __init__(self, protocol: Any, auth: Authenticator, way: DialMode, to: str) -> None:
         super().__init__()
         self._protocol = protocol
-        self._door = door
+        self._auth = auth
         self._to = to
         self._key = way.key
         self._nonces: list[bytes] = []
         self._transport: Any = None
         loop = asyncio.get_running_loop()
         self.done: asyncio.Future[asyncio.Transport | Unproven] = loop.create_future()
-        self.first: Any = door.lead_out(self) if way.has_tls else self  # the outermost protocol
+        self.first: Any = auth.lead_out(self) if way.has_tls else self  # the outermost protocol
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
@@ -283,7 +283,7 @@ class Opening(Answers):
             self._prove(convert(frame.header, Challenge, "a challenge").nonce)
         elif frame.type == FrameType.PROOF and len(self._nonces) == 2:
             cluster, nid, to, code = astuple(convert(frame.header, Proof, "a proof"))
-            if to != self._door.who().nid or not key_of(
+            if to != self._auth.who().nid or not key_of(
                 [self._key], code, CALLED, self._nonces, cluster, nid, to
             ):
                 raise Unproven("it does not know the cluster secret")
@@ -296,9 +296,9 @@ class Opening(Answers):
             raise Unproven(NO_SECRET)
         if len(theirs) == NONCE_BYTES:
             self._nonces.append(theirs)
-            proof = _proof(self._key, CALLING, self._nonces, self._door.who(), self._to)
+            proof = _proof(self._key, CALLING, self._nonces, self._auth.who(), self._to)
             self._transport.write(proof)
-        elif self._door.accepts_unproven or not self._key:
+        elif self._auth.accepts_unproven or not self._key:
             self._hand_over()
         else:
             raise Unproven("it has no cluster secret: give it the same --cluster-secret-file")

@@ -22,8 +22,8 @@ from pyraft_fast._wire import Frame, decode_message, encode_frame, encode_messag
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.consensus.clock import ClusterClock
 from pyraft_fast.consensus.digests import read_note, send_note
-from pyraft_fast.consensus.diskwork import After, Call, LogWriter, Write
-from pyraft_fast.consensus.fetching import Fetching
+from pyraft_fast.consensus.diskwork import AfterJob, CallJob, LogWriter, WriteJob
+from pyraft_fast.consensus.fetching import SnapshotFetcher
 from pyraft_fast.consensus.forward import Proposal, decode_forward, encode_forward
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import (
@@ -36,23 +36,28 @@ from pyraft_fast.consensus.identity import (
 )
 from pyraft_fast.consensus.incoming import PeerServer
 from pyraft_fast.consensus.lease_notice import LeaseNotice
-from pyraft_fast.consensus.peers import PeerLinks, Target
+from pyraft_fast.consensus.peers import LinkTarget, PeerLinks
 from pyraft_fast.consensus.publish import Publisher, SnapshotPlace
 from pyraft_fast.consensus.readiness import PeerReadiness
-from pyraft_fast.consensus.resending import Resending
-from pyraft_fast.consensus.room import Room
-from pyraft_fast.consensus.scheduling import Scheduling
-from pyraft_fast.consensus.serving_side import Intake, Serving, Slot
-from pyraft_fast.consensus.snapshots import Offer, SnapshotFile, SnapshotReceiver, SnapshotSender
+from pyraft_fast.consensus.resending import Resender
+from pyraft_fast.consensus.room import DiskSpace
+from pyraft_fast.consensus.scheduling import Scheduler
+from pyraft_fast.consensus.serving_side import BatchIntake, MailboxReader, ServingSide
+from pyraft_fast.consensus.snapshots import (
+    SnapshotFile,
+    SnapshotOffer,
+    SnapshotReceiver,
+    SnapshotSender,
+)
 from pyraft_fast.consensus.ticking import TICK_MS, TickCounter
 from pyraft_fast.consensus.transfers import Transfers
 from pyraft_fast.consensus.wal import Wal
-from pyraft_fast.consensus.witness import Witness
+from pyraft_fast.consensus.witness import RollbackDetector
 from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import Message, MessageKind, merge_acks
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import HardState, Role, SnapshotState, SoftState, Work
+from pyraft_fast.core.work import HardState, RaftWork, Role, SnapshotState, SoftState
 from pyraft_fast.errors import ProtocolError, StorageError
 from pyraft_fast.link.system import System
 
@@ -64,7 +69,7 @@ SLOW_TICKS: Final = 100  # between rounds of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
 
 
-class Parts(NamedTuple):
+class DriverParts(NamedTuple):
     """The components of a driver, including the recovered core and hard state."""
 
     raft: Raft
@@ -77,7 +82,7 @@ class Parts(NamedTuple):
     pool: ThreadPoolExecutor
     snapshot: SnapshotFile | None
     folder: str
-    slot: Slot
+    mailbox: MailboxReader
     clock: ClusterClock
     system: System
 
@@ -86,7 +91,7 @@ class Parts(NamedTuple):
 class Driver:
     """A running member: connects the core with the log writer, the links and the ring."""
 
-    def __init__(self, host: PeerHost, serving: Serving, parts: Parts) -> None:
+    def __init__(self, host: PeerHost, serving: ServingSide, parts: DriverParts) -> None:
         self._host = host
         self._me = host.identity
         self._serving = serving
@@ -109,18 +114,18 @@ class Driver:
         )  # fmt: skip
         self.receiver = SnapshotReceiver(
             host, self._links.send, parts.pool, parts.folder, self._snapshot_received,
-            lambda: self.fetching.has, parts.system.disk,
+            lambda: self.snapshot_fetcher.has, parts.system.disk,
         )  # fmt: skip
-        self.fetching = Fetching(self)
-        self.heard: dict[str, float] = {}  # when each peer's last frame came, loop time
+        self.snapshot_fetcher = SnapshotFetcher(self)
+        self.last_contact: dict[str, float] = {}  # when each peer's last frame came, loop time
         self.readiness = PeerReadiness(self.raft.ready)
-        self.intake = Intake(parts.slot, self._me.incarnation, self.propose)
+        self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
         self._turn_due = False
         self._followed: tuple[Membership, Membership] | None = None
         self._soft: SoftState | None = None
-        self._told: tuple[str, int, str, str, bool] | None = None
+        self._reported: tuple[str, int, str, str, bool] | None = None
         self._is_removal_unreported = False  # removed, but the last entries must be published first
-        self._resending = Resending(self.raft, self._links, serving, self._loop)
+        self._resender = Resender(self.raft, self._links, serving, self._loop)
         self._is_refused = False  # our own core has refused one of our batches
         self._durable: list[Message] = []  # messages whose writes are now on disk
         self._waiters: list[asyncio.Future[None]] = []
@@ -129,15 +134,15 @@ class Driver:
         self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
         self._has_released = False  # freed memory could be returned to the system
         self._notice = LeaseNotice(self.raft, self.publisher.post)
-        self._scheduling = Scheduling(self.raft.log, parts.system.set_batch)
+        self._scheduler = Scheduler(self.raft.log, parts.system.set_batch)
         self.transfers = Transfers(self.raft, self._links)
-        self.witness = Witness(self.raft)
-        self.room = Room(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
-        self.disk.on_full = self.room.full
+        self.rollback_detector = RollbackDetector(self.raft)
+        self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
+        self.disk.on_full = self.disk_space.full
         self.disk.on_reported = self._send_durable
         self._timer = self._loop.call_at(self._ticks.sleep(1), self._tick)
         self._update_links()
-        self.room.check()
+        self.disk_space.check()
         self.wake()
 
     @property
@@ -167,7 +172,7 @@ class Driver:
     def close(self) -> None:
         """Stop processing events."""
         self._timer.cancel()
-        self._resending.close()
+        self._resender.close()
         self.sender.stop_all()
         self.receiver.close()
         self._turn_due = True
@@ -194,12 +199,12 @@ class Driver:
         if self._ticks_to_slow <= 0:
             self._ticks_to_slow = SLOW_TICKS
             self.sender.tick()
-            self.witness.record_progress()
+            self.rollback_detector.record_progress()
             self.readiness.expire(self._loop.time())
-            self.room.check()
+            self.disk_space.check()
             self._release_old()
         self._notice.tick(count)
-        self._scheduling.tick(count)
+        self._scheduler.tick(count)
 
     def _catch_up_ticks(self) -> None:
         """Deliver the ticks that the timer has slept through, before handling an event."""
@@ -235,7 +240,7 @@ class Driver:
             _entry.KIND_COMMANDS,
             proposal.payload,
             proposal.count,
-            proposal.origin,
+            proposal.incarnation,
             proposal.start,
             proposal.batch,
             self.clock.now(),
@@ -249,7 +254,7 @@ class Driver:
         self.clock.advance(advance_ms)
         self.clock.settle()
         if self.raft.is_leader:
-            self.raft.hear_time(self.clock.now())  # so that later reads see the new time
+            self.raft.observe_time(self.clock.now())  # so that later reads see the new time
 
     def read(self, context: int, by_lease: bool) -> None:
         """Request a read index for the serving process."""
@@ -298,12 +303,12 @@ class Driver:
     def judge(self, hello: Hello) -> Refusal | None:
         """Check a member's greeting against its history; see `witness`."""
         nid = hello.caller.nid
-        silence = self._loop.time() - self.heard.get(nid, 0.0)
-        return self.witness.judge(hello, self._server.callers().get(nid), silence)
+        silence = self._loop.time() - self.last_contact.get(nid, 0.0)
+        return self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
 
     def caller_up(self, caller: Identity) -> None:
         """Note that a node has connected, and dial it at the address it gave."""
-        self.heard[caller.nid] = self._loop.time()
+        self.last_contact[caller.nid] = self._loop.time()
         self._update_links()
         self.readiness.forget(caller.nid)
         self._links.hint(caller.nid, caller.addr)
@@ -311,7 +316,7 @@ class Driver:
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
         self._catch_up_ticks()
-        self.heard[caller.nid] = self._loop.time()
+        self.last_contact[caller.nid] = self._loop.time()
         if frame.type == FrameType.MESSAGE:
             me = self._me
             self.raft.step(decode_message(caller.nid, caller.incarnation, me.nid, frame))
@@ -323,7 +328,7 @@ class Driver:
         elif frame.type == FrameType.FORWARD:
             self._forwarded(caller.nid, decode_forward(frame))
         elif frame.type == FrameType.FORWARD_REFUSED:
-            self._resending.later()
+            self._resender.later()
         elif frame.type == FrameType.SNAPSHOT_OFFER:
             self.receiver.offered(caller.nid, frame.header)
         elif frame.type == FrameType.SNAPSHOT_ACK:
@@ -331,7 +336,7 @@ class Driver:
         elif frame.type == FrameType.SNAPSHOT_CHUNK:
             self.receiver.chunk(caller.nid, frame)
         elif frame.type == FrameType.SNAPSHOT_WANTED:
-            self.fetching.asked(caller.nid, frame.header)
+            self.snapshot_fetcher.asked(caller.nid, frame.header)
         else:
             raise ProtocolError(f"unexpected frame of type {frame.type}")
 
@@ -381,7 +386,7 @@ class Driver:
                 self.raft.unreachable(message.to)
                 self.wake()  # others may be needed instead
 
-    def _write(self, work: Work) -> None:
+    def _write(self, work: RaftWork) -> None:
         if work.snapshot is not None:
             self._reset(work.snapshot, work.state or self._hard)
         entries, waiting = work.entries, work.send_after_sync
@@ -391,7 +396,7 @@ class Driver:
             if self.disk.is_idle:
                 self._send(waiting)
             elif waiting:
-                self.disk.submit(After(lambda: self._durable.extend(waiting)))
+                self.disk.submit(AfterJob(lambda: self._durable.extend(waiting)))
             return
 
         def done() -> None:
@@ -406,7 +411,7 @@ class Driver:
         first_index = entries[0].index if entries else 0
         # Only a leader with peers must not block: it has heartbeats and replies to handle.
         may_wait = not self.raft.is_leader or len(self.raft.membership.members) == 1
-        self.disk.submit(Write(self._hard, records, first_index, done, may_wait))
+        self.disk.submit(WriteJob(self._hard, records, first_index, done, may_wait))
 
     def _send_durable(self) -> None:
         """Send the messages that were waiting for the disk, merging acknowledgements."""
@@ -416,7 +421,7 @@ class Driver:
 
     def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
         self.disk.submit(
-            Call(lambda: self._wal.reset(snapshot.index, snapshot.term, hard), lambda: None)
+            CallJob(lambda: self._wal.reset(snapshot.index, snapshot.term, hard), lambda: None)
         )
 
     def _update_links(self) -> None:
@@ -425,7 +430,7 @@ class Driver:
         membership, certain = self.raft.membership, self.raft.committed_membership
         self._followed = (membership, certain)
         members = (*certain.members, *membership.members)  # leaving nodes must still be notified
-        targets = {m.nid: Target(m.nid, m.addr, m.incarnation) for m in members}
+        targets = {m.nid: LinkTarget(m.nid, m.addr, m.incarnation) for m in members}
         for nid, caller in self._server.callers().items():
             if caller.incarnation in certain.removed:
                 self._server.drop(nid)
@@ -434,7 +439,7 @@ class Driver:
             is_same = known is not None and known.incarnation == caller.incarnation
             if not is_same and caller.incarnation not in membership.removed:
                 # It joined or rejoined after the end of our log, and may even be the leader now.
-                targets[nid] = Target(nid, caller.addr, caller.incarnation)
+                targets[nid] = LinkTarget(nid, caller.addr, caller.incarnation)
         targets.pop(me.nid, None)
         self._links.follow(targets.values())
 
@@ -457,20 +462,20 @@ class Driver:
         can_serve = (
             now.role != Role.REMOVED and membership.is_complete and self._reaches_enough(now.leader)
         )
-        told = (now.role, now.term, now.leader, addr, can_serve)
+        reported = (now.role, now.term, now.leader, addr, can_serve)
         self._is_removal_unreported = now.role == Role.REMOVED and not self.is_published
-        if told != self._told and not self._is_removal_unreported:
-            self._told = told
-            self._serving.role(*told)
+        if reported != self._reported and not self._is_removal_unreported:
+            self._reported = reported
+            self._serving.role(*reported)
         if now.role == Role.REMOVED and (before is None or before.role != now.role):
             self._host.log(logging.WARNING, REMOVED_TEXT)
         if before is not None and before[1:] == now[1:]:
             return
-        self._resending.reset_backoff()
+        self._resender.reset_backoff()
         is_open = now.accepts if now.leader == self._me.nid else bool(now.leader)
         if is_open and self._reaches(now.leader):
             self._is_refused = False
-            self._resending.now()
+            self._resender.now()
 
     def address_of(self, nid: str) -> str:
         """The address of `nid`, or "". A new node knows its leader only as a caller at first."""
@@ -522,7 +527,7 @@ class Driver:
             self.snapshot = SnapshotFile(path, index, term, self.raft.clock_ms, membership)
             self._damaged = ""
             self._host.log(logging.INFO, f"snapshot of index {index} taken: {path}")
-            self.fetching.serve()
+            self.snapshot_fetcher.serve()
         self.drop_old_files()
 
     def drop_old_files(self) -> None:
@@ -534,7 +539,7 @@ class Driver:
         self._prune()
 
     def _prune(self) -> None:
-        kept = self.room.snapshots_kept
+        kept = self.disk_space.snapshots_kept
         self.receiver.prune(kept, self.publisher.named, self.snapshot_place().path)
 
     @property
@@ -552,9 +557,11 @@ class Driver:
     def _keep_from(self, index: int) -> int:
         """The first entry to keep for peers that lag a little or are receiving a snapshot."""
         wal = self._wal
-        room = self.room
-        lowest = max(index + 1 - TAIL_ENTRIES, wal.begin_of_last(room.tail_bytes, index))
-        floor = max(index + 1 - TAIL_ENTRIES_MAX, wal.begin_of_last(room.tail_bytes_max, index))
+        disk_space = self.disk_space
+        lowest = max(index + 1 - TAIL_ENTRIES, wal.begin_of_last(disk_space.tail_bytes, index))
+        floor = max(
+            index + 1 - TAIL_ENTRIES_MAX, wal.begin_of_last(disk_space.tail_bytes_max, index)
+        )
         for nid, progress in self.raft.progress.items():
             if self._links.is_up(nid):
                 lowest = min(lowest, progress.match + 1)
@@ -608,7 +615,7 @@ class Driver:
         self.raft.snapshot_sent(nid, ok)
         self.wake()
 
-    def _snapshot_received(self, nid: str, offer: Offer, path: str) -> None:
+    def _snapshot_received(self, nid: str, offer: SnapshotOffer, path: str) -> None:
         known = 0 if self.snapshot is None else self.snapshot.index
         if offer.index > self.raft.log.commit:
             self._host.log(logging.INFO, f"snapshot of index {offer.index} received from {nid}")
@@ -618,7 +625,7 @@ class Driver:
             self.snapshot = SnapshotFile(
                 path, offer.index, offer.term, offer.time_ms, offer.membership
             )
-            self.fetching.arrived()
+            self.snapshot_fetcher.arrived()
         self._prune()
 
     # For `Control`
@@ -636,7 +643,7 @@ class Driver:
                 waiter.set_result(None)
 
 
-def _arrived(offer: Offer, nid: str, to_nid: str) -> Message:
+def _arrived(offer: SnapshotOffer, nid: str, to_nid: str) -> Message:
     """The message that tells the core that a received snapshot is on disk."""
     return Message(
         MessageKind.SNAPSHOT, nid, to_nid, 0, index=offer.index, log_term=offer.term,

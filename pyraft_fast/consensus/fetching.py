@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from pyraft_fast._wire import encode_frame
-from pyraft_fast.consensus.frames import FrameType, SnapshotWanted
+from pyraft_fast.consensus.frames import FetchHeader, FrameType
 from pyraft_fast.consensus.publish import Publisher, SnapshotPlace
 from pyraft_fast.consensus.snapshots import SnapshotFile, SnapshotSender
 from pyraft_fast.core.raft import Raft
@@ -33,7 +33,7 @@ class FetchingHost(Protocol):
     def wake(self) -> None: ...
 
 
-class Fetching:
+class SnapshotFetcher:
     """This node's request for a snapshot, and other nodes' requests to it."""
 
     def __init__(self, driver: FetchingHost) -> None:
@@ -76,7 +76,7 @@ class Fetching:
 
     def asked(self, nid: str, header: object) -> None:
         """Handle a request for a snapshot from node `nid`. Raises ProtocolError."""
-        self._wanting[nid] = convert(header, SnapshotWanted, "a request for a snapshot").index
+        self._wanting[nid] = convert(header, FetchHeader, "a request for a snapshot").index
         self.serve()
         if self._wanting:
             self._driver.want_snapshot()

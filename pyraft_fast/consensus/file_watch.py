@@ -19,7 +19,7 @@ import contextlib
 import logging
 from typing import Final, NamedTuple
 
-from pyraft_fast.consensus.diskwork import Call
+from pyraft_fast.consensus.diskwork import CallJob
 from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.errors import RaftException, StartError, StorageError
@@ -71,7 +71,7 @@ class FileWatch:
             path = self._driver.snapshot_place().path
             loop = asyncio.get_running_loop()
             try:
-                found = await loop.run_in_executor(None, self._look, path)
+                found = await loop.run_in_executor(None, self._check, path)
                 if not (found.is_log_in_place and found.is_rest_in_place):
                     await asyncio.sleep(SETTLE_SECONDS)
                     await loop.run_in_executor(None, self._renew)
@@ -82,7 +82,7 @@ class FileWatch:
             if not found.is_log_in_place:
                 await self._rewrite_log()
 
-    def _look(self, snapshot: str) -> Findings:
+    def _check(self, snapshot: str) -> Findings:
         """Runs in a thread, because the file system may be slow."""
         segments = self._wal.segments
         is_whole = all(is_in_place(self._disk, file) for file in segments)
@@ -122,7 +122,7 @@ class FileWatch:
             except StorageError as error:  # the log writer would stop the node at once
                 outcome.append(error)
 
-        self._driver.disk.submit(Call(rewrite, done.set))
+        self._driver.disk.submit(CallJob(rewrite, done.set))
         await done.wait()
         if isinstance(outcome[0], StorageError):
             raise StartError(await self._save(outcome[0]))

@@ -12,8 +12,10 @@ from pyraft_fast.serialization import convert
 class Proposal:
     """A batch that is to become a log entry. The fields are those of the record header."""
 
-    def __init__(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
-        self.origin = origin
+    def __init__(
+        self, incarnation: int, start: int, batch: int, count: int, payload: bytes
+    ) -> None:
+        self.incarnation = incarnation
         self.start = start
         self.batch = batch
         self.count = count
@@ -23,7 +25,7 @@ class Proposal:
 def encode_forward(proposal: Proposal) -> list[bytes]:
     """Encode a proposal as a FORWARD frame."""
     header = {
-        "origin": proposal.origin,
+        "origin": proposal.incarnation,
         "start": proposal.start,
         "batch": proposal.batch,
         "count": proposal.count,

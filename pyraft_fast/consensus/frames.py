@@ -138,7 +138,7 @@ class Forward(Struct):
     crc: Unsigned
 
 
-class SnapshotWanted(Struct):
+class FetchHeader(Struct):
     """Asks for a snapshot that includes `index`."""
 
     index: Unsigned
@@ -163,7 +163,7 @@ class SnapshotAck(Struct):
     reason: Text = ""
 
 
-class Digests(Struct):
+class DigestsHeader(Struct):
     """A note from one serving process to another."""
 
     note: Annotated[bytes, Meta(max_length=DIGESTS_BYTES_MAX)]

@@ -11,7 +11,9 @@ import threading
 from collections.abc import Callable
 
 
-def tell(loop: asyncio.AbstractEventLoop, function: Callable[..., None], argument: object) -> bool:
+def call_in_loop(
+    loop: asyncio.AbstractEventLoop, function: Callable[..., None], argument: object
+) -> bool:
     """Schedule `function` on the loop from another thread. Returns False if the loop is closed."""
     try:
         loop.call_soon_threadsafe(function, argument)
@@ -21,10 +23,13 @@ def tell(loop: asyncio.AbstractEventLoop, function: Callable[..., None], argumen
 
 
 class Helper:
-    """A thread that runs calls in order. `told` is called on the loop with each error or None."""
+    """A thread that runs calls in order.
 
-    def __init__(self, told: Callable[[BaseException | None], None]) -> None:
-        self._told = told
+    `on_done` is called on the loop with each error or None.
+    """
+
+    def __init__(self, on_done: Callable[[BaseException | None], None]) -> None:
+        self._on_done = on_done
         self._loop = asyncio.get_running_loop()
         self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="log helper", daemon=True)
@@ -47,5 +52,5 @@ class Helper:
                 call()
             except BaseException as caught:
                 error = caught
-            if not tell(self._loop, self._told, error):
+            if not call_in_loop(self._loop, self._on_done, error):
                 return

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, Protocol
 from msgspec import Struct, structs
 
 from pyraft_fast._wire import VERSION, Frame
-from pyraft_fast.consensus.door import Door
+from pyraft_fast.consensus.door import Authenticator
 from pyraft_fast.consensus.frames import MAGIC, Incarnation, Name, Word
 from pyraft_fast.consensus.frames import Refusal as Refusal
 from pyraft_fast.errors import ProtocolError
@@ -44,7 +44,7 @@ class Identity(NamedTuple):
     incarnation: int
 
 
-class Life(NamedTuple):
+class StartInfo(NamedTuple):
     """One run of a node: its start number, the previous one, and its last log index.
 
     Start numbers increase and are never reused. Release 0.1 sends none of this (`start` is 0).
@@ -62,11 +62,13 @@ class Hello(NamedTuple):
     caller: Identity
     to_nid: str
     to_incarnation: int
-    life: Life = Life()
+    start_info: StartInfo = StartInfo()
 
     def header(self) -> dict[str, object]:
         """The fields as they are sent."""
-        sent = _Greeting(MAGIC, VERSION, *self.caller, self.to_nid, self.to_incarnation, *self.life)
+        sent = _Greeting(
+            MAGIC, VERSION, *self.caller, self.to_nid, self.to_incarnation, *self.start_info
+        )
         return structs.asdict(sent)
 
 
@@ -94,7 +96,7 @@ def read_hello(header: object) -> Hello:
     if got.version != VERSION:
         raise ProtocolError(f"a peer speaks version {got.version}, this node {VERSION}")
     caller = Identity(got.cluster, got.nid, got.addr, got.incarnation)
-    return Hello(caller, got.to_nid, got.to_incarnation, Life(got.start, got.before, got.last))
+    return Hello(caller, got.to_nid, got.to_incarnation, StartInfo(got.start, got.before, got.last))
 
 
 def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal | None:
@@ -138,12 +140,12 @@ class PeerHost(Protocol):
         ...
 
     @property
-    def life(self) -> Life:
+    def start_info(self) -> StartInfo:
         """This node's start numbers and last index."""
         ...
 
     @property
-    def door(self) -> Door | None:
+    def auth(self) -> Authenticator | None:
         """The credentials that callers must present, if any."""
         ...
 

@@ -14,7 +14,7 @@ import socket
 from typing import Any, Final, cast
 
 from pyraft_fast._wire import VERSION, Frame, encode_frame
-from pyraft_fast.consensus.door import REFUSED_UNPROVEN, Entry, Unproven
+from pyraft_fast.consensus.door import REFUSED_UNPROVEN, ServerHandshake, Unproven
 from pyraft_fast.consensus.frames import FrameType, Request
 from pyraft_fast.consensus.identity import (
     REFUSED_OLD,
@@ -67,7 +67,7 @@ class PeerServer:
 
     def unproven(self) -> list[str]:
         """The connected nodes that have not presented every credential this node has."""
-        if self._host.door is None:
+        if self._host.auth is None:
             return []
         return sorted(nid for nid, link in self._links.items() if not link.entry.is_known)
 
@@ -78,8 +78,8 @@ class PeerServer:
             link.drop()
 
     def _new_caller(self) -> Any:
-        caller, door = _Caller(self, self._host), self._host.door
-        return caller if door is None else door.lead_in(caller, self._not_secured)
+        caller, auth = _Caller(self, self._host), self._host.auth
+        return caller if auth is None else auth.lead_in(caller, self._not_secured)
 
     def _not_secured(self, error: Exception | None) -> None:
         if error is not None:
@@ -116,7 +116,7 @@ class PeerServer:
 
     def turned_away(self, text: str) -> None:
         """Log a failed authentication, with one rate limit for all callers."""
-        self._strangers.say(logging.WARNING, text, "strangers")
+        self._strangers.log(logging.WARNING, text, "strangers")
 
     def complain(self, text: str) -> None:
         """Log a bad connection, at most a few lines every few seconds."""
@@ -141,7 +141,7 @@ class _Caller(asyncio.BufferedProtocol):
         self._deadline: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self.address = "?"
-        self.entry = Entry(host.door, False)
+        self.entry = ServerHandshake(host.auth, False)
 
     @property
     def caller(self) -> Identity | None:
@@ -159,7 +159,7 @@ class _Caller(asyncio.BufferedProtocol):
         if isinstance(name, tuple):
             self.address = f"{name[0]}:{name[1]}"
         is_encrypted = transport.get_extra_info("ssl_object") is not None
-        self.entry = Entry(self._host.door, is_encrypted)
+        self.entry = ServerHandshake(self._host.auth, is_encrypted)
         _enable_keepalive(transport.get_extra_info("socket"))
         if not self._server.opened(self):
             self._server.complain(f"too many connections on the peer port; {self.address} dropped")

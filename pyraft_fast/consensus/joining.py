@@ -26,7 +26,7 @@ from msgspec import Meta, Struct, structs
 
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import Unanswered, Unreachable, ask, ask_any, look_up
-from pyraft_fast.consensus.door import Door
+from pyraft_fast.consensus.door import Authenticator
 from pyraft_fast.consensus.frames import Incarnation, Name
 from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.consensus.saying import ThrottledLog
@@ -44,12 +44,12 @@ from pyraft_fast.settings import Settings
 PROBE_SECONDS_MAX: Final = 2.0
 JOIN_SECONDS_MAX: Final = 5.0
 ROUND_SECONDS: Final = 0.2  # between rounds of probes, with jitter
-SAY_AGAIN_SECONDS: Final = 10.0  # before the same log line is repeated
+WARN_AGAIN_SECONDS: Final = 10.0  # before the same log line is repeated
 REDIRECTS_MAX: Final = 5
 WHYS_MAX: Final = 3  # connection errors shown in one log line
 
 
-class Answer(Struct, frozen=True):
+class ProbeReply(Struct, frozen=True):
     """A node's answer to a probe.
 
     - `listing`: the ids on its list, empty until all of them have answered it.
@@ -78,9 +78,9 @@ class Answer(Struct, frozen=True):
         return structs.asdict(self)
 
 
-def read_answer(value: dict[str, object]) -> Answer:
+def read_answer(value: dict[str, object]) -> ProbeReply:
     """Parse an Answer from a received map. Raises ProtocolError."""
-    return convert(value, Answer, "an answer to a probe")
+    return convert(value, ProbeReply, "an answer to a probe")
 
 
 class Join(NamedTuple):
@@ -90,20 +90,20 @@ class Join(NamedTuple):
     addresses: tuple[str, ...]
 
 
-class Found(NamedTuple):
+class Bootstrap(NamedTuple):
     """Create the cluster, for this many voters."""
 
     voters: int
 
 
-class Wait(NamedTuple):
+class ProbeDelay(NamedTuple):
     """Probe again later because of `reason`. `is_wrong` means that an operator must step in."""
 
     reason: str
     is_wrong: bool = False
 
 
-def listing_of(me: Answer, answers: Mapping[str, Answer | None]) -> tuple[str, ...]:
+def listing_of(me: ProbeReply, answers: Mapping[str, ProbeReply | None]) -> tuple[str, ...]:
     """The ids on this node's list, including its own, or nothing while any is unknown.
 
     Observers are left out, since they play no part in creating the cluster.
@@ -115,12 +115,12 @@ def listing_of(me: Answer, answers: Mapping[str, Answer | None]) -> tuple[str, .
 
 
 def decide(
-    me: Answer,
-    answers: Mapping[str, Answer | None],
+    me: ProbeReply,
+    answers: Mapping[str, ProbeReply | None],
     given: Mapping[str, str],
     expect: int = 0,
     groups: Sequence[str] = (),
-) -> Join | Found | Wait:
+) -> Join | Bootstrap | ProbeDelay:
     """Decide what to do after a round of probes.
 
     `answers` maps each listed address to its answer or None, and may include this node. `given`
@@ -130,24 +130,24 @@ def decide(
     others = [a for a in answers.values() if a is not None and not _is_same(me, a)]
     wrong = _contradiction(me, answers, given)
     if wrong:
-        return Wait(wrong, True)
+        return ProbeDelay(wrong, True)
     settled = [a for a in others if a.cluster]
     clusters = {a.cluster for a in settled}
     if len(clusters) > 1:
         names = ", ".join(f"{a.nid} in {a.cluster:016x}" for a in settled)
-        return Wait(f"the listed nodes belong to different clusters: {names}", True)
+        return ProbeDelay(f"the listed nodes belong to different clusters: {names}", True)
     alive = [a for a in settled if not a.removed]
     if alive:
         leaders = [a.leader_addr for a in alive if a.leader_addr]
         return Join(clusters.pop(), tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)])))
     if settled:
         reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
-        return Wait(reason, True)
+        return ProbeDelay(reason, True)
     if me.observes:
-        return Wait("this node will have no vote, so the others must create the cluster")
+        return ProbeDelay("this node will have no vote, so the others must create the cluster")
     others = [a for a in others if not a.observes]
     if groups and not expect:
-        return Wait(
+        return ProbeDelay(
             f"{groups[0]} may resolve to more nodes than have started; give each node the number "
             "of founding nodes, as in --expect 3",
             True,
@@ -156,41 +156,44 @@ def decide(
 
 
 def _may_found(
-    me: Answer, others: Sequence[Answer], answers: Mapping[str, Answer | None], expect: int
-) -> Found | Wait:
+    me: ProbeReply,
+    others: Sequence[ProbeReply],
+    answers: Mapping[str, ProbeReply | None],
+    expect: int,
+) -> Bootstrap | ProbeDelay:
     silent = [address for address, answer in answers.items() if answer is None]
     if silent:
-        return Wait(f"no answer yet from {', '.join(silent)}")
+        return ProbeDelay(f"no answer yet from {', '.join(silent)}")
     mine = listing_of(me, answers)
     if not mine:
-        return Wait("the member list does not resolve to any address yet")
+        return ProbeDelay("the member list does not resolve to any address yet")
     if len(mine) < expect:
-        return Wait(f"{len(mine)} of {expect} nodes are up: {', '.join(mine)}")
+        return ProbeDelay(f"{len(mine)} of {expect} nodes are up: {', '.join(mine)}")
     for other in others:
         if other.listing != mine:
             theirs = ", ".join(other.listing) or "not complete yet"
             reason = f"node {other.nid}'s list ({theirs}) is not ours ({', '.join(mine)})"
-            return Wait(reason, bool(other.listing) and not expect)
+            return ProbeDelay(reason, bool(other.listing) and not expect)
     loading = [a for a in (me, *others) if a.loads]
     backups = {a.backup: a.nid for a in loading if a.backup}
     if len(backups) > 1:
         shown = "; ".join(f"node {nid}: {backup}" for backup, nid in sorted(backups.items()))
         reason = f"different files were given with -l ({shown}); give all nodes the same, or one"
-        return Wait(reason, True)
+        return ProbeDelay(reason, True)
     founder = min(loading or [me, *others], key=lambda a: a.nid)
     if founder.nid != me.nid:
-        return Wait(f"node {founder.nid} will found the cluster")
-    return Found(len(mine))
+        return ProbeDelay(f"node {founder.nid} will found the cluster")
+    return Bootstrap(len(mine))
 
 
-def _is_same(me: Answer, other: Answer) -> bool:
+def _is_same(me: ProbeReply, other: ProbeReply) -> bool:
     return me.nid == other.nid and me.incarnation == other.incarnation
 
 
 def _contradiction(
-    me: Answer, answers: Mapping[str, Answer | None], given: Mapping[str, str]
+    me: ProbeReply, answers: Mapping[str, ProbeReply | None], given: Mapping[str, str]
 ) -> str:
-    seen: dict[str, Answer] = {}
+    seen: dict[str, ProbeReply] = {}
     for address, answer in answers.items():
         if answer is None:
             continue
@@ -214,10 +217,10 @@ class Joiner:
         rng: random.Random,
         log: Callable[[int, str], None],
         look_up: Callable[[str], Awaitable[list[Address]]] = look_up,
-        door: Door | None = None,
+        auth: Authenticator | None = None,
     ) -> None:
         backup = settings.load
-        self._me = Answer(
+        self._me = ProbeReply(
             me.nid, me.addr, me.incarnation, 0, bool(backup), False, (), "", backup,
             observes=settings.observer,
         )  # fmt: skip
@@ -225,15 +228,15 @@ class Joiner:
         self._expect = settings.expect or 0
         self._overwrite_peer = settings.overwrite_peer
         self._rng = rng
-        self._throttled_log = ThrottledLog(log, SAY_AGAIN_SECONDS)
+        self._throttled_log = ThrottledLog(log, WARN_AGAIN_SECONDS)
         self._look_up = look_up
-        self._door = door
-        self._unheard: dict[str, str] = {}  # why each silent address did not answer
+        self._auth = auth
+        self._silent: dict[str, str] = {}  # why each silent address did not answer
         self._names: set[str] = set()  # listed names under which other nodes were found
         self._groups: set[str] = set()  # listed names behind which more nodes may appear
         self.is_backup_shared = False  # another node was started with the same backup
 
-    def answer(self) -> Answer:
+    def answer(self) -> ProbeReply:
         """This node's answer to probes while it is still looking."""
         return self._me
 
@@ -243,7 +246,7 @@ class Joiner:
         if entry not in self._ensemble and len(self._ensemble) < MEMBERS_MAX:
             self._ensemble.append(entry)
 
-    async def run(self, refusal: StartError | None = None) -> Join | Found:
+    async def run(self, refusal: StartError | None = None) -> Join | Bootstrap:
         """Return Join once a cluster has accepted this node, or Found if it should create one.
 
         Raises StartError if a cluster refuses it permanently. A node that must not take part in
@@ -263,53 +266,55 @@ class Joiner:
             self._me = structs.replace(self._me, listing=listing if is_counted else (), names=names)
             self._compare_backups(answers)
             verdict = decide(self._me, answers, given, self._expect, groups)
-            if isinstance(verdict, Found):
+            if isinstance(verdict, Bootstrap):
                 return verdict
             if isinstance(verdict, Join):
                 reason = await self._join(verdict)
                 if not reason:
                     return verdict
-                verdict = Wait(reason)
+                verdict = ProbeDelay(reason)
             level = logging.WARNING if verdict.is_wrong else logging.INFO
             why = self._why([at for at, a in answers.items() if a is None])
-            self._throttled_log.say(
+            self._throttled_log.log(
                 level, f"looking for the cluster: {verdict.reason}{why}", verdict.reason
             )
             await asyncio.sleep(ROUND_SECONDS * self._rng.uniform(0.5, 1.5))
 
-    async def _ask_all(self) -> tuple[dict[str, Answer | None], dict[str, str]]:
+    async def _ask_all(self) -> tuple[dict[str, ProbeReply | None], dict[str, str]]:
         entries = list(self._ensemble)  # an invitation may come meanwhile
-        self._unheard.clear()
+        self._silent.clear()
         rounds = await asyncio.gather(*(self._ask_entry(*entry) for entry in entries))
-        answers: dict[str, Answer | None] = {}
+        answers: dict[str, ProbeReply | None] = {}
         given: dict[str, str] = {}
-        for (nid, _), heard in zip(entries, rounds, strict=True):
-            answers.update(heard)
+        for (nid, _), replies in zip(entries, rounds, strict=True):
+            answers.update(replies)
             if nid:
-                given.update(dict.fromkeys(heard, nid))
+                given.update(dict.fromkeys(replies, nid))
         return answers, given
 
-    async def _ask_entry(self, nid: str, text: str) -> dict[str, Answer | None]:
+    async def _ask_entry(self, nid: str, text: str) -> dict[str, ProbeReply | None]:
         if nid == self._me.nid or text == self._me.addr:
             return {text: self._me}
         try:
             addresses = await self._look_up(text)
         except Unreachable as error:
-            self._unheard[text] = str(error)
+            self._silent[text] = str(error)
             return {text: None}
-        heard = await asyncio.gather(*(self._probe(address, text) for address in addresses))
+        replies = await asyncio.gather(*(self._probe(address, text) for address in addresses))
         if nid:  # an entry with an id is one node, however many addresses it has
-            return {text: next((answer for answer in heard if answer is not None), None)}
+            return {text: next((answer for answer in replies if answer is not None), None)}
         # A machine may have both an IPv4 and an IPv6 address, and listen on only one.
-        families = {":" in at.host for at, a in zip(addresses, heard, strict=True) if a is not None}
-        found: dict[str, Answer | None] = {}
-        for address, answer in zip(addresses, heard, strict=True):
+        families = {
+            ":" in at.host for at, a in zip(addresses, replies, strict=True) if a is not None
+        }
+        found: dict[str, ProbeReply | None] = {}
+        for address, answer in zip(addresses, replies, strict=True):
             if not families or (":" in address.host) in families:
                 found[str(address)] = answer
         self._classify_name(text, [a for a in found.values() if a is not None])
         return found
 
-    def _classify_name(self, text: str, answers: Sequence[Answer]) -> None:
+    def _classify_name(self, text: str, answers: Sequence[ProbeReply]) -> None:
         """Record whether more nodes may appear behind the name `text`."""
         others = [a for a in answers if not _is_same(self._me, a)]
         if others:
@@ -319,16 +324,16 @@ class Joiner:
         if is_alone or stands_for_both or len({a.incarnation for a in answers}) > 1:
             self._groups.add(text)
 
-    def _compare_backups(self, answers: Mapping[str, Answer | None]) -> None:
+    def _compare_backups(self, answers: Mapping[str, ProbeReply | None]) -> None:
         others = [a for a in answers.values() if a is not None and not _is_same(self._me, a)]
         if self._me.loads and any(other.backup == self._me.backup for other in others):
             self.is_backup_shared = True
 
-    async def _probe(self, address: Address, listed: str) -> Answer | None:
+    async def _probe(self, address: Address, listed: str) -> ProbeReply | None:
         try:
-            return read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, self._door))
+            return read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, self._auth))
         except RaftException as error:  # not up yet, still starting, or not a pyraft-fast node
-            self._unheard[str(address)] = self._unheard[listed] = str(error)
+            self._silent[str(address)] = self._silent[listed] = str(error)
             return None
 
     async def _join(self, verdict: Join) -> str:
@@ -345,7 +350,7 @@ class Joiner:
         for address in verdict.addresses:
             try:
                 op = "OBSERVE" if self._me.observes else "JOIN"
-                await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._door)
+                await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._auth)
                 return ""
             except Unanswered as error:
                 reason = f"not joined yet: {error}"
@@ -358,7 +363,7 @@ class Joiner:
         return reason
 
     def _why(self, silent: Sequence[str]) -> str:
-        whys = [self._unheard[address] for address in silent if address in self._unheard]
+        whys = [self._silent[address] for address in silent if address in self._silent]
         return f" ({'; '.join(whys[:WHYS_MAX])})" if whys else ""
 
 
@@ -367,11 +372,11 @@ async def ask_leader(
     op: str,
     args: dict[str, object],
     seconds: float,
-    door: Door | None = None,
+    auth: Authenticator | None = None,
 ) -> dict[str, object]:
     """Like `ask_any`, but follow redirects to the leader."""
     for _ in range(REDIRECTS_MAX):
-        value = await ask_any(address, op, args, seconds, door)
+        value = await ask_any(address, op, args, seconds, auth)
         leader = value.get("redirect")
         if leader is None:
             return value

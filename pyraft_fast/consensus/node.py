@@ -1,4 +1,4 @@
-"""The life cycle of a node's consensus: join or create a cluster, then run as a member.
+"""The lifecycle of a node's consensus: join or create a cluster, then run as a member.
 
 The node reads its files, looks for a cluster if it has none (answering only probes), runs, and
 shuts down. The serving process may send messages at any time. Batches that arrive before there is a
@@ -20,9 +20,9 @@ from pyraft_fast.consensus.announcing import announce
 from pyraft_fast.consensus.clock import ClusterClock
 from pyraft_fast.consensus.control import Control
 from pyraft_fast.consensus.digests import send_note
-from pyraft_fast.consensus.diskwork import ALWAYS, Call, LogWriter
-from pyraft_fast.consensus.door import Who, make_door
-from pyraft_fast.consensus.driver import Driver, Parts
+from pyraft_fast.consensus.diskwork import ALWAYS, CallJob, LogWriter
+from pyraft_fast.consensus.door import Principal, make_authenticator
+from pyraft_fast.consensus.driver import Driver, DriverParts
 from pyraft_fast.consensus.file_watch import FileWatch
 from pyraft_fast.consensus.frames import INCARNATION_MAX, Invitation
 from pyraft_fast.consensus.identity import (
@@ -31,26 +31,26 @@ from pyraft_fast.consensus.identity import (
     REFUSED_TWICE,
     Hello,
     Identity,
-    Life,
     Refusal,
+    StartInfo,
     judge_hello,
 )
 from pyraft_fast.consensus.incoming import PeerServer
-from pyraft_fast.consensus.joining import Answer, Found, Joiner
+from pyraft_fast.consensus.joining import Bootstrap, Joiner, ProbeReply
 from pyraft_fast.consensus.peers import PeerLinks
 from pyraft_fast.consensus.publish import LAZY_SECONDS, Publisher, RingWriter
 from pyraft_fast.consensus.replacing import replace_silent
-from pyraft_fast.consensus.serving_side import Serving, Slot
+from pyraft_fast.consensus.serving_side import MailboxReader, ServingSide
 from pyraft_fast.consensus.snapshots import SnapshotFile
 from pyraft_fast.consensus.status import status_of
 from pyraft_fast.consensus.system import ConsensusSystem
 from pyraft_fast.consensus.ticking import TICK_MS
 from pyraft_fast.consensus.witness import number_of_start
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.transfer import is_unready
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import RaftConfig, Role
 from pyraft_fast.errors import (
     ClusterDown,
     MembershipError,
@@ -67,7 +67,7 @@ DISK_STOP_SECONDS_MAX: Final = 0.25
 LAST_CHECK_SECONDS_MAX: Final = 1.0  # for writing back log files that were removed just now
 
 
-class Parent(Serving, Protocol):
+class Parent(ServingSide, Protocol):
     """What the node tells the serving process."""
 
     def ready(self, info: dict[str, object]) -> None:
@@ -91,7 +91,7 @@ class Parent(Serving, Protocol):
         ...
 
 
-class Node:
+class ConsensusNode:
     """The consensus side of one node. It is the host of its links (`PeerHost`)."""
 
     def __init__(
@@ -99,7 +99,7 @@ class Node:
         settings: Settings,
         parent: Parent,
         ring: RingWriter,
-        slot: Slot,
+        mailbox: MailboxReader,
         wake_serving: Callable[[], None],
         system: ConsensusSystem,
         lock: HeldLock | None = None,
@@ -110,7 +110,7 @@ class Node:
         self._parent = parent
         self._system = system
         self._rng = system.new_rng()
-        self._slot = slot
+        self._mailbox = mailbox
         self._identity = Identity(0, settings.nid, settings.addr, 0)
         loop = asyncio.get_running_loop()
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
@@ -120,10 +120,10 @@ class Node:
         self._driver: Driver | None = None
         self._joiner: Joiner | None = None
         self._disk: LogWriter | None = None
-        self._recovered: recovery.Recovered | None = None
+        self._recovered: recovery.RecoveredState | None = None
         self._pool = system.make_pool(1, thread_name_prefix="snapshots")
-        self.door = make_door(
-            settings, lambda: Who(self._identity.cluster, self._identity.nid), self.log
+        self.auth = make_authenticator(
+            settings, lambda: Principal(self._identity.cluster, self._identity.nid), self.log
         )
         self._control = Control(self)
         self.server = PeerServer(self)
@@ -160,7 +160,7 @@ class Node:
                 self._spawn(replace_silent(self._driver.raft, self, seconds))
             await announce(self._driver, self._control, self)
 
-    async def _find_cluster(self, found: recovery.Found) -> None:
+    async def _find_cluster(self, found: recovery.FolderContents) -> None:
         settings, system = self._settings, self._system
         incarnation = self._rng.randint(1, INCARNATION_MAX)
         cluster = self._rng.getrandbits(64) | 1
@@ -186,12 +186,12 @@ class Node:
         self._report_ready(0, incarnation, 1, None)
         self._parent.role("joining", 0, "", "", False)
         joiner = self._joiner = Joiner(
-            self._identity, settings, self._rng, self.log, door=self.door
+            self._identity, settings, self._rng, self.log, auth=self.auth
         )
         if lost:
             self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
         verdict = await joiner.run(recovery.refuse_founding(lost) if lost else None)
-        if isinstance(verdict, Found):
+        if isinstance(verdict, Bootstrap):
             count = verdict.voters
             self.log(logging.INFO, f"founding cluster {cluster:016x} for {count} nodes{data}")
             await loop.run_in_executor(None, found_cluster, verdict.voters)
@@ -208,10 +208,10 @@ class Node:
             None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
         )
 
-    def _run(self, recovered: recovery.Recovered) -> None:
+    def _run(self, recovered: recovery.RecoveredState) -> None:
         """Become a running member, now that the files have been read."""
         settings = self._settings
-        for note in recovered.notes:
+        for note in recovered.warnings:
             self.log(logging.WARNING, note)
         self._recovered = recovered
         identity = recovered.identity
@@ -222,8 +222,8 @@ class Node:
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
         self._disk = disk
         raft = make_raft(settings, recovered, self._rng)
-        raft.attends = self._publisher.attends
-        parts = Parts(
+        raft.has_waiters = self._publisher.has_waiters
+        parts = DriverParts(
             raft,
             raft.hard,
             recovered.wal,
@@ -234,7 +234,7 @@ class Node:
             self._pool,
             recovered.snapshot,
             settings.folder,
-            self._slot,
+            self._mailbox,
             ClusterClock(raft, settings.folder, settings.nid, identity.cluster, self._system),
             self._system,
         )
@@ -256,7 +256,7 @@ class Node:
         """Route frames and batches straight to `driver` from now on."""
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
-        self.on_bell = driver.wake  # type: ignore[method-assign]
+        self.on_wakeup = driver.wake  # type: ignore[method-assign]
 
     def _report_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
         file = snapshot if isinstance(snapshot, SnapshotFile) else None
@@ -275,12 +275,12 @@ class Node:
     # Messages from the serving process
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> None:
-        """Propose a batch that came through the pipe instead of the slot."""
+        """Propose a batch that came through the pipe instead of the mailbox."""
         if self._driver is not None:
             self._driver.intake.propose(start, batch, count, payload)
 
-    def on_bell(self) -> None:
-        """Handle the doorbell: the slot has a batch or the ring has room. Replaced in `_drive`."""
+    def on_wakeup(self) -> None:
+        """Handle the wakeup: the mailbox has a batch or the ring has room. Replaced in `_drive`."""
 
     def read(self, context: int, by_lease: bool) -> None:
         """Request a read index."""
@@ -302,18 +302,18 @@ class Node:
     def fetch(self, index: int) -> None:
         """Fetch a snapshot that includes an entry the serving process cannot apply."""
         if self._driver is not None:
-            self._driver.fetching.want(index)
+            self._driver.snapshot_fetcher.want(index)
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the cluster clock."""
         if self._driver is not None:
             self._driver.set_clock(follows_wall, advance_ms)
 
-    def attend(self, is_so: bool) -> None:
+    def set_has_waiters(self, is_so: bool) -> None:
         """Set whether clients of this node are waiting for other nodes' writes."""
-        self._publisher.attends = is_so
+        self._publisher.has_waiters = is_so
         if self._driver is not None:
-            self._driver.raft.attends = is_so
+            self._driver.raft.has_waiters = is_so
 
     def change(self, request_id: int, op: str, nid: str, addr: str) -> None:
         """Change the membership, and answer with DONE."""
@@ -332,7 +332,7 @@ class Node:
                 self._driver, self._identity, self._settings.fsync, disk.stats(), self.links.is_up
             )
             value["links_unproven"] = self.server.unproven()
-        value["credentials"] = [] if self.door is None else self.door.facts()
+        value["credentials"] = [] if self.auth is None else self.auth.info()
         self._parent.done(request_id, value, "", "")
 
     def digests(self, nid: str, note: bytes) -> None:
@@ -403,7 +403,7 @@ class Node:
         if self._driver is not None:
             self._driver.close()
         if self._disk is not None and self._recovered is not None:
-            self._disk.submit(Call(self._recovered.wal.close, lambda: None))
+            self._disk.submit(CallJob(self._recovered.wal.close, lambda: None))
             if not self._disk.stop(DISK_STOP_SECONDS_MAX):
                 self._report_slow_disk()
 
@@ -428,14 +428,14 @@ class Node:
         return self._identity
 
     @property
-    def life(self) -> Life:
+    def start_info(self) -> StartInfo:
         """This node's start numbers and last index."""
         recovered, driver = self._recovered, self._driver
         if recovered is None or driver is None:
-            return Life()
+            return StartInfo()
         keeps_all = self._settings.fsync == ALWAYS
         last = driver.raft.log.last if keeps_all else ENDLESS
-        return Life(recovered.start, recovered.before, last)
+        return StartInfo(recovered.start, recovered.before, last)
 
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
@@ -494,7 +494,7 @@ class Node:
         self._joiner.invite(addr)
         return {}
 
-    def _probe_answer(self) -> Answer:
+    def _probe_answer(self) -> ProbeReply:
         if self._driver is None:
             if self._joiner is not None:
                 return self._joiner.answer()
@@ -502,7 +502,7 @@ class Node:
         raft = self._driver.raft
         me = self._identity
         out, leader = raft.role == Role.REMOVED, self.leader_addr
-        return Answer(me.nid, me.addr, me.incarnation, me.cluster, False, out, (), leader)
+        return ProbeReply(me.nid, me.addr, me.incarnation, me.cluster, False, out, (), leader)
 
     def log(self, level: int, text: str) -> None:
         """Log a message."""
@@ -605,12 +605,12 @@ class Node:
             self.crash(error)
 
 
-def make_raft(settings: Settings, recovered: recovery.Recovered, rng: random.Random) -> Raft:
+def make_raft(settings: Settings, recovered: recovery.RecoveredState, rng: random.Random) -> Raft:
     """Build the Raft core of a recovered node."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)
-    log = RaftLog(wal, wal.first, wal.last, recovered.last_term, place, recovered.configs)
-    config = Config(
+    log = EntryLog(wal, wal.first, wal.last, recovered.last_term, place, recovered.configs)
+    config = RaftConfig(
         settings.nid,
         recovered.identity.incarnation,
         max(settings.heartbeat_ms // TICK_MS, 1),

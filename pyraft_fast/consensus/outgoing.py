@@ -13,11 +13,11 @@ from typing import Final
 
 from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.address import Address
-from pyraft_fast.consensus.answers import Answers
+from pyraft_fast.consensus.answers import ReplyProtocol
 from pyraft_fast.consensus.dialing import Unreachable, connect, look_up
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import REFUSED_JOINING, Hello, PeerHost, Refusal
-from pyraft_fast.consensus.outlet import Outlet, Target
+from pyraft_fast.consensus.outlet import FrameSender, LinkTarget
 from pyraft_fast.consensus.saying import ThrottledLog
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.security.certificates import reason_of
@@ -29,7 +29,7 @@ BACKOFF_SECONDS_MAX: Final = 1.0
 SAME_TROUBLE_SECONDS: Final = 30.0  # one log line per link and reason in this time
 
 
-class _Channel(Answers):
+class _Channel(ReplyProtocol):
     """A link's connection. It reads the answer to the greeting, and then waits for the close."""
 
     def __init__(self) -> None:
@@ -64,10 +64,10 @@ def _read_welcome(kind: int, header: object) -> Refusal | None:
 class PeerLink:
     """The link to one member. Frames are sent through its `outlet`."""
 
-    def __init__(self, host: PeerHost, target: Target, rng: random.Random) -> None:
+    def __init__(self, host: PeerHost, target: LinkTarget, rng: random.Random) -> None:
         self.target = target
         self.hints: list[str] = []
-        self.outlet = Outlet(self._cut)
+        self.outlet = FrameSender(self._cut)
         self._host = host
         self._rng = rng
         self._kick = asyncio.Event()
@@ -106,7 +106,7 @@ class PeerLink:
                     if loop.time() - began > BACKOFF_SECONDS_MAX:
                         backoff = BACKOFF_SECONDS_MIN
             except (Unreachable, ProtocolError) as error:
-                self._trouble.say(logging.INFO, f"no link to {self.target.nid}: {error}")
+                self._trouble.log(logging.INFO, f"no link to {self.target.nid}: {error}")
             self._kick.clear()
             pause = backoff * self._rng.uniform(0.5, 1.5)
             backoff = min(backoff * 2, BACKOFF_SECONDS_MAX)
@@ -136,7 +136,7 @@ class PeerLink:
     async def _call(self, client_address: Address) -> bool:
         """Connect, greet, and wait until the link closes. Returns False if it is refused."""
         transport, channel = await connect(
-            _Channel(), client_address, self._host.door, self.target.nid
+            _Channel(), client_address, self._host.auth, self.target.nid
         )
         try:
             if not await self._greet(transport, channel):
@@ -151,7 +151,7 @@ class PeerLink:
         if transport.is_closing():
             raise Unreachable("the connection closed at once")
         host, target = self._host, self.target
-        hello = Hello(host.identity, target.nid, target.incarnation, host.life)
+        hello = Hello(host.identity, target.nid, target.incarnation, host.start_info)
         transport.write(encode_frame(FrameType.HELLO, hello.header()))
         try:
             refusal = await asyncio.wait_for(channel.welcome, WELCOME_SECONDS_MAX)
@@ -161,7 +161,7 @@ class PeerLink:
             raise refusal
         if refusal is not None:
             level = logging.INFO if refusal.code == REFUSED_JOINING else logging.WARNING
-            self._trouble.say(level, f"link to {self.target.nid} refused: {refusal.reason}")
+            self._trouble.log(level, f"link to {self.target.nid} refused: {refusal.reason}")
             self._host.link_refused(self.target.nid, refusal)
         return refusal is None
 

@@ -15,7 +15,7 @@ from pyraft_fast.limits import PEER_QUEUE_BYTES_MAX
 STUCK_SECONDS: Final = 2.0  # how long a full queue may go without progress
 
 
-class Target(NamedTuple):
+class LinkTarget(NamedTuple):
     """A member to keep a link to."""
 
     nid: str
@@ -23,7 +23,7 @@ class Target(NamedTuple):
     incarnation: int
 
 
-class Outlet:
+class FrameSender:
     """Sends frames to one member over the link's current connection.
 
     `on_stuck` is called when a frame finds the queue full and not draining.

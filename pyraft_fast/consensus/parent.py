@@ -24,17 +24,17 @@ EXIT_CONFIG: Final = 2
 EXIT_FAILURE: Final = 1
 
 
-class Served(Protocol):
+class PipeHost(Protocol):
     """What the serving side may ask for; see node.Node."""
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> None: ...
-    def on_bell(self) -> None: ...
+    def on_wakeup(self) -> None: ...
     def read(self, context: int, by_lease: bool) -> None: ...
     def applied(self, index: int) -> None: ...
     def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
     def fetch(self, index: int) -> None: ...
     def clock(self, follows_wall: bool, advance_ms: int) -> None: ...
-    def attend(self, is_so: bool) -> None: ...
+    def set_has_waiters(self, is_so: bool) -> None: ...
     def change(self, request_id: int, op: str, nid: str, addr: str) -> None: ...
     def transfer(self, request_id: int, nid: str) -> None: ...
     def status(self, request_id: int) -> None: ...
@@ -47,25 +47,25 @@ class ParentPipe(asyncio.BufferedProtocol):
 
     `on_start` receives the settings from the first message, and returns the object that handles the
     rest. `on_shutdown` is called for the last message. `describe` summarizes the state for a fatal
-    error. `hear` tells the serving process how many bytes have been read and processed.
+    error. `on_received` tells the serving process how many bytes have been read and processed.
     """
 
     def __init__(
         self,
-        on_start: Callable[[dict[str, object]], Served],
+        on_start: Callable[[dict[str, object]], PipeHost],
         on_shutdown: Callable[[], None],
         describe: Callable[[], str],
-        hear: Callable[[int], None],
+        on_received: Callable[[int], None],
         exit: Callable[[int], NoReturn] = os._exit,
     ) -> None:
         self._exit = exit
         self._on_start = on_start
         self._on_shutdown = on_shutdown
         self._describe = describe
-        self._hear = hear
+        self._on_received = on_received
         self._decoder = pipe.Decoder()
         self._transport: asyncio.Transport | None = None
-        self._served: Served | None = None
+        self._served: PipeHost | None = None
         self._is_failing = False
 
     # asyncio protocol
@@ -89,7 +89,7 @@ class ParentPipe(asyncio.BufferedProtocol):
                 self._dispatch(message)
         except Exception as error:
             self.fatal(error)
-        self._hear(nbytes)  # last, so that batches in the slot cannot overtake these
+        self._on_received(nbytes)  # last, so that batches in the mailbox cannot overtake these
 
     def _dispatch(self, message: pipe.Message) -> None:
         if self._is_failing:
@@ -103,35 +103,35 @@ class ParentPipe(asyncio.BufferedProtocol):
             raise ProtocolError(f"{type(message).__name__} came before START")
         elif isinstance(message, pipe.Propose):
             served.propose(message.start, message.batch, message.count, message.payload)
-        elif isinstance(message, pipe.Read):
+        elif isinstance(message, pipe.ReadRequest):
             served.read(message.context, message.by_lease)
-        elif isinstance(message, pipe.Applied):
+        elif isinstance(message, pipe.AppliedIndex):
             served.applied(message.index)
         elif isinstance(message, pipe.SnapshotTaken):
             served.snapshot_taken(message.path, message.index, message.term)
         elif isinstance(message, pipe.Fetch):
             served.fetch(message.index)
-        elif isinstance(message, pipe.Clock):
+        elif isinstance(message, pipe.ClockUpdate):
             served.clock(message.follows_wall, message.advance_ms)
-        elif isinstance(message, pipe.Attends):
-            served.attend(message.is_so)
+        elif isinstance(message, pipe.HasWaiters):
+            served.set_has_waiters(message.is_so)
         elif isinstance(message, pipe.Digests):
             served.digests(message.nid, message.note)
         elif isinstance(message, pipe.Shutdown):
-            served.on_bell()  # empty the slot first
+            served.on_wakeup()  # empty the mailbox first
             self._on_shutdown()
         else:
             self._dispatch_request(served, message)
 
-    def _dispatch_request(self, served: Served, message: pipe.Message) -> None:
-        if isinstance(message, pipe.Change):
+    def _dispatch_request(self, served: PipeHost, message: pipe.Message) -> None:
+        if isinstance(message, pipe.ChangeRequest):
             served.change(message.request_id, message.op, message.nid, message.addr)
-        elif isinstance(message, pipe.Transfer):
+        elif isinstance(message, pipe.TransferRequest):
             served.transfer(message.request_id, message.nid)
-        elif isinstance(message, pipe.Status):
+        elif isinstance(message, pipe.StatusRequest):
             served.status(message.request_id)
         elif isinstance(message, pipe.Leave):
-            served.on_bell()  # empty the slot first
+            served.on_wakeup()  # empty the mailbox first
             served.leave(message.request_id, message.hands_over)
         else:
             raise ProtocolError(f"{type(message).__name__} is not for this process")
@@ -150,7 +150,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         self, role: str, term: int, leader_nid: str, leader_addr: str, serving_ok: bool
     ) -> None:
         """See serving_side.Serving."""
-        self._send(pipe.RoleFact(role, term, leader_nid, leader_addr, serving_ok))
+        self._send(pipe.RoleStatus(role, term, leader_nid, leader_addr, serving_ok))
 
     def resend(self) -> None:
         """See serving_side.Serving."""
@@ -158,7 +158,7 @@ class ParentPipe(asyncio.BufferedProtocol):
 
     def want_snapshot(self) -> None:
         """See serving_side.Serving."""
-        self._send(pipe.SnapshotWanted())
+        self._send(pipe.SnapshotRequest())
 
     def digests(self, nid: str, note: bytes) -> None:
         """See node.Parent."""
@@ -168,11 +168,11 @@ class ParentPipe(asyncio.BufferedProtocol):
 
     def done(self, request_id: int, value: object, code: str, text: str) -> None:
         """See node.Parent."""
-        self._send(pipe.Done(request_id, value, code, text))
+        self._send(pipe.RequestResult(request_id, value, code, text))
 
     def log(self, level: int, text: str) -> None:
         """Log a message through the serving process."""
-        self._send(pipe.Log(level, text))
+        self._send(pipe.LogLine(level, text))
 
     def fatal(self, error: BaseException) -> None:
         """Report why this process cannot continue, and exit."""

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Sequence
 
 from pyraft_fast.consensus.identity import PeerHost
 from pyraft_fast.consensus.outgoing import PeerLink
-from pyraft_fast.consensus.outlet import Outlet, Target
+from pyraft_fast.consensus.outlet import FrameSender, LinkTarget
 
-__all__ = ["PeerLinks", "Target"]
+__all__ = ["LinkTarget", "PeerLinks"]
 
 
 class PeerLinks:
@@ -23,10 +23,10 @@ class PeerLinks:
         self._host = host
         self._rng = rng
         self._links: dict[str, PeerLink] = {}
-        self._outlets: dict[str, Outlet] = {}  # the outlet of each link
+        self._outlets: dict[str, FrameSender] = {}  # the outlet of each link
         self._hints: dict[str, str] = {}
 
-    def follow(self, targets: Iterable[Target]) -> None:
+    def follow(self, targets: Iterable[LinkTarget]) -> None:
         """Keep links to exactly these nodes (this node itself must not be among them)."""
         wanted = {target.nid: target for target in targets}
         for nid in [nid for nid in self._links if nid not in wanted]:

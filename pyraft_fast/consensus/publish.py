@@ -34,7 +34,7 @@ LAZY_BYTES_MAX: Final = 256 * 1024  # how many bytes of them may accumulate
 CROWD_MIN: Final = 8  # an entry with this many commands indicates load
 
 
-class Record(Protocol):
+class PublishedEntry(Protocol):
     """The parts of an entry that the publisher needs."""
 
     @property
@@ -59,14 +59,14 @@ class RingWriter(Protocol):
         ...
 
 
-class Source(Protocol):
+class EntrySource(Protocol):
     """Where published entries come from."""
 
     def first_index(self) -> int:
         """Index of the oldest entry that can be read."""
         ...
 
-    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Record]:
+    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[PublishedEntry]:
         """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`."""
         ...
 
@@ -99,7 +99,7 @@ class Publisher:
         self._ring = ring
         self._wake = wake
         self._later = later
-        self._origin = 0  # identifies entries from this node's clients
+        self._incarnation = 0  # identifies entries from this node's clients
         self._published: int | None = None  # None until the first APPLIED
         self.named = ""  # path of a snapshot that was announced and is not loaded yet
         self._again: SnapshotPlace | None = None  # a snapshot to resume from; see `go_back`
@@ -108,7 +108,7 @@ class Publisher:
         self._lazy_bytes = 0  # published without waking the reader
         self._is_urgent = False  # a client is waiting for a published record
         self._awaited = 0  # the highest index that reads depend on
-        self.attends = False  # clients are waiting for other nodes' writes
+        self.has_waiters = False  # clients are waiting for other nodes' writes
         self._is_late = False  # `_wake_late` is scheduled
         self.post = ring.post
 
@@ -122,15 +122,16 @@ class Publisher:
         """True while the ring is full."""
         return self._blocked is not None
 
-    def begin(self, applied: int, origin: int) -> None:
-        """Start publishing after `applied` to the serving process, whose origin is `origin`.
+    def begin(self, applied: int, incarnation: int) -> None:
+        """Start publishing after `applied` to the serving process, whose batches have this
+        `incarnation`.
 
         Called again whenever that process has loaded the `named` snapshot.
         """
         check(self._published is None or self.named, "the serving side says twice", applied)
         self.named = ""
         if self._published is None:
-            self._origin = origin
+            self._incarnation = incarnation
             self._published = applied
 
     def go_back(self, place: SnapshotPlace) -> None:
@@ -152,7 +153,7 @@ class Publisher:
         """Queue the answer that a read found no leader."""
         self._answers.append(_entry.seal(_entry.KIND_READ_FAILED, 0, 0, 0, 0, 0, context, 0, b""))
 
-    def pump(self, commit: int, source: Source) -> None:
+    def pump(self, commit: int, source: EntrySource) -> None:
         """Publish as much as fits, and wake the reader at most once."""
         if self._published is None:
             return
@@ -161,7 +162,7 @@ class Publisher:
         if self._is_urgent or self._lazy_bytes > LAZY_BYTES_MAX or self._blocked is not None:
             self._wake_reader()
         elif self._lazy_bytes and not self._is_late:
-            if self.attends:
+            if self.has_waiters:
                 self._wake_reader()
             self._schedule_wake()
 
@@ -180,10 +181,10 @@ class Publisher:
         self._is_late = False
         if self._lazy_bytes:
             self._wake_reader()
-            if self.attends:
+            if self.has_waiters:
                 self._schedule_wake()
 
-    def _publish(self, commit: int, source: Source) -> None:
+    def _publish(self, commit: int, source: EntrySource) -> None:
         published = self._published
         if published is None:
             raise broken("publishing before the start")
@@ -232,9 +233,9 @@ class Publisher:
     def _is_waited_for(self, head: _entry.Header) -> bool:
         return (
             self._later is None
-            or (self.attends and head.count < CROWD_MIN)
+            or (self.has_waiters and head.count < CROWD_MIN)
             or head.kind != _entry.KIND_COMMANDS
-            or head.origin == self._origin
+            or head.incarnation == self._incarnation
             or head.index <= self._awaited
         )
 

@@ -18,7 +18,7 @@ class PeerReadiness:
 
     def __init__(self, ready: dict[str, bool]) -> None:
         self._ready = ready
-        self._heard: dict[str, float] = {}
+        self._last_contact: dict[str, float] = {}
         self.applied: dict[str, int] = {}  # the last entry that each member has applied
         self.own_note = b""  # this node's last report, to repeat on new links
 
@@ -32,18 +32,18 @@ class PeerReadiness:
         report = decode(note)
         if report is None:
             return False
-        self._ready[nid], self._heard[nid] = report.is_ready, now
+        self._ready[nid], self._last_contact[nid] = report.is_ready, now
         self.applied[nid] = report.applied
         return True
 
     def forget(self, nid: str) -> None:
         """Drop what a member said before it reconnected, because it may have restarted."""
         self._ready.pop(nid, None)
-        self._heard.pop(nid, None)
+        self._last_contact.pop(nid, None)
         self.applied.pop(nid, None)
 
     def expire(self, now: float) -> None:
         """Mark members as not ready if they have stopped reporting."""
-        for nid, heard in self._heard.items():
-            if now - heard > FRESH_SECONDS:
+        for nid, last_contact in self._last_contact.items():
+            if now - last_contact > FRESH_SECONDS:
                 self._ready[nid] = False

@@ -25,13 +25,12 @@ from pyraft_fast.storage import names
 from pyraft_fast.storage import snapshot as snapshots
 from pyraft_fast.storage.disk import Disk, failed
 from pyraft_fast.storage.manifest import check_log_end, remains
-from pyraft_fast.storage.segments import Identity as LogIdentity
-from pyraft_fast.storage.segments import is_blank
+from pyraft_fast.storage.segments import LogIdentity, is_blank
 
 REMAINS_SHOWN: Final = 3
 
 
-class Found(NamedTuple):
+class FolderContents(NamedTuple):
     """The contents of a node's folder at startup.
 
     `snapshot` is the newest one or, for a node without a cluster, the backup to create one from.
@@ -40,10 +39,10 @@ class Found(NamedTuple):
     log: LogIdentity | None
     snapshot: SnapshotFile | None
     snapshot_cluster: int
-    notes: list[str]  # damaged snapshots that were skipped
+    warnings: list[str]  # damaged snapshots that were skipped
 
 
-class Recovered(NamedTuple):
+class RecoveredState(NamedTuple):
     """Everything needed to make a core. `snapshot_membership` is in force at the snapshot."""
 
     wal: Wal
@@ -55,15 +54,15 @@ class Recovered(NamedTuple):
     configs: list[Entry]
     start: int
     before: int
-    notes: list[str]
+    warnings: list[str]
 
 
-def scan_folder(settings: Settings, disk: Disk) -> Found:
+def scan_folder(settings: Settings, disk: Disk) -> FolderContents:
     """See whether the folder holds a log and a snapshot. Raises StorageError, StartError."""
     check_log_end(settings.folder, settings.nid, disk)
     log = Wal.identity(settings.folder, settings.nid, disk)
     if log is None and settings.load:
-        return Found(None, _backup(settings, disk), 0, [])
+        return FolderContents(None, _backup(settings, disk), 0, [])
     newest, damaged = snapshots.newest_valid(settings.folder, settings.nid, disk)
     snapshot, cluster = None, 0
     if newest is not None:
@@ -75,7 +74,7 @@ def scan_folder(settings: Settings, disk: Disk) -> Found:
             f"Put the raft_*.log files back, start with -l {snapshot.path} to found a new cluster "
             "from the snapshot, or empty the folder to join one"
         )
-    return Found(log, snapshot, cluster, damaged)
+    return FolderContents(log, snapshot, cluster, damaged)
 
 
 def lost_log(settings: Settings, disk: Disk) -> str:
@@ -107,7 +106,9 @@ def _file_of(path: str, meta: snapshots.Meta) -> SnapshotFile:
     return SnapshotFile(path, meta.index, meta.term, meta.time_ms, meta.membership)
 
 
-def open_log(settings: Settings, disk: Disk, found: Found, start: int = 1) -> Recovered:
+def open_log(
+    settings: Settings, disk: Disk, found: FolderContents, start: int = 1
+) -> RecoveredState:
     """Recover a node that has a log.
 
     `start` numbers this run, unless an earlier one was higher. Raises StorageError, DamagedFile or
@@ -118,7 +119,7 @@ def open_log(settings: Settings, disk: Disk, found: Found, start: int = 1) -> Re
     )
     snapshot = found.snapshot
     hard = HardState(*recovered.state)
-    notes = [*found.notes, *([recovered.torn] if recovered.torn else [])]
+    warnings = [*found.warnings, *([recovered.torn] if recovered.torn else [])]
     cluster = recovered.identity.cluster
     check_joins(settings.folder, cluster, recovered.first, snapshot, found.snapshot_cluster)
     configs, last_term = recovered.configs, recovered.last_term
@@ -126,14 +127,14 @@ def open_log(settings: Settings, disk: Disk, found: Found, start: int = 1) -> Re
         hard = HardState(max(hard.term, snapshot.term), hard.vote, snapshot.index)
         wal.reset(snapshot.index, snapshot.term, hard)
         configs, last_term = [], snapshot.term
-        notes.append(f"the log restarts after the snapshot of index {snapshot.index}")
+        warnings.append(f"the log restarts after the snapshot of index {snapshot.index}")
     membership = Membership(cluster)
     if snapshot is not None and snapshot.membership:
         membership = Membership.decode(snapshot.membership)
-    if not found.notes:  # if some are damaged, the newest may not be the ones to keep
-        notes += _prune(settings, disk)
+    if not found.warnings:  # if some are damaged, the newest may not be the ones to keep
+        warnings += _prune(settings, disk)
     _forget_backup(settings, disk)
-    return Recovered(
+    return RecoveredState(
         wal,
         recovered.identity,
         hard,
@@ -143,7 +144,7 @@ def open_log(settings: Settings, disk: Disk, found: Found, start: int = 1) -> Re
         configs,
         recovered.start,
         recovered.before,
-        notes,
+        warnings,
     )
 
 
@@ -173,7 +174,7 @@ def _set_aside(settings: Settings, disk: Disk) -> None:
         raise failed("set aside the snapshots in", settings.folder, error) from error
 
 
-class Readable(Protocol):
+class ReadableLog(Protocol):
     """A log that can be read: entries `first` to `last`."""
 
     @property
@@ -204,7 +205,7 @@ def check_joins(
         )
 
 
-def agrees(wal: Readable, snapshot: SnapshotFile) -> bool:
+def agrees(wal: ReadableLog, snapshot: SnapshotFile) -> bool:
     """Whether the log continues from where the snapshot ends."""
     if wal.last < snapshot.index:
         return False
@@ -226,7 +227,12 @@ def discard_blank_log(settings: Settings, disk: Disk) -> None:
 
 
 def found_cluster(
-    settings: Settings, system: System, found: Found, cluster: int, incarnation: int, bootstrap: int
+    settings: Settings,
+    system: System,
+    found: FolderContents,
+    cluster: int,
+    incarnation: int,
+    bootstrap: int,
 ) -> None:
     """Create the log of a new cluster whose only voter is this node. Raises StorageError.
 

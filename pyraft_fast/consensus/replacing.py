@@ -15,7 +15,7 @@ from pyraft_fast.core.replacement import due
 from pyraft_fast.core.work import Role
 from pyraft_fast.errors import RaftException
 
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 
 
 class Replacer(Protocol):
@@ -30,7 +30,7 @@ async def replace_silent(raft: Raft, node: Replacer, seconds: int) -> None:
     silent_ticks = seconds * 1000 // TICK_MS
     removed_tick = raft.ticks - silent_ticks
     while raft.role is not Role.REMOVED:
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
         member = due(raft, silent_ticks)
         if member is None or raft.ticks - removed_tick < silent_ticks:
             continue

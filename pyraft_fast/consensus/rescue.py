@@ -36,9 +36,9 @@ from pyraft_fast.limits import MIB, SEGMENT_BYTES
 from pyraft_fast.storage import names
 from pyraft_fast.storage import snapshot as snapshots
 from pyraft_fast.storage.disk import OS_DISK, Disk, failed, read_exactly, write_all
-from pyraft_fast.storage.groups import HardState
+from pyraft_fast.storage.groups import StoredHardState
 from pyraft_fast.storage.reader import OpenSegment, read_entries
-from pyraft_fast.storage.segments import Identity, LogOnDisk, read_log
+from pyraft_fast.storage.segments import LogIdentity, LogOnDisk, read_log
 
 READ_BYTES: Final = 4 * MIB
 _MARK_BYTES_MAX: Final = 4096
@@ -54,7 +54,7 @@ class Survivor(NamedTuple):
     """
 
     folder: str
-    identity: Identity
+    identity: LogIdentity
     term: int
     commit: int
     last: int
@@ -63,9 +63,9 @@ class Survivor(NamedTuple):
     doubtful: int
     doubtful_commands: int
     start: int
-    snapshot: snapshots.Found | None
+    snapshot: snapshots.VerifiedSnapshot | None
     membership: Membership
-    notes: list[str]
+    warnings: list[str]
 
     @property
     def me(self) -> Member | None:
@@ -144,11 +144,11 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
     log = read_log(disk, folder, nid)
     if log is None:
         raise StartError(f"{folder} holds no log of node {nid}: there is nothing to recover")
-    found, notes = snapshots.newest_valid(folder, nid, disk)
+    found, warnings = snapshots.newest_valid(folder, nid, disk)
     if log.torn is not None:
-        notes.append(str(log.torn))
+        warnings.append(str(log.torn))
     if names.diverged_name(nid) in _listed(disk, folder):
-        notes.append(
+        warnings.append(
             "this node was stopped because its data were wrong; recover another one if you can "
             f"({names.diverged_name(nid)} has details; it is kept and blocks every start)"
         )
@@ -158,18 +158,18 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
     check_joins(folder, identity.cluster, log.positions.first, file, cluster)
     reader = _LogReader(disk, log)
     try:
-        return _examine(folder, identity, log, reader, found, notes)
+        return _examine(folder, identity, log, reader, found, warnings)
     finally:
         reader.close()
 
 
 def _examine(
     folder: str,
-    identity: Identity,
+    identity: LogIdentity,
     log: LogOnDisk,
     reader: _LogReader,
-    found: snapshots.Found | None,
-    notes: list[str],
+    found: snapshots.VerifiedSnapshot | None,
+    warnings: list[str],
 ) -> Survivor:
     last, last_term, time_ms, base = reader.last, log.last_term, 0, 0
     membership = Membership(identity.cluster)
@@ -180,7 +180,9 @@ def _examine(
             membership = Membership.decode(found.meta.membership)
         if not joins:
             last, last_term = found.meta.index, found.meta.term
-            notes.append(f"the log holds nothing that the snapshot of index {last} does not have")
+            warnings.append(
+                f"the log holds nothing that the snapshot of index {last} does not have"
+            )
     commit = max(base, min(log.state.commit, last))
     commands = 0
     if joins:
@@ -198,7 +200,7 @@ def _examine(
     term = max(log.state.term, last_term)
     return Survivor(
         folder, identity, term, commit, last, last_term, time_ms, last - commit, commands,
-        log.start, found, membership, notes,
+        log.start, found, membership, warnings,
     )  # fmt: skip
 
 
@@ -310,7 +312,7 @@ def _write_snapshot(survivor: Survivor, cluster: int, stage: str, disk: Disk) ->
         return
     meta = found.meta._replace(cluster=cluster)
     if meta.membership:
-        membership = _carried_over(meta.membership, survivor.identity, cluster)
+        membership = _adapted(meta.membership, survivor.identity, cluster)
         meta = meta._replace(membership=membership.encode())
     path = names.joined(stage, os.path.basename(found.path))
     items = snapshots.read_items(found.path, disk)
@@ -335,7 +337,7 @@ def _write_log(
         segment_bytes=segment_bytes,
     )
     try:
-        state = HardState(survivor.term, "", base)
+        state = StoredHardState(survivor.term, "", base)
         if base:
             wal.reset(base, base_term, state)
         if survivor.last > base:
@@ -347,15 +349,15 @@ def _write_log(
             payload = membership.encode()
             entry = Entry.make(KIND_CONFIG, index, term, survivor.last_time_ms, payload)
             records.append(entry.record)
-        wal.append(HardState(term, identity.nid, survivor.last), records)
+        wal.append(StoredHardState(term, identity.nid, survivor.last), records)
         wal.sync()
-        wal.append(HardState(term, identity.nid, index), [])
+        wal.append(StoredHardState(term, identity.nid, index), [])
     finally:
         wal.close()
 
 
 def _copy_entries(
-    survivor: Survivor, cluster: int, first: int, wal: Wal, state: HardState, disk: Disk
+    survivor: Survivor, cluster: int, first: int, wal: Wal, state: StoredHardState, disk: Disk
 ) -> None:
     log = read_log(disk, survivor.folder, survivor.identity.nid)
     if log is None:
@@ -369,14 +371,14 @@ def _copy_entries(
         reader.close()
 
 
-def _for_cluster(entry: Entry, me: Identity, cluster: int) -> Entry:
+def _for_cluster(entry: Entry, me: LogIdentity, cluster: int) -> Entry:
     if entry.kind != KIND_CONFIG:
         return entry
-    membership = _carried_over(entry.payload, me, cluster)
+    membership = _adapted(entry.payload, me, cluster)
     return Entry.make(entry.kind, entry.index, entry.term, entry.time_ms, membership.encode())
 
 
-def _carried_over(payload: bytes, me: Identity, cluster: int) -> Membership:
+def _adapted(payload: bytes, me: LogIdentity, cluster: int) -> Membership:
     """Adapt a past membership to the new cluster.
 
     Any tombstone for this node is dropped. Otherwise a new node that had replayed the log up to
@@ -387,7 +389,7 @@ def _carried_over(payload: bytes, me: Identity, cluster: int) -> Membership:
     return old._replace(cluster=cluster, removed=removed)
 
 
-def _file_of(found: snapshots.Found) -> SnapshotFile:
+def _file_of(found: snapshots.VerifiedSnapshot) -> SnapshotFile:
     meta = found.meta
     return SnapshotFile(found.path, meta.index, meta.term, meta.time_ms, meta.membership)
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import Final
 
 from pyraft_fast.consensus.peers import PeerLinks
-from pyraft_fast.consensus.serving_side import Serving
+from pyraft_fast.consensus.serving_side import ServingSide
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.limits import MIB
 
@@ -15,11 +15,11 @@ WAIT_SECONDS_MAX: Final = 0.8  # the wait doubles up to this while refusals cont
 UNSENT_BYTES_MAX: Final = 1 * MIB  # with more queued for the leader, copies would only pile up
 
 
-class Resending:
+class Resender:
     """Requests pending batches again, at once or after a backoff."""
 
     def __init__(
-        self, raft: Raft, links: PeerLinks, serving: Serving, loop: asyncio.AbstractEventLoop
+        self, raft: Raft, links: PeerLinks, serving: ServingSide, loop: asyncio.AbstractEventLoop
     ) -> None:
         self._raft = raft
         self._links = links

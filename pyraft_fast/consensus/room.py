@@ -31,10 +31,10 @@ SHORT_SHARE: Final = 4  # space is short if under 1/4 is free after the next sna
 GAIN_SHARE: Final = 16  # a snapshot is worthwhile if it frees 1/16 of the space
 TRY_SECONDS: Final = 5.0  # how long the log yields all space to a snapshot that may not fit
 WAIT_SECONDS: Final = 15.0  # how long to wait for space if no snapshot is in progress
-SAY_SECONDS: Final = 600.0  # between warnings
+WARN_SECONDS: Final = 600.0  # between warnings
 
 
-class Measured(NamedTuple):
+class DiskUsage(NamedTuple):
     """Sizes in bytes: free space, the newest snapshot, and the snapshot being written."""
 
     free: int
@@ -56,7 +56,7 @@ class RoomHost(Protocol):
     def wake(self) -> None: ...
 
 
-class Room:
+class DiskSpace:
     """Checks the disk once a second and whenever the log runs out of space. Loop thread only."""
 
     def __init__(self, driver: RoomHost, wal: Wal, folder: str, nid: str, disk: Disk) -> None:
@@ -66,12 +66,12 @@ class Room:
         self._folder = folder
         self._nid = nid
         self._loop = asyncio.get_running_loop()
-        self._found = Measured(ENDLESS_BYTES, 0, 0)
+        self._found = DiskUsage(ENDLESS_BYTES, 0, 0)
         self._is_measuring = False
         self._measured_at = -1  # the last log index at the previous check
         self._is_full = False  # the log has run out of space since that check
         self._is_short = False
-        self._throttled_log = ThrottledLog(driver.log, SAY_SECONDS)
+        self._throttled_log = ThrottledLog(driver.log, WARN_SECONDS)
         self._asked: dict[int, float] = {}  # time of the first snapshot request, by log start
         self._full_at = -1  # index at which the log found no room
         self._wait_until = 0.0
@@ -103,16 +103,16 @@ class Room:
             self._measured_at = self._wal.last
             snapshot = self._driver.snapshot
             path = "" if snapshot is None else snapshot.path
-            looking = self._loop.run_in_executor(
+            job = self._loop.run_in_executor(
                 None, _measure, self._disk, self._folder, self._nid, path
             )
-            looking.add_done_callback(self._on_measured)
+            job.add_done_callback(self._on_measured)
 
-    def _on_measured(self, looking: asyncio.Future[Measured]) -> None:
+    def _on_measured(self, job: asyncio.Future[DiskUsage]) -> None:
         self._is_measuring = False
-        if looking.cancelled() or looking.exception() is not None:
+        if job.cancelled() or job.exception() is not None:
             return  # the log writer will notice a broken disk
-        free, newest, written = self._found = looking.result()
+        free, newest, written = self._found = job.result()
         is_full, self._is_full = self._is_full, False
         snapshot = self._driver.snapshot
         first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
@@ -163,7 +163,7 @@ class Room:
 
     def _warn(self, need: int) -> None:
         free = self._found.free
-        room = f"{_shown(free)} are free in {self._folder}, and the next snapshot may need "
+        free_text = f"{_shown(free)} are free in {self._folder}, and the next snapshot may need "
         if free >= need:
             topic = "short"
             outlook = "It is written now to free old log; more space would make this less frequent"
@@ -173,14 +173,14 @@ class Room:
                 "If it finds no room, old log stays, and the node has to stop when the disk is "
                 "full: make room, or give the folder a larger disk"
             )
-        self._throttled_log.say(logging.WARNING, f"{room}{_shown(need)}. {outlook}", topic)
+        self._throttled_log.log(logging.WARNING, f"{free_text}{_shown(need)}. {outlook}", topic)
 
 
-def _measure(disk: Disk, folder: str, nid: str, newest: str) -> Measured:
+def _measure(disk: Disk, folder: str, nid: str, newest: str) -> DiskUsage:
     """Measure the disk. Runs in a thread, and raises OSError."""
     temporary = names.temporary_snapshots(disk.listdir(folder), nid)
     written = sum(max(_size(disk, names.joined(folder, name)), 1) for name in temporary)
-    return Measured(disk.room(folder), _size(disk, newest) if newest else 0, written)
+    return DiskUsage(disk.free_bytes(folder), _size(disk, newest) if newest else 0, written)
 
 
 def _size(disk: Disk, path: str) -> int:

@@ -12,16 +12,18 @@ class ThrottledLog:
     def __init__(self, log: Callable[[int, str], None], seconds: float) -> None:
         self._log = log
         self._seconds = seconds
-        self._said: dict[str, float] = {}
+        self._logged_at: dict[str, float] = {}
 
-    def say(self, level: int, text: str, topic: str = "") -> None:
+    def log(self, level: int, text: str, topic: str = "") -> None:
         """Log `text`, unless it or another message on `topic` was logged recently."""
         now = asyncio.get_running_loop().time()
-        self._said = {one: time for one, time in self._said.items() if now - time < self._seconds}
-        if (topic or text) not in self._said:
-            self._said[topic or text] = now
+        self._logged_at = {
+            one: time for one, time in self._logged_at.items() if now - time < self._seconds
+        }
+        if (topic or text) not in self._logged_at:
+            self._logged_at[topic or text] = now
             self._log(level, text)
 
     def forget(self) -> None:
         """Allow every message to be logged again."""
-        self._said.clear()
+        self._logged_at.clear()

@@ -13,15 +13,15 @@ from typing import Final
 
 from pyraft_fast import _entry
 from pyraft_fast.consensus.publish import CROWD_MIN
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 
 CALM_TICKS: Final = 20  # without a sign of load, until the normal policy returns
 
 
-class Scheduling:
+class Scheduler:
     """Calls `set_batch` when load begins or ends. An entry with many commands is its sign."""
 
-    def __init__(self, log: RaftLog, set_batch: Callable[[bool], None]) -> None:
+    def __init__(self, log: EntryLog, set_batch: Callable[[bool], None]) -> None:
         self._log = log
         self._set_batch = set_batch
         self._seen = log.last

@@ -1,6 +1,6 @@
 """The driver's view of the serving process: messages to it, and batches from it.
 
-A batch keeps growing in the slot until it is taken. The driver takes it as late as possible, so
+A batch keeps growing in the mailbox until it is taken. The driver takes it as late as possible, so
 that the cost per batch is spread over more commands.
 """
 
@@ -12,7 +12,7 @@ from typing import Protocol
 from pyraft_fast.consensus.forward import Proposal
 
 
-class Serving(Protocol):
+class ServingSide(Protocol):
     """What the driver tells the serving side."""
 
     def role(
@@ -34,31 +34,33 @@ class Serving(Protocol):
         ...
 
 
-class Slot(Protocol):
-    """The consuming half of `_slot.Slot`."""
+class MailboxReader(Protocol):
+    """The consuming half of `_slot.Mailbox`."""
 
     def take(self) -> tuple[int, int, int, bytes] | None:
-        """Remove and return the batch. After None, the next batch rings the doorbell."""
+        """Remove and return the batch. After None, the next batch wakes this process."""
         ...
 
 
-class Intake:
-    """Proposes the batches in the slot on behalf of `origin`."""
+class BatchIntake:
+    """Proposes the batches in the mailbox on behalf of `incarnation`."""
 
-    def __init__(self, slot: Slot, origin: int, propose: Callable[[Proposal], None]) -> None:
-        self._slot = slot
-        self._origin = origin
+    def __init__(
+        self, mailbox: MailboxReader, incarnation: int, propose: Callable[[Proposal], None]
+    ) -> None:
+        self._mailbox = mailbox
+        self._incarnation = incarnation
         self._propose = propose
 
     def take(self) -> None:
-        """Propose batches until the slot is empty."""
-        while (batch := self._slot.take()) is not None:
+        """Propose batches until the mailbox is empty."""
+        while (batch := self._mailbox.take()) is not None:
             self._offer(*batch)
 
     def propose(self, start: int, number: int, count: int, payload: bytes) -> None:
-        """Propose a batch from the pipe, after any older ones in the slot."""
+        """Propose a batch from the pipe, after any older ones in the mailbox."""
         self.take()
         self._offer(start, number, count, payload)
 
     def _offer(self, start: int, number: int, count: int, payload: bytes) -> None:
-        self._propose(Proposal(self._origin, start, number, count, payload))
+        self._propose(Proposal(self._incarnation, start, number, count, payload))

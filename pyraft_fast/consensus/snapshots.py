@@ -50,7 +50,7 @@ class SnapshotFile:
     membership: bytes
 
 
-class Offer(Struct, frozen=True):
+class SnapshotOffer(Struct, frozen=True):
     """What identifies a snapshot in transfer; chunks and acknowledgements repeat index and term."""
 
     index: Unsigned
@@ -76,7 +76,7 @@ SendFrame = Callable[[str, Sequence[bytes]], bool]
 class _Transfer:
     """One snapshot on its way to one node."""
 
-    def __init__(self, nid: str, disk: Disk, fd: int, path: str, offer: Offer) -> None:
+    def __init__(self, nid: str, disk: Disk, fd: int, path: str, offer: SnapshotOffer) -> None:
         self._disk = disk
         self.nid = nid
         self.fd = fd
@@ -86,7 +86,7 @@ class _Transfer:
         self.sent = 0
         self.is_reading = False
         self.is_over = False
-        self.heard = asyncio.get_running_loop().time()
+        self.last_contact = asyncio.get_running_loop().time()
 
     def close(self) -> None:
         """End the transfer. If a read is in progress, its completion closes the file."""
@@ -137,7 +137,7 @@ class SnapshotSender:
             fd = self._disk.open(snapshot.path)
         except OSError as error:
             raise failed("open", snapshot.path, error) from error
-        offer = Offer(
+        offer = SnapshotOffer(
             snapshot.index,
             snapshot.term,
             snapshot.time_ms,
@@ -155,14 +155,14 @@ class SnapshotSender:
         """Repeat the offer on a new link, so that the transfer resumes."""
         transfer = self._transfers.get(nid)
         if transfer is not None:
-            transfer.heard = asyncio.get_running_loop().time()
+            transfer.last_contact = asyncio.get_running_loop().time()
             self._offer(transfer)
 
     def tick(self) -> None:
         """Abort transfers whose receiver is silent. The core will request them again."""
         now = asyncio.get_running_loop().time()
         for nid, transfer in list(self._transfers.items()):
-            if now - transfer.heard > SILENCE_SECONDS_MAX:
+            if now - transfer.last_contact > SILENCE_SECONDS_MAX:
                 self._end(nid, False, "no answer")
 
     def stop_all(self) -> None:
@@ -178,7 +178,7 @@ class SnapshotSender:
         transfer = self._transfers.get(nid)
         if transfer is None or (ack.index, ack.term) != transfer.offer.place:
             return
-        transfer.heard = asyncio.get_running_loop().time()
+        transfer.last_contact = asyncio.get_running_loop().time()
         if state == "done":
             self._end(nid, True, "done")
         elif state == "failed":
@@ -236,11 +236,11 @@ class SnapshotSender:
         if path != self._verified:
             self._verified = path
             loop = asyncio.get_running_loop()
-            looking = loop.run_in_executor(self._pool, verify_snapshot, path, self._disk)
-            looking.add_done_callback(lambda done: self._on_verified(path, done))
+            job = loop.run_in_executor(self._pool, verify_snapshot, path, self._disk)
+            job.add_done_callback(lambda done: self._on_verified(path, done))
 
-    def _on_verified(self, path: str, looking: asyncio.Future[Meta]) -> None:
-        error = None if looking.cancelled() else looking.exception()
+    def _on_verified(self, path: str, job: asyncio.Future[Meta]) -> None:
+        error = None if job.cancelled() else job.exception()
         if error is not None:
             self._on_damage(path, error)
 
@@ -252,7 +252,7 @@ class SnapshotSender:
         if ok:
             self._host.log(logging.INFO, f"snapshot of index {transfer.offer.index} to {nid}: done")
         else:
-            self._trouble.say(logging.WARNING, f"the snapshot for {nid} was not delivered: {text}")
+            self._trouble.log(logging.WARNING, f"the snapshot for {nid} was not delivered: {text}")
         self._on_end(nid, ok)
 
 
@@ -278,7 +278,7 @@ class SnapshotReceiver:
         send: SendFrame,
         pool: ThreadPoolExecutor,
         folder: str,
-        on_done: Callable[[str, Offer, str], None],
+        on_done: Callable[[str, SnapshotOffer, str], None],
         commit: Callable[[], int],
         disk: Disk = OS_DISK,
     ) -> None:
@@ -290,11 +290,11 @@ class SnapshotReceiver:
         self._on_done = on_done
         self._commit = commit
         self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
-        self._offer: Offer | None = None
+        self._offer: SnapshotOffer | None = None
         self._partial: PartialSnapshot | None = None
         # The latest acknowledgement and its recipient.
         self._answer: tuple[str, bytes] | None = None
-        self._work: asyncio.Queue[tuple[str, Offer, int, bytes]] = asyncio.Queue()
+        self._work: asyncio.Queue[tuple[str, SnapshotOffer, int, bytes]] = asyncio.Queue()
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(self._ended)
 
@@ -324,7 +324,7 @@ class SnapshotReceiver:
 
     def offered(self, nid: str, header: object) -> None:
         """Handle an offer from `nid`. Raises ProtocolError."""
-        offer = convert(header, Offer, "a snapshot offer")
+        offer = convert(header, SnapshotOffer, "a snapshot offer")
         Membership.decode(offer.membership)  # validate it while the offer can still be refused
         if self._has(offer):
             self._acknowledge(nid, offer, offer.total_bytes, "done")
@@ -363,10 +363,10 @@ class SnapshotReceiver:
                 self._keep()
                 self._fail(nid, offer, error)
 
-    def _has(self, offer: Offer) -> bool:
+    def _has(self, offer: SnapshotOffer) -> bool:
         return offer.index <= self._commit()
 
-    async def _begin(self, nid: str, offer: Offer) -> None:
+    async def _begin(self, nid: str, offer: SnapshotOffer) -> None:
         if self._has(offer):  # it was verified while this offer waited
             self._acknowledge(nid, offer, offer.total_bytes, "done")
             return
@@ -391,7 +391,9 @@ class SnapshotReceiver:
         self._offer = offer
         await self._advance(nid, offer, self._partial, "resume")
 
-    async def _advance(self, nid: str, offer: Offer, partial: PartialSnapshot, state: str) -> None:
+    async def _advance(
+        self, nid: str, offer: SnapshotOffer, partial: PartialSnapshot, state: str
+    ) -> None:
         if partial.offset < offer.total_bytes:
             self._acknowledge(nid, offer, partial.offset, state)
             return
@@ -414,14 +416,14 @@ class SnapshotReceiver:
         self._partial = self._offer = None
 
     def _acknowledge(
-        self, nid: str, offer: Offer, offset: int, state: str, reason: str = ""
+        self, nid: str, offer: SnapshotOffer, offset: int, state: str, reason: str = ""
     ) -> None:
         header = asdict(SnapshotAck(*offer.place, offset, state, reason))
         self._answer = (nid, encode_frame(FrameType.SNAPSHOT_ACK, header))
         self._send(nid, [self._answer[1]])
 
-    def _fail(self, nid: str, offer: Offer, error: Exception) -> None:
-        self._trouble.say(logging.WARNING, f"the snapshot from {nid} cannot be stored: {error}")
+    def _fail(self, nid: str, offer: SnapshotOffer, error: Exception) -> None:
+        self._trouble.log(logging.WARNING, f"the snapshot from {nid} cannot be stored: {error}")
         self._acknowledge(nid, offer, 0, "failed", str(error))
 
     def _ended(self, task: asyncio.Task[None]) -> None:

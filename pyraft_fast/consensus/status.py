@@ -57,13 +57,13 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
     for member in raft.membership.members:
         if member.nid == me.nid:
             continue
-        heard = driver.heard.get(member.nid)
+        last_contact = driver.last_contact.get(member.nid)
         peer: dict[str, object] = {
             "nid": member.nid,
             "addr": member.addr,
             "role": member.role,
             "up": is_up(member.nid),
-            "contact_ms": -1 if heard is None else int((now - heard) * 1000),
+            "contact_ms": -1 if last_contact is None else int((now - last_contact) * 1000),
         }
         if member.nid in raft.ready:
             peer["ready"] = raft.ready[member.nid] and is_up(member.nid)

@@ -17,8 +17,8 @@ from pyraft_fast.link.system import System
 class ConsensusSystem(System):
     """Adds the threads that work on the disk; see `diskwork` and `snapshots`."""
 
-    make_bell: Callable[[], int] = _system.make_bell
-    make_pen: Callable[..., _pen.Pen] = _pen.Pen
+    make_wakeup: Callable[[], int] = _system.make_wakeup
+    make_wal_writer: Callable[..., _pen.WalWriter] = _pen.WalWriter
     make_helper: Callable[..., Helper] = Helper
     make_thread: Callable[..., threading.Thread] = threading.Thread
     make_pool: Callable[..., ThreadPoolExecutor] = ThreadPoolExecutor

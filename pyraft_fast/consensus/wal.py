@@ -42,24 +42,24 @@ from pyraft_fast.storage.disk import (
     write_all,
     write_zeros,
 )
-from pyraft_fast.storage.groups import Head, State, encode_group, encode_head
+from pyraft_fast.storage.groups import HardStateView, Head, encode_group, encode_head
 from pyraft_fast.storage.oldfiles import OldFiles
 from pyraft_fast.storage.reader import OpenSegment, read_entries
 from pyraft_fast.storage.rewriting import is_in_place, rewrite
 from pyraft_fast.storage.segments import (
-    HardState,
-    Identity,
+    LogIdentity,
     LogOnDisk,
     Positions,
-    Recovered,
+    RecoveredLog,
     Segment,
+    StoredHardState,
     find_segments,
     read_log,
 )
 from pyraft_fast.storage.spares import Spares, remove_temporary
 
-START_DICE_BITS: Final = 10  # random low bits of a start number
-_HEAD_ROOM_BYTES = 1024  # segment record and first group of a new segment, generously
+START_RANDOM_BITS: Final = 10  # random low bits of a start number
+_HEAD_BYTES_MAX = 1024  # segment record and first group of a new segment, generously
 _RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is less
 
 
@@ -76,7 +76,7 @@ class Piece:
 class Wal:
     """One node's log on disk. Create it with `Wal.open`."""
 
-    def __init__(self, folder: str, identity: Identity, disk: Disk, segment_bytes: int) -> None:
+    def __init__(self, folder: str, identity: LogIdentity, disk: Disk, segment_bytes: int) -> None:
         self._folder = folder
         self._identity = identity
         self._disk = disk
@@ -88,7 +88,7 @@ class Wal:
         self._spares = Spares(disk, folder, identity.nid, segment_bytes, self._left_bytes)
         self._old = OldFiles(disk, self._sync_folder)
         self._closed = False
-        self._state: State = HardState(0, "", 0)
+        self._state: HardStateView = StoredHardState(0, "", 0)
         self._last_term = 0
         self._start = 0
         self._end = 0  # the write offset in the current segment
@@ -99,7 +99,7 @@ class Wal:
     # Opening
 
     @staticmethod
-    def identity(folder: str, nid: str, disk: Disk = OS_DISK) -> Identity | None:
+    def identity(folder: str, nid: str, disk: Disk = OS_DISK) -> LogIdentity | None:
         """The identity of the log in `folder`, or None if there is no log.
 
         Raises StorageError or DamagedFile.
@@ -118,11 +118,11 @@ class Wal:
         start: int = 1,
         disk: Disk = OS_DISK,
         segment_bytes: int = SEGMENT_BYTES,
-    ) -> tuple[Wal, Recovered]:
+    ) -> tuple[Wal, RecoveredLog]:
         """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
 
         A nonzero `cluster` or `incarnation` must match an existing log. `start` numbers this run,
-        and is raised if an earlier run had a higher number. Everything in `Recovered`, including
+        and is raised if an earlier run had a higher number. Everything in `RecoveredLog`, including
         that number, is durable on return. The caller must check that there is no gap between the
         newest snapshot and the log. Raises StorageError or DamagedFile.
         """
@@ -130,10 +130,10 @@ class Wal:
         found = read_log(disk, folder, nid)
         if found is None:
             check(cluster > 0 and incarnation > 0, "a new log has an identity", cluster)
-            wal = cls(folder, Identity(cluster, nid, incarnation), disk, segment_bytes)
+            wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes)
             wal._start = start
             try:
-                wal._rotate(1, 0, HardState(0, "", 0), [])
+                wal._rotate(1, 0, StoredHardState(0, "", 0), [])
             except BaseException:
                 wal._close_files()
                 raise
@@ -152,12 +152,12 @@ class Wal:
             raise
         return wal, wal._recovered(found, False)
 
-    def _recovered(self, found: LogOnDisk | None, fresh: bool) -> Recovered:
+    def _recovered(self, found: LogOnDisk | None, fresh: bool) -> RecoveredLog:
         torn = found.torn if found else None
-        return Recovered(
+        return RecoveredLog(
             fresh,
             self._identity,
-            found.state if found else HardState(0, "", 0),
+            found.state if found else StoredHardState(0, "", 0),
             self._positions.first,
             self._positions.last,
             self._last_term,
@@ -177,7 +177,7 @@ class Wal:
         self._state = found.state
         self._last_term = found.last_term
         # If the clock was set back, the random bits still distinguish two copies of this log.
-        behind = found.start + max(1, start % (1 << START_DICE_BITS))
+        behind = found.start + max(1, start % (1 << START_RANDOM_BITS))
         self._start = start if start > found.start else behind
         self._end = self._durable = found.end
         file = self._files[-1]
@@ -231,7 +231,7 @@ class Wal:
 
     # Writing
 
-    def append(self, state: State, records: Sequence[bytes]) -> None:
+    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
         """Write one group: the hard state and sealed `records` with consecutive indexes.
 
         A record whose index is already in the log replaces that entry and all later ones. Nothing
@@ -261,7 +261,7 @@ class Wal:
         self._write(group)
         self._accept(state, len(group), first_index, term, places)
 
-    def stage(self, state: State, records: Sequence[bytes], synced: bool) -> Piece | None:
+    def stage(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> Piece | None:
         """Return the bytes that `append` would write, for the caller to write itself.
 
         The caller must then call `landed` before any other writing method. Returns None if one
@@ -314,14 +314,14 @@ class Wal:
         self.sync()
         self._sealed = self._end
 
-    def reset(self, index: int, term: int, state: State) -> None:
+    def reset(self, index: int, term: int, state: HardStateView) -> None:
         """Drop all entries, and continue after a durable snapshot at `index`.
 
         On return the change is durable and older segments are deleted. Writer thread. After a
         StorageError, retry or keep using the old log.
         """
         self._check_alive()
-        hard = HardState(state.term, state.vote, state.commit)
+        hard = StoredHardState(state.term, state.vote, state.commit)
         check(hard.term >= self._state.term, "terms never go back", hard, self._state)
         record = seal(KIND_RESET, index, term, 0, 0, 0, 0, 0, b"")
         self._rotate(index + 1, term, hard, [record])
@@ -385,16 +385,16 @@ class Wal:
             begin = sequence - self._files[0].head.sequence
             return sum([file.head.size_bytes for file in self._files[begin:]])
 
-    def leave(self, room_bytes: int, index: int = 0) -> None:
-        """Keep `room_bytes` of the disk free when creating segments. Any thread.
+    def leave(self, space_bytes: int, index: int = 0) -> None:
+        """Keep `space_bytes` of the disk free when creating segments. Any thread.
 
         If `index` is given, the size of the log from there on is added to that.
         """
-        self._left = (room_bytes, index)
+        self._left = (space_bytes, index)
 
     def _left_bytes(self) -> int:
-        room_bytes, index = self._left
-        return room_bytes + (self.bytes_from(index) if index else 0)
+        space_bytes, index = self._left
+        return space_bytes + (self.bytes_from(index) if index else 0)
 
     @property
     def is_alive(self) -> bool:
@@ -457,7 +457,7 @@ class Wal:
         if self._dead:
             raise StorageError(f"the log in {self._folder} cannot be written: {self._dead}")
 
-    def _check(self, state: State, records: Sequence[bytes]) -> tuple[int, int]:
+    def _check(self, state: HardStateView, records: Sequence[bytes]) -> tuple[int, int]:
         """Validate a group, and return its first index and the term of its last record."""
         self._check_alive()
         if state.term < self._state.term:
@@ -468,13 +468,13 @@ class Wal:
         """Whether `size` more bytes fit in the current segment."""
         return self._end + size <= self._limit()
 
-    def _encode(self, state: State, records: Sequence[bytes]) -> tuple[bytes, list[int]]:
+    def _encode(self, state: HardStateView, records: Sequence[bytes]) -> tuple[bytes, list[int]]:
         """Encode a group for the current offset. Also returns the offsets of its records."""
         head = self._files[-1].head
         return encode_group(head, self._end, state, self._start, self._durable, records)
 
     def _accept(
-        self, state: State, size: int, first_index: int, last_term: int, places: list[int]
+        self, state: HardStateView, size: int, first_index: int, last_term: int, places: list[int]
     ) -> None:
         """Record a group of `size` bytes as part of the log."""
         self._state = state
@@ -527,12 +527,12 @@ class Wal:
         self,
         first_index: int,
         last_term: int,
-        state: State,
+        state: HardStateView,
         records: Sequence[bytes],
-        room_bytes: int = 0,
+        space_bytes: int = 0,
         is_urgent: bool = False,
     ) -> None:
-        """Switch to a new segment with space for `room_bytes`, and make it durable.
+        """Switch to a new segment with space for `space_bytes`, and make it durable.
 
         Its first group repeats `state` and holds `records`. After a StorageError the old segment is
         still current, unless the log is dead.
@@ -542,7 +542,7 @@ class Wal:
         sequence = self._files[-1].head.sequence + 1 if self._files else 1
         usual = self._segment_bytes
         size_bytes = usual if self._files else min(usual, FIRST_SEGMENT_BYTES)
-        least_bytes = (room_bytes + _HEAD_ROOM_BYTES) * 8 // 7 + 1  # with the reserve, see `_limit`
+        least_bytes = (space_bytes + _HEAD_BYTES_MAX) * 8 // 7 + 1  # with the reserve, see `_limit`
         spare = self._spares.take(least_bytes, size_bytes, is_urgent)
         head = Head(self._identity, sequence, first_index, last_term, spare.size_bytes)
         top = encode_head(head)

@@ -29,7 +29,7 @@ from pyraft_fast.consensus.identity import (
     Identity,
     Refusal,
 )
-from pyraft_fast.consensus.wal import START_DICE_BITS
+from pyraft_fast.consensus.wal import START_RANDOM_BITS
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.work import Role
 
@@ -42,14 +42,14 @@ WAY_OUT: Final = (
 )
 
 
-def number_of_start(now_ms: int, dice: Random) -> int:
+def number_of_start(now_ms: int, rng: Random) -> int:
     """Choose a start number from the time and a few random bits.
 
     The time makes it higher than earlier ones, even if the files have forgotten them. The random
     bits distinguish two copies that start together.
     """
     seconds = max(now_ms // 1000 - EPOCH_SECONDS, 0)
-    return min(seconds << START_DICE_BITS | dice.getrandbits(START_DICE_BITS), START_MAX)
+    return min(seconds << START_RANDOM_BITS | rng.getrandbits(START_RANDOM_BITS), START_MAX)
 
 
 def twice(nid: str, first: str, second: str) -> str:
@@ -60,7 +60,7 @@ def twice(nid: str, first: str, second: str) -> str:
     )
 
 
-class Seen(NamedTuple):
+class PeerHistory(NamedTuple):
     """A node's latest accepted start (0 if unknown), and the last index that it must have."""
 
     start: int = 0
@@ -68,15 +68,15 @@ class Seen(NamedTuple):
     held: int = 0
 
 
-UNSEEN: Final = Seen()
+UNSEEN: Final = PeerHistory()
 
 
-class Witness:
+class RollbackDetector:
     """Remembers each incarnation that has called, and what it acknowledged to this node."""
 
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
-        self._seen: dict[int, Seen] = {}
+        self._seen: dict[int, PeerHistory] = {}
 
     def record_progress(self) -> None:
         """Record the followers' progress, which the core forgets when it stops leading."""
@@ -94,8 +94,8 @@ class Witness:
         `silence` seconds ago.
         """
         self.record_progress()
-        caller, life = hello.caller, hello.life
-        if not life.start:
+        caller, start_info = hello.caller, hello.start_info
+        if not start_info.start:
             return None
         seen = self._seen.get(caller.incarnation, UNSEEN)
         refusal = None
@@ -104,24 +104,26 @@ class Witness:
         is_silent = self._raft.role is Role.LEADER and silence >= GONE_SECONDS
         if is_silent and linked is not None and linked.addr == caller.addr:
             linked = None
-        if seen.start not in (0, life.start):
+        if seen.start not in (0, start_info.start):
             if linked is not None and linked.incarnation == caller.incarnation:
-                refusal = self._judge_double(caller, life.before < seen.start, linked, silence)
-            elif life.before < seen.start:
+                refusal = self._judge_double(
+                    caller, start_info.before < seen.start, linked, silence
+                )
+            elif start_info.before < seen.start:
                 refusal = Refusal(
                     REFUSED_OLD,
                     f"the files of node {caller.nid} at {caller.addr} are older than its last "
                     f"start, which was at {seen.addr}. {WAY_OUT}",
                 )
-        if refusal is None and life.last < seen.held:
+        if refusal is None and start_info.last < seen.held:
             refusal = Refusal(
                 REFUSED_OLD,
                 f"the files of node {caller.nid} are older than the other nodes expect: it has "
-                f"acknowledged entries up to {seen.held}, but its log ends at {life.last}. "
+                f"acknowledged entries up to {seen.held}, but its log ends at {start_info.last}. "
                 f"{WAY_OUT}",
             )
         if refusal is None:
-            self._seen[caller.incarnation] = Seen(life.start, caller.addr, seen.held)
+            self._seen[caller.incarnation] = PeerHistory(start_info.start, caller.addr, seen.held)
             self._forget_strangers(caller.incarnation)
         elif refusal.code == REFUSED_OLD and self._raft.known.get(caller.nid) == caller.incarnation:
             self._raft.forgot(caller.nid)

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pyraft_fast._resp import encode_command
 from pyraft_fast.address import Address
-from pyraft_fast.client.addresses import Named, read_members
+from pyraft_fast.client.addresses import ParsedAddresses, read_members
 from pyraft_fast.client.line import Line
 from pyraft_fast.errors import NoAnswer, NoAuth, ProtocolError, RaftException, ReplyError
 from pyraft_fast.flags import LOCAL_ADDRESS
@@ -16,7 +16,7 @@ from pyraft_fast.moving.connecting import client_options, explained
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
 
 
-def read_cluster(address: str, args: argparse.Namespace) -> Named:
+def read_cluster(address: str, args: argparse.Namespace) -> ParsedAddresses:
     """Combine an address, which may be a bare port, with the flags for logging in."""
     named = read_members(f":{address}" if address.isdigit() else address, None)
     options = client_options(args)
@@ -25,7 +25,7 @@ def read_cluster(address: str, args: argparse.Namespace) -> Named:
     )
 
 
-def ask(named: Named, member: Address, *words: Any) -> Any:
+def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
     """Run one command. Raises NoAnswer if the node is silent, and else RaftException."""
     commands = [["AUTH", named.user, named.password]] if named.password else []
     commands.append([*words])
@@ -50,7 +50,7 @@ def ask(named: Named, member: Address, *words: Any) -> Any:
         raise NoAuth(str(reply))
 
 
-def ask_any(named: Named, *words: Any) -> tuple[Address, Any]:
+def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:
     """Return the first listed node that answers, and its reply."""
     for member in named.members[:-1]:
         try:

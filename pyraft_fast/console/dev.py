@@ -13,9 +13,9 @@ import time
 from collections.abc import Sequence
 from typing import Final, TextIO
 
-from pyraft_fast.console.members import HOST, PORT_MAX, PORT_STEP, Member, free_port
+from pyraft_fast.console.members import HOST, PORT_MAX, PORT_STEP, DevMember, free_port
 from pyraft_fast.errors import ConfigError, StartError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.link.spawn import is_open
 
 NODES_MAX: Final = 9
@@ -48,14 +48,14 @@ def run(argv: Sequence[str], out: TextIO) -> int:
         raise ConfigError(f"there is no file {words[0]}")
     with contextlib.ExitStack() as stack:
         folder = args.dir or stack.enter_context(tempfile.TemporaryDirectory(prefix="pyraft-fast-"))
-        members = [Member(number, ports, folder, words) for number in range(1, args.nodes + 1)]
+        members = [DevMember(number, ports, folder, words) for number in range(1, args.nodes + 1)]
         data = f"are kept in {folder}" if args.dir else "are deleted at the end; --dir keeps them"
         Supervisor(members, out, f"The data {data}.").run()
     return 0
 
 
-def _parser() -> Parser:
-    parser = Parser(
+def _parser() -> FlagParser:
+    parser = FlagParser(
         prog="pyraft-fast dev",
         usage="%(prog)s [--nodes N] [--port PORT] [--dir FOLDER] [PROGRAM [ARGUMENT ...]]",
         description="Run a cluster on this machine, in one terminal, for trying things out.",
@@ -98,7 +98,7 @@ def _ports(count: int, first: int) -> list[int]:
 class Supervisor:
     """Runs the members until it is told to stop, and shows their output."""
 
-    def __init__(self, members: list[Member], out: TextIO, about_data: str) -> None:
+    def __init__(self, members: list[DevMember], out: TextIO, about_data: str) -> None:
         self._members = members
         self._out = out
         self._about_data = about_data
@@ -113,7 +113,7 @@ class Supervisor:
             if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
                 signal.signal(number, self._ask_to_stop)
         signal.signal(signal.SIGTTIN, signal.SIG_IGN)  # in the background, reading fails instead
-        self._say("Starting the nodes ...")
+        self._print("Starting the nodes ...")
         try:
             for member in self._members:
                 member.start()
@@ -144,23 +144,25 @@ class Supervisor:
                     raise StartError(f"node {member.number} {_how(status)} while starting; {hint}")
             if time.monotonic() > hint_at:
                 hint_at, self._is_quiet = float("inf"), False
-                self._say(
+                self._print(
                     "The nodes are not ready yet. A program must create its node with "
                     'raft.make_default_node(), or with variable="NODE" in a web server.'
                 )
         self._show_output()
         self._is_quiet = False
-        self._say("The cluster is ready.")
+        self._print("The cluster is ready.")
         for member in self._members:
-            self._say(f"  node {member.number}   {member.address}   status page {member.page}")
+            self._print(f"  node {member.number}   {member.address}   status page {member.page}")
         port = self._members[0].address.rpartition(":")[2]
-        self._say(f"Try `redis-cli -p {port}` or `pyraft-fast status {port}` in another terminal.")
-        self._say(KEYS.format(len(self._members)))
-        self._say(f"Ctrl-C stops everything. {self._about_data}\n")
+        self._print(
+            f"Try `redis-cli -p {port}` or `pyraft-fast status {port}` in another terminal."
+        )
+        self._print(KEYS.format(len(self._members)))
+        self._print(f"Ctrl-C stops everything. {self._about_data}\n")
 
     def _stop(self) -> None:
         """Let the nodes stop cleanly, unless they take too long or the user insists."""
-        self._say("Stopping.")
+        self._print("Stopping.")
         self._is_quiet = True
         for member in self._members:
             member.terminate()
@@ -175,7 +177,7 @@ class Supervisor:
             if member.has_ended:
                 status = member.kill()
                 self._show_output()
-                self._say(f"Node {member.number} {_how(status)}. Type r to start it again.")
+                self._print(f"Node {member.number} {_how(status)}. Type r to start it again.")
 
     # Input
 
@@ -196,7 +198,7 @@ class Supervisor:
         elif key == "k":
             leader = next((one for one in self._members if one.passes("/leader")), None)
             if leader is None:
-                self._say("No node leads at the moment. A leader needs a majority of the nodes.")
+                self._print("No node leads at the moment. A leader needs a majority of the nodes.")
             else:
                 self._toggle(leader)
         elif key == "r":
@@ -204,19 +206,19 @@ class Supervisor:
             for member in stopped:
                 self._toggle(member)
             if not stopped:
-                self._say("All nodes are running.")
+                self._print("All nodes are running.")
         elif key == "q":
             self._ask_to_stop()
         else:
-            self._say(KEYS.format(len(self._members)))
+            self._print(KEYS.format(len(self._members)))
 
-    def _toggle(self, member: Member) -> None:
+    def _toggle(self, member: DevMember) -> None:
         if member.process is None:
-            self._say(f"Starting node {member.number}.")
+            self._print(f"Starting node {member.number}.")
             member.start()
         else:
             member.kill()
-            self._say(f"Killed node {member.number}. Type r to bring it back.")
+            self._print(f"Killed node {member.number}. Type r to bring it back.")
 
     # Output
 
@@ -235,7 +237,7 @@ class Supervisor:
                 return True
         return False
 
-    def _say(self, text: str) -> None:
+    def _print(self, text: str) -> None:
         self._write(self._styled(text, 1))
 
     def _styled(self, text: str, code: int) -> str:

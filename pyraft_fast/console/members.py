@@ -45,7 +45,7 @@ def command_of(words: Sequence[str], flags: Sequence[str], number: int) -> list[
     return [sys.executable, *words, *flags] if words[0].endswith(".py") else words
 
 
-class Member:
+class DevMember:
     """Node `number` of a cluster whose nodes serve on `ports`."""
 
     def __init__(self, number: int, ports: Sequence[int], folder: str, words: list[str]) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final, TextIO
 
 from pyraft_fast.console.asking import ask, ask_any, read_cluster
 from pyraft_fast.errors import RaftException
-from pyraft_fast.flags import LOCAL_ADDRESS, Parser
+from pyraft_fast.flags import LOCAL_ADDRESS, FlagParser
 from pyraft_fast.moving.connecting import ADDRESS_HELP, add_client_flags
 
 EPILOG: Final = """\
@@ -45,8 +45,8 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     return 0
 
 
-def _parser() -> Parser:
-    parser = Parser(
+def _parser() -> FlagParser:
+    parser = FlagParser(
         prog="pyraft-fast state",
         description="Show the state of a typed machine in a running cluster.",
         epilog=EPILOG,

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
 from pyraft_fast.address import Address, parse_address
-from pyraft_fast.client.addresses import Named
+from pyraft_fast.client.addresses import ParsedAddresses
 from pyraft_fast.console.asking import ask, ask_any, read_cluster
 from pyraft_fast.errors import RaftException
-from pyraft_fast.flags import LOCAL_ADDRESS, Parser
+from pyraft_fast.flags import LOCAL_ADDRESS, FlagParser
 from pyraft_fast.moving.connecting import ADDRESS_HELP, add_client_flags
 from pyraft_fast.worker.admin.info import DOWN_MS
 
@@ -26,7 +26,7 @@ Info = dict[str, str]
 
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast status",
         description="Show a cluster's members, leader, groups and machines.",
         epilog=EPILOG,
@@ -44,7 +44,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     return EXIT_STATUS[status["health"]]
 
 
-def fetch(named: Named) -> dict[str, Any]:
+def fetch(named: ParsedAddresses) -> dict[str, Any]:
     """Ask a node, and then its leader, which alone knows the lags. Raises RaftException."""
     member, text = ask_any(named, "INFO")
     info = _parse(text)
@@ -71,7 +71,7 @@ def _listed(info: Info, prefix: str) -> Iterator[Info]:
             yield dict(part.split("=", 1) for part in text.split(",") if "=" in part)
 
 
-def _groups(named: Named, member: Address) -> list[dict[str, Any]]:
+def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
     """Describe the groups, or none while this one has not joined the cluster."""
     try:
         groups, nodes = ask(named, member, "RAFT.GROUPS"), ask(named, member, "CLUSTER", "NODES")

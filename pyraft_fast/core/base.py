@@ -9,10 +9,10 @@ from collections.abc import Sequence
 
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.progress import Progress
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import RaftConfig, Role
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -25,7 +25,7 @@ class BaseState:
         "voting_peers",
     )  # fmt: skip
 
-    def __init__(self, config: Config, log: RaftLog, term: int, clock_ms: int) -> None:
+    def __init__(self, config: RaftConfig, log: EntryLog, term: int, clock_ms: int) -> None:
         self.config = config
         self.nid = config.nid
         self.incarnation = config.incarnation

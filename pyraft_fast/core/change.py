@@ -16,12 +16,12 @@ from pyraft_fast.core import removal, replication, transfer
 from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.membership import LEARNER, OBSERVER, VOTER, Member, Membership
 from pyraft_fast.core.progress import REPLICATE, Progress
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.core.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
 
 
-def propose(raft: State, op: str, nid: str, addr: str, incarnation: int) -> int:
+def propose(raft: RaftState, op: str, nid: str, addr: str, incarnation: int) -> int:
     """Implement `Raft.propose_change`."""
     if raft.role is not Role.LEADER:
         raise TryAgain("this node is not the leader; nothing was changed")
@@ -92,7 +92,9 @@ def _observed(
     return old.with_role(nid, OBSERVER).with_address(nid, addr)
 
 
-def _check_majority_stays(raft: State, op: str, nid: str, old: Membership, new: Membership) -> None:
+def _check_majority_stays(
+    raft: RaftState, op: str, nid: str, old: Membership, new: Membership
+) -> None:
     """Refuse a change that would leave the cluster without a reachable majority."""
     if op == "promote":
         peer = raft.progress[nid]
@@ -108,14 +110,14 @@ def _check_majority_stays(raft: State, op: str, nid: str, old: Membership, new: 
         )
 
 
-def _is_alive(raft: State, member: Member) -> bool:
+def _is_alive(raft: RaftState, member: Member) -> bool:
     if member.nid == raft.nid:
         return True
     peer = raft.progress.get(member.nid)
     return peer is not None and transfer.is_alive(raft, peer)
 
 
-def _append(raft: State, membership: Membership) -> int:
+def _append(raft: RaftState, membership: Membership) -> int:
     index = raft.log.last + 1
     payload = membership.encode()
     raft.log.append(Entry.make(KIND_CONFIG, index, raft.term, raft.clock_ms, payload))
@@ -126,7 +128,7 @@ def _append(raft: State, membership: Membership) -> int:
 # Promotion
 
 
-def tick(raft: State) -> None:
+def tick(raft: RaftState) -> None:
     """Promote a learner that has caught up, unless another change is in progress."""
     if raft.role is not Role.LEADER or raft.heartbeat_elapsed or raft.transferee:
         return
@@ -140,14 +142,14 @@ def tick(raft: State) -> None:
                 return
 
 
-def _has_caught_up(raft: State, peer: Progress) -> bool:
+def _has_caught_up(raft: RaftState, peer: Progress) -> bool:
     """Whether the learner has just finished a catch-up round within an election timeout.
 
     Only a reply received after the round began can finish it, so a dead learner is never promoted.
     """
     if peer.state != REPLICATE or peer.match < peer.round_end:
         return False
-    if peer.heard_tick <= peer.round_tick:
+    if peer.contact_tick <= peer.round_tick:
         return False
     took = raft.ticks - peer.round_tick
     peer.round_end = raft.log.last
@@ -158,7 +160,7 @@ def _has_caught_up(raft: State, peer: Progress) -> bool:
 # After the commit
 
 
-def on_committed(raft: State) -> None:
+def on_committed(raft: RaftState) -> None:
     """A membership was committed: notify the nodes it removes, which may include this one."""
     if raft.role is Role.LEADER and raft.log.config_index <= raft.log.commit:
         _notify_removed(raft, raft.log.membership)
@@ -168,7 +170,7 @@ def on_committed(raft: State) -> None:
     removal.notice_own_removal(raft)
 
 
-def _notify_removed(raft: State, membership: Membership) -> None:
+def _notify_removed(raft: RaftState, membership: Membership) -> None:
     """Best effort: a node that misses the notice gets it when it asks for votes."""
     index = len(raft.log.configs) - 2
     if index < 0:
@@ -178,10 +180,10 @@ def _notify_removed(raft: State, membership: Membership) -> None:
             peer = raft.progress.get(member.nid)
             if peer is not None and peer.incarnation == member.incarnation:
                 replication.part_from(raft, peer)
-            removal.tell_removed(raft, member.nid, member.incarnation)
+            removal.notify_removed(raft, member.nid, member.incarnation)
 
 
-def _hand_over(raft: State) -> None:
+def _hand_over(raft: RaftState) -> None:
     """Step down, and ask the best successor to campaign without waiting for a timeout.
 
     The successor is not sent the commit index, because it would ignore this node if it knew that

@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from pyraft_fast.core.log import UNKNOWN
 from pyraft_fast.core.messages import Message
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.errors import LostEntries
 
 
-def compare(raft: State, message: Message) -> None:
+def compare(raft: RaftState, message: Message) -> None:
     """Raise LostEntries if an APPEND message contradicts the committed entries.
 
     Checking the last committed index it covers is enough: logs that agree on an entry's index and
@@ -29,7 +29,7 @@ def compare(raft: State, message: Message) -> None:
     check_term(raft, index, entries[place - 1].term if place else message.log_term)
 
 
-def check_term(raft: State, index: int, term: int) -> None:
+def check_term(raft: RaftState, index: int, term: int) -> None:
     """Raise LostEntries unless committed entry `index` has `term`, as it does on the leader."""
     log = raft.log
     here = log.term(index)

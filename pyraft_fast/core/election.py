@@ -18,7 +18,7 @@ from pyraft_fast.core import replication
 from pyraft_fast.core.base import compose
 from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.messages import Message, MessageKind
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.core.work import Role
 from pyraft_fast.errors import check
 
@@ -26,7 +26,7 @@ _WON = 1
 _LOST = -1
 
 
-def tick(raft: State) -> None:
+def tick(raft: RaftState) -> None:
     """Advance the election timer of a node that is not the leader."""
     raft.election_elapsed += 1
     raft.reads.expire(raft.ticks - raft.config.election_ticks_max)
@@ -40,7 +40,7 @@ def tick(raft: State) -> None:
             raft.restart_election_timer()
 
 
-def rest_ticks(raft: State) -> int:
+def rest_ticks(raft: RaftState) -> int:
     """See `Raft.rest_ticks`.
 
     Once the leader is overdue, a node counts ticks one by one, so that its election does not
@@ -51,7 +51,7 @@ def rest_ticks(raft: State) -> int:
     return min(rest, raft.config.election_ticks_min - rest) if is_led else 1
 
 
-def _is_alone(raft: State) -> bool:
+def _is_alone(raft: RaftState) -> bool:
     """Whether this node is the sole voter, and so need not wait for an election timeout.
 
     Until that is committed, the other voter may hold a loan from before this node's restart.
@@ -61,7 +61,7 @@ def _is_alone(raft: State) -> bool:
     return len(raft.membership.voters) == 1 and len(raft.committed_membership.voters) <= 1
 
 
-def _is_up_to_date(raft: State, message: Message) -> bool:
+def _is_up_to_date(raft: RaftState, message: Message) -> bool:
     """Whether the sender's log is at least as up to date as ours (thesis section 3.6.1)."""
     log = raft.log
     if message.log_term != log.last_term:
@@ -69,7 +69,7 @@ def _is_up_to_date(raft: State, message: Message) -> bool:
     return message.index >= log.last
 
 
-def _may_campaign(raft: State) -> bool:
+def _may_campaign(raft: RaftState) -> bool:
     """Whether this node is a voter, or was one until a change that is not committed yet.
 
     In the second case its log may be needed to commit that change (thesis section 4.2.2), but its
@@ -83,7 +83,7 @@ def _may_campaign(raft: State) -> bool:
     return me is not None and me.is_voter and me.incarnation == raft.incarnation
 
 
-def _may_vote(raft: State) -> bool:
+def _may_vote(raft: RaftState) -> bool:
     """A node that has never seen a membership has no history to base a vote on."""
     return bool(raft.known)
 
@@ -91,7 +91,7 @@ def _may_vote(raft: State) -> bool:
 # Requesting votes
 
 
-def start_prevote(raft: State) -> None:
+def start_prevote(raft: RaftState) -> None:
     """Ask the voters whether this node could win an election."""
     if raft.role is Role.CANDIDATE:
         raft.move(Role.FOLLOWER)
@@ -100,13 +100,13 @@ def start_prevote(raft: State) -> None:
         raft.move(Role.PRE_CANDIDATE)
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
-    if _tally(raft) == _WON:
+    if _count_votes(raft) == _WON:
         campaign(raft, is_transfer=False)
         return
     raft.send_now += _vote_requests(raft, MessageKind.PREVOTE, raft.term + 1, False, 0)
 
 
-def campaign(raft: State, is_transfer: bool, given_up: int = 0) -> None:
+def campaign(raft: RaftState, is_transfer: bool, given_up: int = 0) -> None:
     """Start a new term as a candidate.
 
     `is_transfer` means that the old leader asked for it. `given_up` is the number of transfers that
@@ -117,7 +117,7 @@ def campaign(raft: State, is_transfer: bool, given_up: int = 0) -> None:
     raft.set_vote(raft.term + 1, raft.nid)
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
-    if _tally(raft) == _WON:
+    if _count_votes(raft) == _WON:
         _become_leader(raft)
         raft.is_term_durable = False  # no reply proves that our own vote is on disk
         return
@@ -125,7 +125,7 @@ def campaign(raft: State, is_transfer: bool, given_up: int = 0) -> None:
 
 
 def _vote_requests(
-    raft: State, kind: MessageKind, term: int, flag: bool, context: int
+    raft: RaftState, kind: MessageKind, term: int, flag: bool, context: int
 ) -> list[Message]:
     return [
         compose(
@@ -144,7 +144,7 @@ def _vote_requests(
     ]
 
 
-def _tally(raft: State) -> int:
+def _count_votes(raft: RaftState) -> int:
     """Count the current voters' answers: 1 if won, -1 if lost, 0 if undecided."""
     voters = raft.log.membership.voters
     answers = [raft.votes[member.nid] for member in voters if member.nid in raft.votes]
@@ -152,7 +152,7 @@ def _tally(raft: State) -> int:
     return vote_result(granted, len(answers) - granted, len(voters))
 
 
-def _become_leader(raft: State) -> None:
+def _become_leader(raft: RaftState) -> None:
     """Take office and append a no-op, whose commit also commits all earlier entries."""
     raft.move(Role.LEADER)
     raft.set_leader(raft.nid)
@@ -173,18 +173,18 @@ def _become_leader(raft: State) -> None:
 # Handling requests and replies
 
 
-def _answer(raft: State, message: Message, kind: MessageKind, term: int, flag: bool) -> Message:
+def _answer(raft: RaftState, message: Message, kind: MessageKind, term: int, flag: bool) -> Message:
     return compose(raft, kind, message.sender, message.incarnation, term=term, flag=flag)
 
 
-def on_prevote(raft: State, message: Message) -> None:
+def on_prevote(raft: RaftState, message: Message) -> None:
     """Tell the sender whether it would get our vote. This promises and changes nothing."""
     granted = message.term > raft.term and _may_vote(raft) and _is_up_to_date(raft, message)
     term = message.term if granted else raft.term
     raft.send_now.append(_answer(raft, message, MessageKind.PREVOTE_REPLY, term, granted))
 
 
-def on_vote(raft: State, message: Message) -> None:
+def on_vote(raft: RaftState, message: Message) -> None:
     """Give this term's vote to the first candidate whose log is up to date."""
     is_free = raft.vote == message.sender or (
         not raft.vote and not raft.leader and not raft.lease.forbids_vote(raft, message)
@@ -202,33 +202,33 @@ def on_vote(raft: State, message: Message) -> None:
         raft.send_now.append(_answer(raft, message, MessageKind.VOTE_REPLY, raft.term, False))
 
 
-def on_prevote_reply(raft: State, message: Message) -> None:
+def on_prevote_reply(raft: RaftState, message: Message) -> None:
     """Count a pre-vote, and campaign if a majority is in favour."""
     if message.flag and message.term == raft.term:
         return  # granted for a term that has begun since
     _count(raft, message)
-    verdict = _tally(raft)
+    verdict = _count_votes(raft)
     if verdict == _WON:
         campaign(raft, is_transfer=False)
     elif verdict == _LOST:
         raft.become_follower(raft.term, "")
 
 
-def on_vote_reply(raft: State, message: Message) -> None:
+def on_vote_reply(raft: RaftState, message: Message) -> None:
     """Count a vote, and become the leader if a majority is in favour."""
     _count(raft, message)
-    verdict = _tally(raft)
+    verdict = _count_votes(raft)
     if verdict == _WON:
         _become_leader(raft)
     elif verdict == _LOST:
         raft.become_follower(raft.term, "")
 
 
-def _count(raft: State, message: Message) -> None:
+def _count(raft: RaftState, message: Message) -> None:
     raft.votes.setdefault(message.sender, message.flag)
 
 
-def on_timeout_now(raft: State, message: Message) -> None:
+def on_timeout_now(raft: RaftState, message: Message) -> None:
     """Campaign at once because the leader asks for it (thesis section 3.10)."""
     if raft.lease.forbids_campaign(raft, message):
         return
@@ -239,7 +239,7 @@ def on_timeout_now(raft: State, message: Message) -> None:
 # Terms
 
 
-def accepts_newer_term(raft: State, message: Message) -> bool:
+def accepts_newer_term(raft: RaftState, message: Message) -> bool:
     """Adopt a message's newer term if appropriate. Returns whether to process the message."""
     kind = message.kind
     if kind == MessageKind.PREVOTE:
@@ -255,7 +255,7 @@ def accepts_newer_term(raft: State, message: Message) -> bool:
     return True
 
 
-def on_older_term(raft: State, message: Message) -> None:
+def on_older_term(raft: RaftState, message: Message) -> None:
     """Answer a request from an old term with the current term. Old replies are dropped."""
     kind = message.kind
     if kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):

@@ -10,24 +10,24 @@ from __future__ import annotations
 from pyraft_fast.core import committed, removal
 from pyraft_fast.core.base import compose
 from pyraft_fast.core.messages import Message, MessageKind
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.core.work import Role, SnapshotState
 from pyraft_fast.errors import LostVote, check
 
 
-def hear_leader(raft: State, message: Message) -> None:
+def follow_leader(raft: RaftState, message: Message) -> None:
     """Follow the sender as this term's leader, and reset the election timer."""
     if raft.leader != message.sender or raft.role is not Role.FOLLOWER:
         if raft.leader not in ("", message.sender):
             raise _two_leaders(raft, message.sender)
         raft.become_follower(raft.term, message.sender)
     raft.election_elapsed = 0
-    raft.lease.heard_tick = raft.ticks
+    raft.lease.contact_tick = raft.ticks
 
 
-def on_append(raft: State, message: Message) -> None:
+def on_append(raft: RaftState, message: Message) -> None:
     """Append the entries if our log contains the one before them; otherwise reject them."""
-    hear_leader(raft, message)
+    follow_leader(raft, message)
     log = raft.log
     previous = message.index
     if previous < log.commit:
@@ -49,7 +49,7 @@ def on_append(raft: State, message: Message) -> None:
     _accept_append(raft, message.sender, message.incarnation, last)
 
 
-def _merge_entries(raft: State, message: Message) -> None:
+def _merge_entries(raft: RaftState, message: Message) -> None:
     log = raft.log
     entries = message.entries
     membership = log.membership
@@ -70,8 +70,8 @@ def _merge_entries(raft: State, message: Message) -> None:
         raft.adopt_membership()
 
 
-def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
-    attends = raft.attends or raft.borrower.is_holding(raft)
+def _accept_append(raft: RaftState, nid: str, incarnation: int, index: int) -> None:
+    has_waiters = raft.has_waiters or raft.borrower.is_holding(raft)
     raft.send_after_sync.append(
         compose(
             raft,
@@ -80,12 +80,12 @@ def _accept_append(raft: State, nid: str, incarnation: int, index: int) -> None:
             incarnation,
             index=index,
             flag=True,
-            hint=int(attends),
+            hint=int(has_waiters),
         )
     )
 
 
-def _reject_append(raft: State, message: Message) -> None:
+def _reject_append(raft: RaftState, message: Message) -> None:
     log = raft.log
     hint = log.find_agreement(message.index - 1, message.log_term, log.commit)
     raft.send_now.append(
@@ -101,9 +101,9 @@ def _reject_append(raft: State, message: Message) -> None:
     )
 
 
-def on_heartbeat(raft: State, message: Message) -> None:
+def on_heartbeat(raft: RaftState, message: Message) -> None:
     """Renew the promise to the leader, advance the commit index, and reply if asked to."""
-    hear_leader(raft, message)
+    follow_leader(raft, message)
     raft.lease.promise(raft.term, message.index)
     commit = min(message.commit, raft.log.last)
     if commit > raft.log.commit:
@@ -125,17 +125,17 @@ def on_heartbeat(raft: State, message: Message) -> None:
         )
 
 
-def on_loan(raft: State, message: Message) -> None:
+def on_loan(raft: RaftState, message: Message) -> None:
     """Hold the loan that the leader has granted."""
     raft.borrower.on_loan(message)
 
 
-def on_loan_recall(raft: State, message: Message) -> None:
+def on_loan_recall(raft: RaftState, message: Message) -> None:
     """Return the loans that the leader asks for."""
     raft.borrower.give_back(raft, message.log_term)
 
 
-def on_read_reply(raft: State, message: Message) -> None:
+def on_read_reply(raft: RaftState, message: Message) -> None:
     """Handle the leader's answer to READ. A granted index is always in the leader's own term."""
     if message.flag and message.index <= raft.log.commit:
         committed.check_term(raft, message.index, message.term)
@@ -144,12 +144,12 @@ def on_read_reply(raft: State, message: Message) -> None:
     raft.reads.on_reply(message)
 
 
-def refuse_read(raft: State, message: Message) -> None:
+def refuse_read(raft: RaftState, message: Message) -> None:
     """Refuse a READ from a node that mistakes this one for the leader."""
     raft.reads.refuse(raft, message)
 
 
-def install_snapshot(raft: State, message: Message) -> None:
+def install_snapshot(raft: RaftState, message: Message) -> None:
     """Continue from a received snapshot that is now on disk, if it is ahead of our commit index."""
     log = raft.log
     index = message.index
@@ -170,12 +170,12 @@ def install_snapshot(raft: State, message: Message) -> None:
         _accept_append(raft, raft.leader, raft.known.get(raft.leader, 0), log.commit)
 
 
-def on_second_leader(raft: State, message: Message) -> None:
+def on_second_leader(raft: RaftState, message: Message) -> None:
     """Stop, because another node claims to lead the term that this node leads."""
     raise _two_leaders(raft, message.sender)
 
 
-def _two_leaders(raft: State, other: str) -> LostVote:
+def _two_leaders(raft: RaftState, other: str) -> LostVote:
     """Build the fatal error for two leaders: different entries may now share an index and term."""
     return LostVote(
         f"nodes {raft.leader} and {other} both lead term {raft.term}, so some node has voted for "

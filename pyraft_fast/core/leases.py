@@ -2,7 +2,7 @@
 
 A node that answers a heartbeat promises not to vote for anyone else for `election_ticks_min` ticks
 after it arrived. The leader counts from when it *sent* the heartbeat, on its own clock, and stops
-early (`Config.lease_ms`). With the default settings and a network delay of 20 ms:
+early (`RaftConfig.lease_ms`). With the default settings and a network delay of 20 ms:
 
     ms        0   20  40                  216        320
     leader    S-------A===================|             S: heartbeat sent, A: answered
@@ -43,28 +43,33 @@ from typing import Final
 from pyraft_fast._quorum import commit_index
 from pyraft_fast.core.base import BaseState
 from pyraft_fast.core.messages import Message
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import RaftConfig, Role
 
 TICK_LATE_MS: Final = 2  # timers have a resolution of a millisecond
 
 
-class Lease:
+class LeaderLease:
     """Both sides of the promise: a leader's lease, and what a follower has promised.
 
-    - `heard_tick`: when this node last heard from a leader.
+    - `contact_tick`: when this node last heard from a leader.
     - `vote_hold`: the tick before which it votes for nobody.
     - `given_up`: how many transfers it has aborted in the term it leads.
     - `ticked_ms`: the steady clock at its last tick as a leader.
     """
 
     __slots__ = (
-        "_lease_ms", "_promised", "_valid_after_ms", "given_up", "heard_tick", "ticked_ms",
+        "_lease_ms",
+        "_promised",
+        "_valid_after_ms",
+        "contact_tick",
+        "given_up",
+        "ticked_ms",
         "vote_hold",
     )  # fmt: skip
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: RaftConfig) -> None:
         self._lease_ms = config.lease_ms
-        self.heard_tick = -config.election_ticks_min
+        self.contact_tick = -config.election_ticks_min
         self.vote_hold = config.election_ticks_min
         self.given_up = 0
         self.ticked_ms = 0
@@ -126,7 +131,7 @@ class Lease:
         if raft.ticks < self.vote_hold:
             return True
         if raft.role is not Role.LEADER:
-            if raft.ticks - self.heard_tick >= raft.config.election_ticks_min:
+            if raft.ticks - self.contact_tick >= raft.config.election_ticks_min:
                 return False
             if _is_own_leader(raft, message):
                 return False
@@ -141,7 +146,7 @@ class Lease:
     def release(self, raft: BaseState, message: Message) -> None:
         """Drop the promise if the leader it was made to asks for a vote in a newer term."""
         if raft.role is not Role.LEADER and _is_own_leader(raft, message):
-            self.heard_tick = raft.ticks - raft.config.election_ticks_min
+            self.contact_tick = raft.ticks - raft.config.election_ticks_min
 
 
 def _is_own_leader(raft: BaseState, message: Message) -> bool:

@@ -52,7 +52,7 @@ class _Job:
         self.proves = index
 
 
-class RaftLog:
+class EntryLog:
     """The log of one node.
 
     `storage` holds the entries `first` to `last`, or none if `last < first`. `last_term` is the

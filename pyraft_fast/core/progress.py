@@ -34,14 +34,14 @@ class Progress:
 
     - `match`: the peer has our log on disk up to this index.
     - `next`: the next index to send.
-    - `heard_tick`: when it last showed a sign of life, such as progress on a large message.
+    - `contact_tick`: when it last showed a sign of life, such as progress on a large message.
     - `answered_tick`: when it last sent a complete reply.
     - `read_round`: the newest read round that it confirmed.
     - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
     - `clock_ms`: the cluster time it had seen at that point.
     - `commit_sent`: the last commit index that we sent it.
     - `awaits`: the highest index whose commit its clients are waiting for.
-    - `attends`: its clients also wait for other nodes' entries.
+    - `has_waiters`: its clients also wait for other nodes' entries.
     - `next_loan_tick`: it gets no new loan before this tick.
     - `round_end`, `round_tick`: a learner's catch-up round (thesis section 4.2.1).
     """
@@ -50,11 +50,11 @@ class Progress:
         "_inflight",
         "answered_ms",
         "answered_tick",
-        "attends",
         "awaits",
         "clock_ms",
         "commit_sent",
-        "heard_tick",
+        "contact_tick",
+        "has_waiters",
         "incarnation",
         "inflight_bytes",
         "is_paused",
@@ -81,13 +81,13 @@ class Progress:
         self.is_paused = False  # in PROBE: waiting for a reply
         self.must_check = False  # in REPLICATE: a message may have been lost
         self.stalled_at = -1  # `match` at the last heartbeat it answered
-        self.heard_tick = self.answered_tick = tick
+        self.contact_tick = self.answered_tick = tick
         self.read_round = 0
         self.answered_ms = 0
         self.clock_ms = 0
         self.commit_sent = 0
         self.awaits = 0
-        self.attends = False
+        self.has_waiters = False
         self.next_loan_tick = 0
         self.round_end = next_index - 1
         self.round_tick = tick

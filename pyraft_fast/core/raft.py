@@ -26,19 +26,19 @@ from pyraft_fast._entry import seal
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.core import change, election, following, removal, replication, transfer
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import REPLIES, Message, MessageKind
 from pyraft_fast.core.progress import SNAPSHOT
-from pyraft_fast.core.state import State, is_full
-from pyraft_fast.core.work import Config, HardState, Role, SoftState, Work
+from pyraft_fast.core.state import RaftState, is_full
+from pyraft_fast.core.work import HardState, RaftConfig, RaftWork, Role, SoftState
 
-__all__ = ["Config", "HardState", "Raft", "Role", "SoftState", "Work"]
+__all__ = ["HardState", "Raft", "RaftConfig", "RaftWork", "Role", "SoftState"]
 
-Handler = Callable[[State, Message], None]
+Handler = Callable[[RaftState, Message], None]
 
 
-def _ignore(raft: State, message: Message) -> None:
+def _ignore(raft: RaftState, message: Message) -> None:
     """Drop a late reply to a request that no longer matters."""
 
 
@@ -81,7 +81,7 @@ TABLE: Final[dict[Role, list[Handler]]] = {
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class Raft(State):
+class Raft(RaftState):
     """One node's consensus state machine.
 
     `membership` and `clock_ms` come from the snapshot that the log starts after. Without a snapshot
@@ -98,8 +98,8 @@ class Raft(State):
 
     def __init__(
         self,
-        config: Config,
-        log: RaftLog,
+        config: RaftConfig,
+        log: EntryLog,
         hard: HardState,
         membership: Membership,
         rng: Random,
@@ -145,7 +145,7 @@ class Raft(State):
             return replication.rest_ticks(self)
         return election.rest_ticks(self)
 
-    def hear_time(self, now_ms: int) -> None:
+    def observe_time(self, now_ms: int) -> None:
         """Advance the cluster time to at least `now_ms`."""
         if now_ms > self.clock_ms:
             self.clock_ms = now_ms
@@ -183,7 +183,7 @@ class Raft(State):
         """
         if message.incarnation in self.log.committed_membership().removed:
             if message.kind != MessageKind.REMOVED:
-                removal.tell_removed(self, message.sender, message.incarnation)
+                removal.notify_removed(self, message.sender, message.incarnation)
             return False
         peer = self.progress.get(message.sender)
         is_leaving = peer is not None and peer.incarnation == message.incarnation
@@ -194,7 +194,7 @@ class Raft(State):
         kind: int,
         payload: bytes,
         count: int,
-        origin: int,
+        incarnation: int,
         start: int,
         batch: int,
         now_ms: int,
@@ -215,10 +215,10 @@ class Raft(State):
             self.clock_ms = now_ms
         index = log.last + 1
         time_ms = self.clock_ms
-        record = seal(kind, index, self.term, time_ms, origin, start, batch, count, payload)
+        record = seal(kind, index, self.term, time_ms, incarnation, start, batch, count, payload)
         log.append(Entry(index, self.term, kind, record, time_ms))
-        if origin != self.incarnation:
-            replication.expect(self, origin, index)
+        if incarnation != self.incarnation:
+            replication.expect(self, incarnation, index)
         return True
 
     def propose_change(self, op: str, nid: str, addr: str, incarnation: int, now_ms: int) -> int:
@@ -280,14 +280,14 @@ class Raft(State):
 
     # Output
 
-    def take(self) -> Work:
+    def take(self) -> RaftWork:
         """Return the work accumulated since the last call. See `work` for the driver's duties."""
         if self.role is Role.LEADER:
             replication.replicate(self)
         elif self.reads.waiting or self.reads.by_lease:
             self.reads.ask_leader(self)
         log = self.log
-        work = Work(log.commit)
+        work = RaftWork(log.commit)
         entries = log.hand_out()
         if entries or not self._is_saved or self._snapshot is not None:
             work.state = HardState(self.term, self.vote, log.commit)
@@ -309,7 +309,7 @@ class Raft(State):
             self._add_changes(work)
         return work
 
-    def _add_changes(self, work: Work) -> None:
+    def _add_changes(self, work: RaftWork) -> None:
         self._is_reported = True
         membership = self.log.membership
         if membership != self._membership_reported:

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._quorum import commit_index
 from pyraft_fast.core.base import BaseState, compose
-from pyraft_fast.core.leases import Lease
+from pyraft_fast.core.leases import LeaderLease
 from pyraft_fast.core.loans import Borrower, Lender
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.work import ReadState, Role
@@ -82,7 +82,9 @@ class Reads:
         "waiting",
     )
 
-    def __init__(self, lease: Lease, lender: Lender, borrower: Borrower, first_bundle: int) -> None:
+    def __init__(
+        self, lease: LeaderLease, lender: Lender, borrower: Borrower, first_bundle: int
+    ) -> None:
         self._lease = lease
         self._lender = lender
         self._borrower = borrower
@@ -113,12 +115,12 @@ class Reads:
         following = log.read(log.commit + 1, log.commit + 2, 1)
         return min(clock_ms, following[0].time_ms) if following else clock_ms
 
-    def lend(self, raft: BaseState) -> None:
+    def get_for_update(self, raft: BaseState) -> None:
         """Answer requests for loans, with a time that no later read on any node is behind."""
         until_ms = self._lease.until_ms(raft)
         if until_ms:
             self.clock_ms = max(self.clock_ms, self._cap(raft, self._lease.clock_ms(raft)))
-        self._lender.lend(raft, until_ms, self.clock_ms)
+        self._lender.get_for_update(raft, until_ms, self.clock_ms)
 
     def answer_by_lease(self, raft: BaseState) -> None:
         """Answer lease reads at once, or queue them for a round if there is no valid lease."""

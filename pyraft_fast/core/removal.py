@@ -8,28 +8,28 @@ from __future__ import annotations
 
 from pyraft_fast.core.base import compose
 from pyraft_fast.core.messages import Message, MessageKind
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.core.work import Role
 
 
-def notice_own_removal(raft: State) -> None:
+def notice_own_removal(raft: RaftState) -> None:
     """Stop for good if this node's removal is committed."""
     if raft.incarnation in raft.log.committed_membership().removed:
         _leave(raft)
 
 
-def on_removed(raft: State, message: Message) -> None:
+def on_removed(raft: RaftState, message: Message) -> None:
     """Stop for good because a member reports that this node was removed."""
     if message.to_incarnation == raft.incarnation:
         _leave(raft)
 
 
-def _leave(raft: State) -> None:
+def _leave(raft: RaftState) -> None:
     if raft.role is not Role.REMOVED:
         raft.become_follower(raft.term, "")
         raft.move(Role.REMOVED)
 
 
-def tell_removed(raft: State, nid: str, incarnation: int) -> None:
+def notify_removed(raft: RaftState, nid: str, incarnation: int) -> None:
     """Tell a node that it was removed."""
     raft.send_now.append(compose(raft, MessageKind.REMOVED, nid, incarnation))

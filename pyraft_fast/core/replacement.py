@@ -14,13 +14,13 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast.core.membership import Member
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.core.work import Role
 
 VOTERS_MIN: Final = 3  # after the removal
 
 
-def due(raft: State, silent_ticks: int) -> Member | None:
+def due(raft: RaftState, silent_ticks: int) -> Member | None:
     """The removable member that has been silent longest, if for at least `silent_ticks`.
 
     Silence is counted only from when this node became the leader.
@@ -38,9 +38,9 @@ def due(raft: State, silent_ticks: int) -> Member | None:
     since = raft.ticks - silent_ticks
     for member in membership.members:
         peer = raft.progress.get(member.nid)
-        if peer is None or peer.heard_tick > since:
+        if peer is None or peer.contact_tick > since:
             continue
         left = len(membership.voters) - member.is_voter
         if left >= VOTERS_MIN and answering > left // 2 + 1:
-            found, since = member, peer.heard_tick - 1
+            found, since = member, peer.contact_tick - 1
     return found

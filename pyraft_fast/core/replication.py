@@ -18,13 +18,13 @@ from pyraft_fast.core.log import UNKNOWN
 from pyraft_fast.core.membership import OBSERVER
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.progress import PROBE, REPLICATE, SNAPSHOT, Progress
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
 
 # Sending
 
 
-def update_peers(raft: State) -> None:
+def update_peers(raft: RaftState) -> None:
     """Bring `raft.progress` in line with the current membership.
 
     A leaving member keeps receiving entries until its removal is committed, because it has clients
@@ -51,14 +51,14 @@ def update_peers(raft: State) -> None:
     raft.reads.confirm(raft)  # a smaller majority may have answered already
 
 
-def replicate(raft: State) -> None:
+def replicate(raft: RaftState) -> None:
     """Send each peer what it lacks, as far as flow control allows."""
     log = raft.log
     if not raft.is_term_durable:
         return  # after a restart, we could reuse this term for different entries
     reads = raft.reads
     if raft.lender.requests:
-        reads.lend(raft)
+        reads.get_for_update(raft)
     if raft.lender.loans:
         raft.lender.recall(raft)
     if reads.by_lease:
@@ -69,22 +69,22 @@ def replicate(raft: State) -> None:
         for peer in raft.voting_peers:
             send_heartbeat(raft, peer, True)
     commit = log.commit
-    tells_all = raft.tells_commit or raft.config.commit_at_once
-    raft.tells_commit = False
+    notifies_all = raft.sends_commit or raft.config.commit_at_once
+    raft.sends_commit = False
     for peer in raft.progress.values():
         state = peer.state
         if state == REPLICATE:
             if peer.next <= log.last or peer.must_check:
                 _fill_window(raft, peer)
             sent = peer.commit_sent
-            is_awaited = tells_all or peer.attends or sent < peer.awaits
+            is_awaited = notifies_all or peer.has_waiters or sent < peer.awaits
             if is_awaited and sent < commit and sent < peer.match:
                 send_heartbeat(raft, peer, False)
         elif state == PROBE and not peer.is_paused:
             _probe(raft, peer)
 
 
-def part_from(raft: State, peer: Progress) -> None:
+def part_from(raft: RaftState, peer: Progress) -> None:
     """Send a removed node the log up to its removal, unless it lags far behind.
 
     This lets its clients learn the outcome of their commands. These are the last messages it gets,
@@ -101,7 +101,7 @@ def part_from(raft: State, peer: Progress) -> None:
             return
 
 
-def expect(raft: State, incarnation: int, index: int) -> None:
+def expect(raft: RaftState, incarnation: int, index: int) -> None:
     """Note that a peer's clients are waiting for entry `index`, so its commit is urgent.
 
     The other peers learn of the commit with the next entries or after a tick. That saves a busy
@@ -112,7 +112,7 @@ def expect(raft: State, incarnation: int, index: int) -> None:
             peer.awaits = index
 
 
-def _fill_window(raft: State, peer: Progress) -> None:
+def _fill_window(raft: RaftState, peer: Progress) -> None:
     config = raft.config
     last = raft.log.last
     while (
@@ -127,7 +127,7 @@ def _fill_window(raft: State, peer: Progress) -> None:
         _send_append(raft, peer, 0)
 
 
-def _probe(raft: State, peer: Progress) -> None:
+def _probe(raft: RaftState, peer: Progress) -> None:
     """Send one message, and pause until the peer replies.
 
     The message is kept small, because every heartbeat reply may trigger another probe.
@@ -136,7 +136,7 @@ def _probe(raft: State, peer: Progress) -> None:
         peer.is_paused = True
 
 
-def _send_append(raft: State, peer: Progress, bytes_max: int) -> bool:
+def _send_append(raft: RaftState, peer: Progress, bytes_max: int) -> bool:
     """Send entries starting at `peer.next`. Returns False if the peer needs a snapshot."""
     log = raft.log
     begin = peer.next
@@ -171,7 +171,7 @@ def _send_append(raft: State, peer: Progress, bytes_max: int) -> bool:
     return True
 
 
-def send_heartbeat(raft: State, peer: Progress, must_answer: bool) -> None:
+def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
     """Send the clocks, the read round, and a commit index that the peer is known to hold.
 
     A peer that is being probed gets 0. In the weaker sync modes it may have lost entries that it
@@ -194,14 +194,14 @@ def send_heartbeat(raft: State, peer: Progress, must_answer: bool) -> None:
     )
 
 
-def tick(raft: State) -> None:
+def tick(raft: RaftState) -> None:
     """Send heartbeats when they are due, or step down if no majority responds."""
-    raft.tells_commit = True
+    raft.sends_commit = True
     raft.heartbeat_elapsed += 1
     if raft.heartbeat_elapsed < raft.config.heartbeat_ticks:
         return
     raft.heartbeat_elapsed = 0
-    if raft.ticks - _majority_heard_tick(raft) >= raft.config.election_ticks_max:
+    if raft.ticks - _majority_contact_tick(raft) >= raft.config.election_ticks_max:
         raft.become_follower(raft.term, "")
         return
     if not raft.is_term_durable:
@@ -211,7 +211,7 @@ def tick(raft: State) -> None:
         send_heartbeat(raft, peer, True)
 
 
-def rest_ticks(raft: State) -> int:
+def rest_ticks(raft: RaftState) -> int:
     """See `Raft.rest_ticks`."""
     log = raft.log
     if log.commit < log.last or raft.transferee:
@@ -225,27 +225,27 @@ def rest_ticks(raft: State) -> int:
     return max(1, raft.config.heartbeat_ticks - raft.heartbeat_elapsed)
 
 
-def _majority_heard_tick(raft: State) -> int:
+def _majority_contact_tick(raft: RaftState) -> int:
     """The latest tick since which we have heard from a majority."""
-    heard = [peer.heard_tick for peer in raft.voting_peers]
+    ticks = [peer.contact_tick for peer in raft.voting_peers]
     if raft.is_voter:
-        heard.append(raft.ticks)
-    return int(commit_index(heard))
+        ticks.append(raft.ticks)
+    return int(commit_index(ticks))
 
 
 # Replies
 
 
-def on_append_reply(raft: State, message: Message) -> None:
+def on_append_reply(raft: RaftState, message: Message) -> None:
     """Handle a peer's acknowledgement or rejection of an APPEND."""
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
-    peer.heard_tick = peer.answered_tick = raft.ticks
+    peer.contact_tick = peer.answered_tick = raft.ticks
     if not message.flag:
         _on_rejection(raft, peer, message)
         return
-    peer.attends = message.hint != 0
+    peer.has_waiters = message.hint != 0
     index = message.index
     if index > raft.log.last:
         return  # committed there but lost here; that node will stop (see `committed`)
@@ -265,7 +265,7 @@ def on_append_reply(raft: State, message: Message) -> None:
             transfer.prompt_successor(raft)  # it may have caught up with this answer
 
 
-def _on_rejection(raft: State, peer: Progress, message: Message) -> None:
+def _on_rejection(raft: RaftState, peer: Progress, message: Message) -> None:
     """Move `peer.next` back after a rejected APPEND, skipping whole terms (paper section 5.3).
 
     For example, with each entry shown as its term:
@@ -309,7 +309,7 @@ def _on_rejection(raft: State, peer: Progress, message: Message) -> None:
     peer.is_paused = False
 
 
-def on_own_disk(raft: State) -> None:
+def on_own_disk(raft: RaftState) -> None:
     """React to entries reaching the leader's own disk."""
     if not raft.is_term_durable and raft.log.stable >= raft.term_start:
         raft.is_term_durable = True
@@ -317,7 +317,7 @@ def on_own_disk(raft: State) -> None:
         advance_commit(raft)
 
 
-def advance_commit(raft: State) -> None:
+def advance_commit(raft: RaftState) -> None:
     """Commit the highest entry that a majority has on disk, if it is from the current term.
 
     A majority is not enough for an entry from an earlier term (thesis section 3.6.2). Here A leads
@@ -343,12 +343,12 @@ def advance_commit(raft: State) -> None:
         raft.commit_to(index)
 
 
-def on_heartbeat_reply(raft: State, message: Message) -> None:
+def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
     """Note that a peer is alive: resume probing, extend the lease and confirm read rounds."""
     peer = raft.progress.get(message.sender)
     if peer is None:
         return
-    peer.heard_tick = peer.answered_tick = raft.ticks
+    peer.contact_tick = peer.answered_tick = raft.ticks
     peer.is_paused = False
     if peer.state == REPLICATE:
         # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the
@@ -366,24 +366,24 @@ def on_heartbeat_reply(raft: State, message: Message) -> None:
         raft.reads.confirm(raft)
 
 
-def on_loan_return(raft: State, message: Message) -> None:
+def on_loan_return(raft: RaftState, message: Message) -> None:
     """Stop waiting for a holder that has returned its loans."""
     raft.lender.on_return(message)
     _after_loans(raft)
 
 
-def expire_loans(raft: State) -> None:
+def expire_loans(raft: RaftState) -> None:
     """Stop waiting for holders whose loans have ended."""
     if raft.lender.expire(raft):
         _after_loans(raft)
 
 
-def _after_loans(raft: State) -> None:
+def _after_loans(raft: RaftState) -> None:
     advance_commit(raft)
     transfer.prompt_successor(raft)
 
 
-def on_partial_message(raft: State, nid: str, incarnation: int) -> None:
+def on_partial_message(raft: RaftState, nid: str, incarnation: int) -> None:
     """Count progress on a partly transferred message as a sign of life from that node.
 
     Heartbeats may be stuck behind a large message. That should neither start an election nor make
@@ -393,7 +393,7 @@ def on_partial_message(raft: State, nid: str, incarnation: int) -> None:
         return
     peer = raft.progress.get(nid)
     if raft.is_leader and peer is not None:
-        peer.heard_tick = raft.ticks
+        peer.contact_tick = raft.ticks
     elif raft.leader == nid:
         raft.election_elapsed = 0
 
@@ -412,7 +412,7 @@ def forget(peer: Progress) -> None:
     peer.move(PROBE)
 
 
-def end_snapshot(raft: State, peer: Progress, ok: bool) -> None:
+def end_snapshot(raft: RaftState, peer: Progress, ok: bool) -> None:
     """Probe the peer after a snapshot transfer. If that failed, wait for a sign of life first."""
     peer.move(PROBE)
     if ok:
@@ -420,7 +420,7 @@ def end_snapshot(raft: State, peer: Progress, ok: bool) -> None:
     peer.is_paused = not ok
 
 
-def on_read(raft: State, message: Message) -> None:
+def on_read(raft: RaftState, message: Message) -> None:
     """Queue another node's request for a read index."""
     reads = raft.reads
     asks = reads.by_lease if message.flag else reads.waiting

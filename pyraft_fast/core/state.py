@@ -12,13 +12,13 @@ from typing import Final
 
 from pyraft_fast.compiled import mypyc_attr
 from pyraft_fast.core.base import BaseState
-from pyraft_fast.core.leases import Lease
+from pyraft_fast.core.leases import LeaderLease
 from pyraft_fast.core.loans import Borrower, Lender
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import Message
 from pyraft_fast.core.reads import Reads
-from pyraft_fast.core.work import Config, HardState, Role, SnapshotState
+from pyraft_fast.core.work import HardState, RaftConfig, Role, SnapshotState
 from pyraft_fast.errors import broken, check
 from pyraft_fast.limits import UNCOMMITTED_ENTRIES_MAX
 
@@ -37,7 +37,7 @@ LEGAL: Final = frozenset(
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class State(BaseState):
+class RaftState(BaseState):
     """The fields that the rules work on. See `Raft` for the arguments."""
 
     __slots__ = (
@@ -45,10 +45,10 @@ class State(BaseState):
         "_is_reported",
         "_is_saved",
         "_snapshot",
-        "attends",
         "borrower",
         "election_elapsed",
         "election_timeout",
+        "has_waiters",
         "heartbeat_elapsed",
         "is_term_durable",
         "lease",
@@ -57,7 +57,7 @@ class State(BaseState):
         "ready",
         "rng",
         "send_after_sync",
-        "tells_commit",
+        "sends_commit",
         "transfer_elapsed",
         "vote",
         "votes",
@@ -66,8 +66,8 @@ class State(BaseState):
 
     def __init__(
         self,
-        config: Config,
-        log: RaftLog,
+        config: RaftConfig,
+        log: EntryLog,
         hard: HardState,
         membership: Membership,
         rng: Random,
@@ -82,14 +82,14 @@ class State(BaseState):
         is_behind = log.last_term > hard.term
         BaseState.__init__(self, config, log, log.last_term if is_behind else hard.term, clock_ms)
         self.vote = "" if is_behind else hard.vote
-        self.lease = Lease(config)
+        self.lease = LeaderLease(config)
         self.election_elapsed = 0
         self.election_timeout = 0
         self.heartbeat_elapsed = 0
         self.votes: dict[str, bool] = {}
         self.is_term_durable = False
-        self.attends = False  # this node wants to hear of each commit at once
-        self.tells_commit = False  # set by a tick: send the commit index to all peers
+        self.has_waiters = False  # this node wants to hear of each commit at once
+        self.sends_commit = False  # set by a tick: send the commit index to all peers
         self.transfer_elapsed = 0
         self.ready: dict[str, bool] = {}  # whether peers can serve clients, if they have said so
         first_id = rng.getrandbits(62)
@@ -224,13 +224,13 @@ class State(BaseState):
         raise NotImplementedError
 
 
-def is_full(log: RaftLog, bytes_max: int) -> bool:
+def is_full(log: EntryLog, bytes_max: int) -> bool:
     """Whether the leader must wait for commits before it accepts more proposals."""
     is_long = log.last - log.commit >= UNCOMMITTED_ENTRIES_MAX
     return is_long or log.uncommitted_bytes() >= bytes_max
 
 
-def _is_half_empty(log: RaftLog, bytes_max: int) -> bool:
+def _is_half_empty(log: EntryLog, bytes_max: int) -> bool:
     """Whether a full leader may accept proposals again. Waiting for half avoids flapping."""
     count = log.last - log.commit
     return log.uncommitted_bytes() <= bytes_max // 2 and count <= UNCOMMITTED_ENTRIES_MAX // 2

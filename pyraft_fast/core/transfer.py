@@ -11,12 +11,12 @@ from __future__ import annotations
 from pyraft_fast.core.base import compose
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.progress import REPLICATE, Progress
-from pyraft_fast.core.state import State
+from pyraft_fast.core.state import RaftState
 from pyraft_fast.core.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
 
 
-def start(raft: State, nid: str) -> None:
+def start(raft: RaftState, nid: str) -> None:
     """Implement `Raft.transfer`."""
     if raft.role is not Role.LEADER:
         raise TryAgain("this node is not the leader, so it cannot transfer leadership")
@@ -33,7 +33,7 @@ def start(raft: State, nid: str) -> None:
     prompt_successor(raft)
 
 
-def _chosen(raft: State, nid: str) -> Progress:
+def _chosen(raft: RaftState, nid: str) -> Progress:
     if not nid:
         best = best_successor(raft)
         if best is None:
@@ -49,12 +49,12 @@ def _chosen(raft: State, nid: str) -> Progress:
     return peer
 
 
-def is_alive(raft: State, peer: Progress) -> bool:
+def is_alive(raft: RaftState, peer: Progress) -> bool:
     """Whether we have heard from the peer within an election timeout."""
-    return raft.ticks - peer.heard_tick < raft.config.election_ticks_max
+    return raft.ticks - peer.contact_tick < raft.config.election_ticks_max
 
 
-def is_unready(raft: State, nid: str) -> bool:
+def is_unready(raft: RaftState, nid: str) -> bool:
     """Whether `nid` is a voter that answers but is known not to be ready for clients."""
     peer = raft.progress.get(nid)
     if peer is None or not peer.is_voter:
@@ -62,7 +62,7 @@ def is_unready(raft: State, nid: str) -> bool:
     return is_alive(raft, peer) and not raft.ready.get(nid, True)
 
 
-def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
+def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | None:
     """Choose among the voters that answer: a ready one first, then the longest log.
 
     A voter that has not said whether it is ready ranks above one that has said no. If there is no
@@ -77,7 +77,7 @@ def best_successor(raft: State, can_catch_up: bool = True) -> Progress | None:
     return max(ready or unknown or alive, key=lambda peer: (peer.match, peer.nid), default=None)
 
 
-def prompt_successor(raft: State) -> None:
+def prompt_successor(raft: RaftState) -> None:
     """Tell the successor to campaign if it has the whole log, and no loan is running."""
     if raft.lender.loans:
         return
@@ -86,7 +86,7 @@ def prompt_successor(raft: State) -> None:
         send_timeout_now(raft, peer)
 
 
-def send_timeout_now(raft: State, peer: Progress) -> None:
+def send_timeout_now(raft: RaftState, peer: Progress) -> None:
     """Tell `peer` to begin an election at once."""
     raft.send_now.append(
         compose(
@@ -95,7 +95,7 @@ def send_timeout_now(raft: State, peer: Progress) -> None:
     )
 
 
-def tick(raft: State) -> None:
+def tick(raft: RaftState) -> None:
     """Tell the successor again, or give up after an election timeout."""
     if not raft.transferee:
         return

@@ -46,7 +46,7 @@ class Role(str, Enum):
     REMOVED = "removed"
 
 
-class Config(NamedTuple):
+class RaftConfig(NamedTuple):
     """The settings of one node. Times are in ticks, and message limits are per peer.
 
     - A node campaigns after hearing no leader for a random number of ticks between
@@ -125,7 +125,7 @@ class SnapshotState:
     membership: Membership
 
 
-class Work:
+class RaftWork:
     """The driver's tasks for the latest inputs. The module docstring gives the order.
 
     `state` is None if it needs no saving. Entries up to `commit` may be published. `role_change`

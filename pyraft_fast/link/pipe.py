@@ -53,7 +53,7 @@ class Propose(_Message):
     payload: bytes
 
 
-class Read(_Message):
+class ReadRequest(_Message):
     """Request a read index. The answer comes through the ring, with the same context.
 
     With `by_lease`, a leader that holds a lease need not ask a majority.
@@ -63,7 +63,7 @@ class Read(_Message):
     by_lease: bool = False
 
 
-class Applied(_Message):
+class AppliedIndex(_Message):
     """Everything up to `index` is applied, so publishing can continue from there.
 
     Sent after READY, and again after loading a snapshot that the ring announced.
@@ -89,20 +89,20 @@ class Fetch(_Message):
     index: Unsigned
 
 
-class Clock(_Message):
+class ClockUpdate(_Message):
     """Advance the cluster clock, and say whether it follows the wall clock or the steady one."""
 
     follows_wall: bool
     advance_ms: Unsigned
 
 
-class Attends(_Message):
+class HasWaiters(_Message):
     """Whether clients wait for other nodes' writes, which makes every commit urgent."""
 
     is_so: bool
 
 
-class Change(_Message):
+class ChangeRequest(_Message):
     """Request a membership change. `addr` may be ""."""
 
     request_id: Unsigned
@@ -111,14 +111,14 @@ class Change(_Message):
     addr: str
 
 
-class Transfer(_Message):
+class TransferRequest(_Message):
     """Transfer leadership to `nid`, or to the best successor if ""."""
 
     request_id: Unsigned
     nid: str
 
 
-class Status(_Message):
+class StatusRequest(_Message):
     """Request the figures for INFO."""
 
     request_id: Unsigned
@@ -163,7 +163,7 @@ class Ready(_Message):
     snapshot_index: Unsigned
 
 
-class RoleFact(NamedTuple):
+class RoleStatus(NamedTuple):
     """The node's role. The leader's fields are "" if it is unknown."""
 
     role: Annotated[str, one_of(ROLES)]
@@ -177,7 +177,7 @@ class Resend(_Message):
     """Batches may have been lost. Send all pending ones again, in order."""
 
 
-class Done(_Message):
+class RequestResult(_Message):
     """The answer to CHANGE, TRANSFER, STATUS or LEAVE. `error_code` is "" on success."""
 
     request_id: Unsigned
@@ -193,14 +193,14 @@ class DigestsFrom(_Message):
     note: bytes
 
 
-class Log(_Message):
+class LogLine(_Message):
     """A log message, with a level from the logging module."""
 
     level: Unsigned
     text: str
 
 
-class SnapshotWanted(_Message):
+class SnapshotRequest(_Message):
     """Write a snapshot, unless one is already being written."""
 
 
@@ -214,46 +214,48 @@ class Fatal(_Message):
 ToConsensus: TypeAlias = (
     Start
     | Propose
-    | Read
-    | Applied
+    | ReadRequest
+    | AppliedIndex
     | SnapshotTaken
     | Fetch
-    | Clock
-    | Attends
-    | Change
-    | Transfer
-    | Status
+    | ClockUpdate
+    | HasWaiters
+    | ChangeRequest
+    | TransferRequest
+    | StatusRequest
     | Digests
     | Leave
     | Shutdown
 )
-ToServing: TypeAlias = Ready | RoleFact | Resend | Done | Log | Fatal | DigestsFrom | SnapshotWanted
+ToServing: TypeAlias = (
+    Ready | RoleStatus | Resend | RequestResult | LogLine | Fatal | DigestsFrom | SnapshotRequest
+)
 Message: TypeAlias = ToConsensus | ToServing
 
 _PROPOSE: Final = 2
 _TYPES: Final[dict[int, type[Message]]] = {
     1: Start,
     _PROPOSE: Propose,
-    3: Read,
-    4: Applied,
+    3: ReadRequest,
+    4: AppliedIndex,
     5: SnapshotTaken,
-    6: Change,
-    7: Transfer,
-    8: Status,
+    6: ChangeRequest,
+    7: TransferRequest,
+    8: StatusRequest,
     9: Shutdown,
     10: Digests,
     11: Fetch,
-    12: Clock,
+    12: ClockUpdate,
     13: Leave,
-    14: Attends,
+    14: HasWaiters,
     33: Ready,
-    34: RoleFact,
+    34: RoleStatus,
     35: Resend,
-    36: Done,
-    37: Log,
+    36: RequestResult,
+    37: LogLine,
     38: Fatal,
     39: DigestsFrom,
-    40: SnapshotWanted,
+    40: SnapshotRequest,
 }
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
 
@@ -267,8 +269,8 @@ def encode(message: Message) -> bytes:
     if isinstance(message, Propose):
         payload = message.payload
         return propose_head(message.start, message.batch, message.count, len(payload)) + payload
-    fields = message if isinstance(message, RoleFact) else structs.astuple(message)
-    payload = _entry.packb(fields) if isinstance(message, Read) else packb(fields)
+    fields = message if isinstance(message, RoleStatus) else structs.astuple(message)
+    payload = _entry.packb(fields) if isinstance(message, ReadRequest) else packb(fields)
     return _prefix(_NUMBERS[type(message)], len(payload)) + payload
 
 
@@ -324,9 +326,9 @@ class Decoder:
         """Add bytes that were received elsewhere."""
         view, at = memoryview(data), 0
         while at < len(view):
-            room = self.get_buffer()
-            count = min(len(room), len(view) - at)
-            room[:count] = view[at : at + count]
+            buffer = self.get_buffer()
+            count = min(len(buffer), len(view) - at)
+            buffer[:count] = view[at : at + count]
             self.buffer_updated(count)
             at += count
 
@@ -359,5 +361,6 @@ def _decode(number: int, payload: memoryview) -> Message:
         start, batch, count = PROPOSE_HEAD.unpack_from(payload)
         return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
     kind = _TYPES[number]
-    fields = _entry.unpackb(payload) if kind is Read else unpackb(payload)  # one per round of reads
+    # One per round of reads.
+    fields = _entry.unpackb(payload) if kind is ReadRequest else unpackb(payload)
     return convert(fields, kind, kind.__name__)

@@ -14,7 +14,7 @@ KIND: Final = "ready"
 PREFIX: Final = packb([KIND, 0, 0, 0])[:-2]
 
 
-class Report(NamedTuple):
+class ReadinessReport(NamedTuple):
     """Whether a node is ready, and the last entry that it has applied."""
 
     is_ready: bool
@@ -25,8 +25,8 @@ class Report(NamedTuple):
         return packb([KIND, 0, self.is_ready, self.applied])
 
 
-def decode(note: bytes) -> Report | None:
+def decode(note: bytes) -> ReadinessReport | None:
     """Return the report in `note`, or None for another kind of note. Raises ProtocolError."""
     if not note.startswith(PREFIX):
         return None
-    return convert(unpackb(note)[2:], Report, "a note about readiness")
+    return convert(unpackb(note)[2:], ReadinessReport, "a note about readiness")

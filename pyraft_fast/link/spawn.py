@@ -1,8 +1,8 @@
 """Start the consensus process, and set up both ends of its connection to the serving process.
 
 The child is exec'd rather than just forked, because the user's program may have threads and need
-not guard its main module. It inherits exactly seven descriptors: the pipe, the ring, the slot, two
-doorbells, the listening peer socket and the folder's lock. It runs in its own session, so Ctrl-C
+not guard its main module. It inherits exactly seven descriptors: the pipe, the ring, the mailbox,
+two wakeups, the listening peer socket and the folder's lock. It runs in its own session, so Ctrl-C
 reaches only the user's program, which then shuts it down cleanly. Each side holds one end of the
 pipe, and notices the other's death when it closes.
 
@@ -26,17 +26,17 @@ from typing import Final, NamedTuple
 import msgpack
 import msgspec
 
-from pyraft_fast._slot import Slot
+from pyraft_fast._slot import Mailbox
 from pyraft_fast.errors import ConfigError, StartError
 from pyraft_fast.limits import MIB, RING_BYTES
 from pyraft_fast.link import boot
 from pyraft_fast.link.native import popen
-from pyraft_fast.link.ring import Reader, Ring, make_bell
+from pyraft_fast.link.ring import Ring, RingReader, make_wakeup
 
 CONSENSUS_MODULE: Final = "pyraft_fast.consensus"
 PIPE_BUFFER_BYTES: Final = 1 * MIB  # asked for; the kernel may grant less
 OPTIONS: Final = (
-    "--pipe", "--ring", "--slot", "--to-serving", "--to-consensus", "--listen", "--lock",
+    "--pipe", "--ring", "--mailbox", "--to-serving", "--to-consensus", "--listen", "--lock",
 )  # fmt: skip
 XOPTIONS_KEPT: Final = (
     "dev", "faulthandler", "frozen_modules", "gil", "int_max_str_digits", "no_debug_ranges",
@@ -56,8 +56,8 @@ HUGE_PAGES: Final = "glibc.malloc.hugetlb=1"
 class Child:
     """The serving process's handle on the consensus process.
 
-    `pipe` is a non-blocking socket. `to_serving` is the bell to listen to, and `to_consensus` the
-    one that `reader` rings. The handle owns everything except the descriptors passed to
+    `pipe` is a non-blocking socket. `to_serving` is the wakeup to wait for, and `to_consensus` the
+    one that `reader` signals. The handle owns everything except the descriptors passed to
     `start_child`. The caller must `close` it, which also kills and reaps the process.
     """
 
@@ -66,16 +66,16 @@ class Child:
         process: subprocess.Popen[bytes],
         pipe: socket.socket,
         ring: Ring,
-        slot: Slot,
+        mailbox: Mailbox,
         to_serving: int,
         to_consensus: int,
     ) -> None:
         self._process = process
-        self._bells = [to_serving, to_consensus]
+        self._wakeups = [to_serving, to_consensus]
         self.pipe = pipe
         self.ring = ring
-        self.slot = slot
-        self.reader = Reader(ring, to_consensus)
+        self.mailbox = mailbox
+        self.reader = RingReader(ring, to_consensus)
         self.to_serving = to_serving
         self.to_consensus = to_consensus
 
@@ -117,9 +117,9 @@ class Child:
             self.kill()
         self.pipe.close()
         self.ring.close()
-        self.slot.close()
-        while self._bells:
-            os.close(self._bells.pop())
+        self.mailbox.close()
+        while self._wakeups:
+            os.close(self._wakeups.pop())
 
 
 class Ends(NamedTuple):
@@ -127,7 +127,7 @@ class Ends(NamedTuple):
 
     pipe: socket.socket
     ring: Ring
-    slot: Slot
+    mailbox: Mailbox
     to_serving: int
     to_consensus: int
     listener: socket.socket
@@ -154,18 +154,18 @@ def start_child(
             end.setblocking(False)
         ring = Ring.create(ring_bytes)
         undo.callback(ring.close)
-        slot = Slot.create()
-        undo.callback(slot.close)
-        to_serving = make_bell()
+        mailbox = Mailbox.create()
+        undo.callback(mailbox.close)
+        to_serving = make_wakeup()
         undo.callback(os.close, to_serving)
-        to_consensus = make_bell()
+        to_consensus = make_wakeup()
         undo.callback(os.close, to_consensus)
         with theirs, contextlib.ExitStack() as lent:
-            ours = (theirs.fileno(), ring.fd, slot.fd, to_serving, to_consensus)
+            ours = (theirs.fileno(), ring.fd, mailbox.fd, to_serving, to_consensus)
             shared = [_above_stdio(fd, lent) for fd in (*ours, listen_fd, lock_fd)]
             process = _execute(module, shared)
         undo.pop_all()
-    return Child(process, pipe, ring, slot, to_serving, to_consensus)
+    return Child(process, pipe, ring, mailbox, to_serving, to_consensus)
 
 
 def _execute(module: str, fds: Sequence[int]) -> subprocess.Popen[bytes]:
@@ -261,13 +261,13 @@ def take_ends(arguments: Sequence[str]) -> Ends:
         raise ConfigError(f"descriptors are numbers, not {list(named.values())}") from None
     for fd in fds:
         os.set_inheritable(fd, False)
-    pipe_fd, ring_fd, slot_fd, to_serving, to_consensus, listen_fd, lock_fd = fds
+    pipe_fd, ring_fd, mailbox_fd, to_serving, to_consensus, listen_fd, lock_fd = fds
     ring = Ring.attach(ring_fd)
     os.close(ring_fd)
-    slot = Slot.attach(slot_fd)
-    os.close(slot_fd)
+    mailbox = Mailbox.attach(mailbox_fd)
+    os.close(mailbox_fd)
     pipe = socket.socket(fileno=pipe_fd)
     listener = socket.socket(fileno=listen_fd)
     pipe.setblocking(False)
     listener.setblocking(False)
-    return Ends(pipe, ring, slot, to_serving, to_consensus, listener, lock_fd)
+    return Ends(pipe, ring, mailbox, to_serving, to_consensus, listener, lock_fd)

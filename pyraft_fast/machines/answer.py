@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from pyraft_fast.errors import HandlerError, NoAnswer
-from pyraft_fast.future import Future, Pending
+from pyraft_fast.future import AwaitableCall, Future
 from pyraft_fast.machines.forms import Form, explained
 
 logger = logging.getLogger(__name__)
@@ -18,7 +18,7 @@ R_co = TypeVar("R_co", covariant=True)
 ANSWER_SECONDS: Final = 10.0  # a node answers much sooner, unless the command blocks
 
 
-class Answer(Pending[R_co]):
+class Answer(AwaitableCall[R_co]):
     """The answer to a command, which comes later: await it, make it a task, or call `get`.
 
     Errors are raised. The command runs even if nobody waits for it; an error is then logged.

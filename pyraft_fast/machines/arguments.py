@@ -14,14 +14,14 @@ from typing import Any
 import msgspec
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines.codecs import Record, Use, Validated
+from pyraft_fast.machines.codecs import Purpose, PydanticCodec, RecordCodec
 from pyraft_fast.machines.constraints import check_of
 from pyraft_fast.machines.forms import Form, misfit, reading
 from pyraft_fast.machines.records import may_assign
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
 
 
-class Intake:
+class ArgumentIntake:
     """How the arguments of one parameter are accepted. `what` names it in errors."""
 
     def __init__(self, form: Form, annotated: Any, what: str) -> None:
@@ -29,8 +29,8 @@ class Intake:
         self._what = what
         self._read = reading(form, what)
         self._check = check_of(annotated, is_argument=True)
-        records = [one for one in form.codec.walk(set()) if isinstance(one, Record)]
-        self._has_validators = any(isinstance(one, Validated) for one in records)
+        records = [one for one in form.codec.walk(set()) if isinstance(one, RecordCodec)]
+        self._has_validators = any(isinstance(one, PydanticCodec) for one in records)
         self._has_hooks = any(
             one.post_init and may_assign(one.cls, one.post_init, set()) for one in records
         )  # that may set a field to the time of day
@@ -45,7 +45,7 @@ class Intake:
         form = self._form
         try:
             if self._has_validators:
-                use = Use.NEW_ARGUMENT if is_typed else Use.NEW_TEXT
+                use = Purpose.NEW_ARGUMENT if is_typed else Purpose.NEW_TEXT
                 value = form.codec.lift(form.data(word), use)
             else:
                 value = self._read(word, is_exact, is_typed)
@@ -71,10 +71,10 @@ class Intake:
             raise misfit(form, self._what, word, error) from None
 
 
-def intake_of(form: Form, annotated: Any, what: str) -> Intake | None:
+def intake_of(form: Form, annotated: Any, what: str) -> ArgumentIntake | None:
     """A parameter's intake, or None if reading a word is all it needs. Raises ConfigError."""
     try:
-        intake = Intake(form, annotated, what)
+        intake = ArgumentIntake(form, annotated, what)
     except TypeError as error:
         raise ConfigError(f"{what}: {error}") from None
     return intake if intake.has_checks or form.generated_gaps else None
@@ -83,7 +83,9 @@ def intake_of(form: Form, annotated: Any, what: str) -> Intake | None:
 class Preparation:
     """The intakes of one write; `more` is that of its `*args`."""
 
-    def __init__(self, intakes: Sequence[Intake | None], more: Intake | None) -> None:
+    def __init__(
+        self, intakes: Sequence[ArgumentIntake | None], more: ArgumentIntake | None
+    ) -> None:
         self._intakes = intakes
         self._more = more
         self.has_checks = any(one.has_checks for one in (*intakes, more) if one)

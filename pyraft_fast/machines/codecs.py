@@ -41,7 +41,7 @@ MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 SEQUENCES: Final = (list, tuple, set, frozenset)
 
 
-class Use(Enum):
+class Purpose(Enum):
     """Why a value is converted."""
 
     STORE = auto()  # into the state; `lift` then checks types strictly
@@ -55,8 +55,8 @@ class Use(Enum):
     NEW_ARGUMENT = auto()
 
 
-TEXTS: Final = (Use.TEXT, Use.NEW_TEXT)
-ARGUMENTS: Final = (*TEXTS, Use.ARGUMENT, Use.NEW_ARGUMENT)
+TEXTS: Final = (Purpose.TEXT, Purpose.NEW_TEXT)
+ARGUMENTS: Final = (*TEXTS, Purpose.ARGUMENT, Purpose.NEW_ARGUMENT)
 
 
 class Codec:
@@ -77,11 +77,11 @@ class Codec:
             for child in self.children():
                 yield from child.walk(seen)
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         """Data for msgspec. Raises TypeError for a value that would not come back."""
         raise NotImplementedError
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         """The value in decoded data. Raises ValidationError."""
         raise NotImplementedError
 
@@ -112,30 +112,30 @@ class Scalar(Codec):
         """Whether one of the alternatives is of these kinds."""
         return any(isinstance(one, wanted) for one in self.infos)
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if type(value) in UNCHANGED:
-            is_float = use is Use.KEY and self.hint is float and type(value) is int
+            is_float = use is Purpose.KEY and self.hint is float and type(value) is int
             return float(value) if is_float else value
         if isinstance(value, datetime):
             return _lower_datetime(value, use) if self._has_zones else value
         if isinstance(value, Decimal):
             return _lower_decimal(value, use)
         if isinstance(value, float):
-            return value + 0.0 if use is Use.KEY else value  # -0.0 becomes 0.0
+            return value + 0.0 if use is Purpose.KEY else value  # -0.0 becomes 0.0
         if isinstance(value, SEQUENCES):
             return _lower_items(self, value, use)
         if isinstance(value, abc.Mapping):
             return {key: self.lower(item, use) for key, item in value.items()}
         return value
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         if type(data) is self.hint and not self.is_mutable:
             return data
-        if self._has_zones and use in (Use.STORE, Use.FETCH) and str(data).endswith("]"):
+        if self._has_zones and use in (Purpose.STORE, Purpose.FETCH) and str(data).endswith("]"):
             clock, _, zone = str(data)[:-1].partition("[")
             key, _, fold = zone.partition(" ")
             return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
-        return msgspec.convert(data, self.hint, strict=use is Use.STORE)
+        return msgspec.convert(data, self.hint, strict=use is Purpose.STORE)
 
     def received(self, data: Any) -> Any:
         is_bytes = self._has_bytes and isinstance(data, str)
@@ -152,41 +152,42 @@ class Text(Scalar):
         self.cls = cls
         self._adapter = models.adapter(cls)
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if value is None or type(value) is str:
             return value
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
             return value.get_secret_value()
         return self._adapter.dump_python(value, mode="json")
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         text = super().lift(data, use)
         return None if text is None else models.called(self._adapter.validate_python, text)
 
 
-def _lower_datetime(value: datetime, use: Use) -> Any:
+def _lower_datetime(value: datetime, use: Purpose) -> Any:
     zone = value.tzinfo
     if zone is None or zone is timezone.utc:
         return value
-    if use is Use.STORE and isinstance(zone, ZoneInfo) and zone.key:
+    if use is Purpose.STORE and isinstance(zone, ZoneInfo) and zone.key:
         return f"{value.replace(tzinfo=None).isoformat()}[{zone.key} {value.fold}]"
     offset = value.utcoffset()
-    if use is Use.KEY or not offset or offset.total_seconds() % 60:  # RFC 3339 has whole minutes
+    # RFC 3339 has whole minutes.
+    if use is Purpose.KEY or not offset or offset.total_seconds() % 60:
         return value.astimezone(timezone.utc)
     return msgspec.to_builtins(value)
 
 
-def _lower_decimal(value: Decimal, use: Use) -> Decimal:
-    if value.is_nan() and use is not Use.ANSWER:
+def _lower_decimal(value: Decimal, use: Purpose) -> Decimal:
+    if value.is_nan() and use is not Purpose.ANSWER:
         raise TypeError("Decimal('NaN') is refused, because comparing it raises an error")
     sign, digits, exponent = value.as_tuple()
-    if use is not Use.KEY or not isinstance(exponent, int):
+    if use is not Purpose.KEY or not isinstance(exponent, int):
         return value
     kept = tuple(bytes(digits).rstrip(b"\0"))  # `normalize` would round to 28 digits
     return Decimal((sign, kept, exponent + len(digits) - len(kept))) if kept else Decimal(0)
 
 
-def _lower_items(item: Codec, value: Any, use: Use) -> Any:
+def _lower_items(item: Codec, value: Any, use: Purpose) -> Any:
     items = [item.lower(one, use) for one in value]
     if isinstance(value, set | frozenset):
         items.sort(key=_rank)
@@ -209,7 +210,7 @@ def _expect(data: Any, wanted: Any, name: str) -> None:
         raise ValidationError(f"Expected `{name}`, got `{type(data).__name__}`")
 
 
-class Items(Codec):
+class ItemsCodec(Codec):
     """A list, a set, or a tuple of any length."""
 
     def __init__(self, cls: type, item: Codec) -> None:
@@ -224,10 +225,10 @@ class Items(Codec):
         """The part of decoded data that stands for the items."""
         return data
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         return _lower_items(self.item, value, use) if isinstance(value, SEQUENCES) else value
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         _expect(data, SEQUENCES, "array")
         return self.cls([self.item.lift(one, use) for one in data])
 
@@ -235,7 +236,7 @@ class Items(Codec):
         return tuple(map(self.item.received, data))
 
 
-class Deque(Items):
+class Deque(ItemsCodec):
     """A deque. Answers leave out its `maxlen`."""
 
     is_foreign = True
@@ -243,20 +244,20 @@ class Deque(Items):
     def elements(self, data: Any) -> Any:
         return data[1:] if data and type(data[0]) is dict and MAXLEN in data[0] else data
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if not isinstance(value, deque):
             return super().lower(value, use)
-        is_bounded = value.maxlen is not None and use is not Use.ANSWER
+        is_bounded = value.maxlen is not None and use is not Purpose.ANSWER
         return [{MAXLEN: value.maxlen}] * is_bounded + _lower_items(self.item, value, use)
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         _expect(data, SEQUENCES, "array")
         items = self.elements(data)
         maxlen = None if items is data else msgspec.convert(data[0][MAXLEN], int)
         return deque([self.item.lift(one, use) for one in items], maxlen)
 
 
-class Row(Codec):
+class TupleCodec(Codec):
     """A tuple with a type for each position."""
 
     def __init__(self, items: list[Codec]) -> None:
@@ -265,12 +266,12 @@ class Row(Codec):
     def children(self) -> abc.Iterable[Codec]:
         return self.items
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if not isinstance(value, tuple | list) or len(value) != len(self.items):
             return value
         return tuple(item.lower(one, use) for item, one in zip(self.items, value, strict=True))
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         _expect(data, SEQUENCES, "array")
         if len(data) != len(self.items):
             raise ValidationError(f"Expected `array` of length {len(self.items)}")
@@ -280,7 +281,7 @@ class Row(Codec):
         return tuple(item.received(one) for item, one in zip(self.items, data, strict=True))
 
 
-class Map(Codec):
+class MapCodec(Codec):
     """A dict. Keys that are records or sets become JSON text."""
 
     is_mutable = True
@@ -295,30 +296,30 @@ class Map(Codec):
     def children(self) -> abc.Iterable[Codec]:
         return self.key, self.item
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if not isinstance(value, abc.Mapping):
             return value
         return {self._lower_key(key, use): self.item.lower(one, use) for key, one in value.items()}
 
-    def _lower_key(self, key: Any, use: Use) -> Any:
+    def _lower_key(self, key: Any, use: Purpose) -> Any:
         data = self.key.lower(key, use)
         try:
             hash(data)
         except TypeError:
             return msgspec.json.encode(data).decode()
-        if use is Use.ARGUMENT and (data is None or isinstance(data, float | bool | tuple)):
+        if use is Purpose.ARGUMENT and (data is None or isinstance(data, float | bool | tuple)):
             # The log has no such keys. As text, 1.5 would change if the type is `float | str`.
             text = repr(data) if isinstance(data, float) else msgspec.json.encode(data).decode()
             with contextlib.suppress(ValidationError):
-                if self._lift_key(text, Use.FETCH) == key:
+                if self._lift_key(text, Purpose.FETCH) == key:
                     return text
         return data
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         _expect(data, dict, "object")
         return {self._lift_key(key, use): self.item.lift(one, use) for key, one in data.items()}
 
-    def _lift_key(self, key: Any, use: Use) -> Any:
+    def _lift_key(self, key: Any, use: Purpose) -> Any:
         return self.key.lift(msgspec.json.decode(key) if self._is_json(key) else key, use)
 
     def _is_json(self, key: Any) -> bool:
@@ -329,16 +330,16 @@ class Map(Codec):
         return dict(zip(keys, map(self.item.received, data.values()), strict=True))
 
 
-class Counts(Map):
+class Counts(MapCodec):
     """A Counter."""
 
     is_foreign = True
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         return Counter(super().lift(data, use))
 
 
-class DefaultMap(Map):
+class DefaultMap(MapCodec):
     """A defaultdict. Its factory is not stored, so it must be the one that its type implies."""
 
     is_foreign = True
@@ -347,26 +348,26 @@ class DefaultMap(Map):
         super().__init__(key, item)
         self.factory = factory_of(item)
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         factory = getattr(value, "default_factory", None) or self.factory
-        if use is Use.STORE and factory is not self.factory and factory() != self.factory():
+        if use is Purpose.STORE and factory is not self.factory and factory() != self.factory():
             raise TypeError(
                 f"this defaultdict would come back with {self.factory()!r} for missing keys: use "
                 "a dict and `setdefault`"
             )
         return super().lower(value, use)
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         return defaultdict(self.factory, super().lift(data, use))
 
 
 def factory_of(codec: Codec) -> Callable[[], Any]:
     """The factory of a type's empty value, such as 0 or []. Raises TypeError if there is none."""
-    if isinstance(codec, Items):
+    if isinstance(codec, ItemsCodec):
         return codec.cls
     if isinstance(codec, DefaultMap):
         return partial(defaultdict, codec.factory)
-    if isinstance(codec, Map):
+    if isinstance(codec, MapCodec):
         return Counter if isinstance(codec, Counts) else dict
     cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
     cls = get_args(cls)[0] if get_origin(cls) is Annotated else cls
@@ -378,7 +379,7 @@ def factory_of(codec: Codec) -> Callable[[], Any]:
     raise TypeError("the values of this defaultdict have no empty value: use a dict")
 
 
-class Record(Codec):
+class RecordCodec(Codec):
     """A class with named fields; see `records`."""
 
     def __init__(self, hint: Any, known: dict[Any, Codec]) -> None:
@@ -392,23 +393,25 @@ class Record(Codec):
         self._is_dict = issubclass(cls, dict)
         self._rebuild = records.rebuilder(cls)
         hints = records.hints_of(hint)
-        self.fields = [(slot, codec_of(hints[slot.name], known)) for slot in records.slots_of(cls)]
+        self.fields = [
+            (field, codec_of(hints[field.name], known)) for field in records.slots_of(cls)
+        ]
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if type(value) is not (dict if self._is_dict else self.cls):
-            if use is not Use.ANSWER and self.cls in type(value).__mro__:
+            if use is not Purpose.ANSWER and self.cls in type(value).__mro__:
                 name, base = type(value).__name__, self.cls.__name__
                 raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
             return value
         data = dict(self.tag)
         get: Any = dict.get if self._is_dict else getattr
-        for slot, codec in self.fields:
-            item = get(value, slot.name, msgspec.UNSET)
+        for field, codec in self.fields:
+            item = get(value, field.name, msgspec.UNSET)
             if item is not msgspec.UNSET:
-                data[slot.stored_name] = codec.lower(item, use)
+                data[field.stored_name] = codec.lower(item, use)
         return tuple(data.values()) if self.is_array else data
 
     def by_name(self, data: Any) -> dict[str, Any]:
@@ -417,49 +420,49 @@ class Record(Codec):
             _expect(data, dict, "object")
             return data  # type: ignore[no-any-return]
         _expect(data, SEQUENCES, "array")
-        names = [*self.tag, *(slot.stored_name for slot, _ in self.fields)]
+        names = [*self.tag, *(field.stored_name for field, _ in self.fields)]
         return dict(zip(names, data, strict=False))
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         made = self._rebuild(self._lift_fields(data, use))
         if self.post_init and use in ARGUMENTS:  # it may refuse the argument
             self.post_init(made if use in TEXTS else copy.deepcopy(made))
         return made
 
-    def _lift_fields(self, data: Any, use: Use) -> dict[str, Any]:
+    def _lift_fields(self, data: Any, use: Purpose) -> dict[str, Any]:
         data, fields = self.by_name(data), {}
-        for slot, codec in self.fields:
-            if slot.stored_name in data:
+        for field, codec in self.fields:
+            if field.stored_name in data:
                 try:
-                    fields[slot.name] = codec.lift(data[slot.stored_name], use)
+                    fields[field.name] = codec.lift(data[field.stored_name], use)
                 except ValidationError as error:
-                    raise ValidationError(f"{self.cls.__name__}.{slot.name}: {error}") from None
-            elif slot.is_required:
-                raise ValidationError(f"Object missing required field `{slot.stored_name}`")
-            elif slot.default is not None:
-                fields[slot.name] = slot.default()
+                    raise ValidationError(f"{self.cls.__name__}.{field.name}: {error}") from None
+            elif field.is_required:
+                raise ValidationError(f"Object missing required field `{field.stored_name}`")
+            elif field.default is not None:
+                fields[field.name] = field.default()
         return fields
 
     def received(self, data: Any) -> Any:
         data = dict(self.by_name(data))
-        for slot, codec in self.fields:
-            if slot.stored_name in data:
-                data[slot.stored_name] = codec.received(data[slot.stored_name])
+        for field, codec in self.fields:
+            if field.stored_name in data:
+                data[field.stored_name] = codec.received(data[field.stored_name])
         return tuple(data.values()) if self.is_array else data
 
 
-class Validated(Record):
+class PydanticCodec(RecordCodec):
     """A pydantic dataclass.
 
     pydantic reads what a Redis client has written. A Python caller's value has been through the
     validators, so they run on a copy: they may refuse it, but do not double a price twice.
     """
 
-    def lift(self, data: Any, use: Use) -> Any:
-        if use not in (Use.NEW_TEXT, Use.NEW_ARGUMENT):
+    def lift(self, data: Any, use: Purpose) -> Any:
+        if use not in (Purpose.NEW_TEXT, Purpose.NEW_ARGUMENT):
             return super().lift(data, use)
-        names = {slot.name for slot, _ in self.fields}
-        if use is Use.NEW_TEXT or not names <= self.by_name(data).keys():
+        names = {field.name for field, _ in self.fields}
+        if use is Purpose.NEW_TEXT or not names <= self.by_name(data).keys():
             return self._validated(data)
         fields = self._lift_fields(data, use)
         models.check(self.cls, copy.deepcopy(fields))
@@ -471,7 +474,7 @@ class Validated(Record):
         return models.validated(self.cls.__pydantic_validator__, data)
 
 
-class Model(Validated):
+class Model(PydanticCodec):
     """A pydantic model. It is stored and answered by the names of its fields, not their aliases."""
 
     is_foreign = True
@@ -481,25 +484,25 @@ class Model(Validated):
         self._generic = self.cls.__pydantic_generic_metadata__["origin"]
         self._extras = Scalar(Any)
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         if type(value) is not self.cls and type(value) is not self._generic:
             return super().lower(value, use)
         given = vars(value)
         data = {
-            slot.name: codec.lower(given[slot.name], use)
-            for slot, codec in self.fields
-            if slot.name in given
+            field.name: codec.lower(given[field.name], use)
+            for field, codec in self.fields
+            if field.name in given
         }
         if value.model_extra:
             data.update(self._extras.lower(value.model_extra, use))
-        if use is Use.ARGUMENT:
+        if use is Purpose.ARGUMENT:
             data[GIVEN] = sorted(value.model_fields_set)
         return data
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         if use in ARGUMENTS and not (isinstance(data, dict) and GIVEN in data):
             return self._validated(data)
-        fields = self._lift_fields(data, Use.NEW_ARGUMENT if use in ARGUMENTS else use)
+        fields = self._lift_fields(data, Purpose.NEW_ARGUMENT if use in ARGUMENTS else use)
         made = self._rebuild(fields)
         if made.model_extra is not None:
             names = {*fields, TAG, GIVEN}
@@ -522,18 +525,18 @@ class Choice(Codec):
 
     def __init__(self, members: list[Codec]) -> None:
         self.members = members
-        self._classes = {one.cls: one for one in members if isinstance(one, Record)}
+        self._classes = {one.cls: one for one in members if isinstance(one, RecordCodec)}
         self._scalars = [one for one in members if isinstance(one, Scalar)]
         self._arrays = [
             one
             for one in members
-            if isinstance(one, Items | Row) or getattr(one, "is_array", False)
+            if isinstance(one, ItemsCodec | TupleCodec) or getattr(one, "is_array", False)
         ]
         self._maps = [one for one in members if one not in self._scalars + self._arrays]
         self.tags: dict[Codec, dict[str, Any]] = {}
         for alike in (self._arrays, self._maps):
             for one in alike if len(alike) > 1 else ():
-                if not isinstance(one, Record) or (
+                if not isinstance(one, RecordCodec) or (
                     not one.tag and (one.is_array or issubclass(one.cls, dict))
                 ):
                     raise TypeError(
@@ -549,7 +552,7 @@ class Choice(Codec):
     def children(self) -> abc.Iterable[Codec]:
         return self.members
 
-    def lower(self, value: Any, use: Use) -> Any:
+    def lower(self, value: Any, use: Purpose) -> Any:
         for cls in type(value).__mro__:
             record = self._classes.get(cls)
             if record is not None:
@@ -559,7 +562,7 @@ class Choice(Codec):
                 return {**tag, **(msgspec.to_builtins(data) if data is value else data)}
         if self.tags and records.is_record(type(value)):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
-        is_untagged = use is Use.ARGUMENT and self._needs_validator(value)
+        is_untagged = use is Purpose.ARGUMENT and self._needs_validator(value)
         return value if is_untagged else self.member(value).lower(value, use)
 
     def _needs_validator(self, data: Any) -> bool:
@@ -580,7 +583,7 @@ class Choice(Codec):
         tags = " or ".join(msgspec.json.encode(self.tags[one]).decode()[1:-1] for one in alike)
         raise ValidationError(f"the object must name its class with {tags}")
 
-    def lift(self, data: Any, use: Use) -> Any:
+    def lift(self, data: Any, use: Purpose) -> Any:
         if use in ARGUMENTS and self._needs_validator(data):
             if self._validator is None:
                 classes = [one.cls for one in self._maps if isinstance(one, Model)]
@@ -618,19 +621,19 @@ def codec_of(hint: Any, known: dict[Any, Codec]) -> Codec:
     if origin in (typing.Union, types.UnionType):
         return _union([codec_of(one, known) for one in args if one is not msgspec.UnsetType])
     if origin is tuple and args and args[-1] is not Ellipsis:
-        return Row([codec_of(one, known) for one in args])
+        return TupleCodec([codec_of(one, known) for one in args])
     if origin in COLLECTIONS:
-        items = Deque if origin is deque else Items
+        items = Deque if origin is deque else ItemsCodec
         return items(COLLECTIONS[origin], codec_of(args[0] if args else Any, known))
     if origin is Counter:
         return Counts(codec_of(args[0] if args else Any, known), Scalar(int))
     if origin in MAPPINGS:
-        mapping = DefaultMap if origin is defaultdict else Map
+        mapping = DefaultMap if origin is defaultdict else MapCodec
         return mapping(*(codec_of(one, known) for one in args or (Any, Any)))
     if models.is_validated(origin):
-        return known.get(hint) or (Model if models.is_model(origin) else Validated)(hint, known)
+        return known.get(hint) or (Model if models.is_model(origin) else PydanticCodec)(hint, known)
     if records.is_record(origin):
-        return known.get(hint) or Record(hint, known)
+        return known.get(hint) or RecordCodec(hint, known)
     if models.is_custom(origin):
         standard = models.standard_type(origin)
         codec = Scalar(standard) if standard else Text(hint)

@@ -16,7 +16,7 @@ from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.guard import guarding
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.purity import check_pure
-from pyraft_fast.machines.running import GapScreen, Run
+from pyraft_fast.machines.running import CommandRun, GapScreen
 from pyraft_fast.machines.shape import Method, Parameter, Shape, shape_of
 from pyraft_fast.machines.state import StoredFields, Work
 from pyraft_fast.machines.versions.lineage import Lineage, Release, classes_of
@@ -25,16 +25,16 @@ from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.worker.data.databases import LEVEL
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.reach import reach_of
-from pyraft_fast.worker.spec import Source, Stated, mark
+from pyraft_fast.worker.spec import DeclaredVersion, Source, mark
 from pyraft_fast.worker.upgrading import NoPins
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Handler, Words, arity_error
 
 M = TypeVar("M", bound=Machine)
-LOOKS_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
+WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
 
 
-class Place(Protocol):
+class MachineHost(Protocol):
     """The node's interface for machines."""
 
     @property
@@ -59,7 +59,7 @@ class Machines:
     """A node's machines. Every node adds the same ones before it starts."""
 
     def __init__(
-        self, node: Place, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
+        self, node: MachineHost, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
     ) -> None:
         self._node = node
         self._work = Work(node.store)
@@ -200,20 +200,20 @@ class Machines:
                 raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
             return lineage.stamp(release)
 
-        run = Run(
+        run = CommandRun(
             self._work, machine, look.__name__, look, [], [], None, lambda value, _: value,
             lambda words, nothing: _waiting(lineage, run, False, words, nothing), True, admit,
         )  # fmt: skip
         return lambda: run.read([look.__name__], False)
 
-    def _run(self, lineage: Lineage, release: Release, method: Method) -> Run:
+    def _run(self, lineage: Lineage, release: Release, method: Method) -> CommandRun:
         def is_plain(one: Parameter) -> bool:
             return one.form.is_simple and (method.is_write or one.intake is None)
 
         function = method.positional
         if self._is_guarded and method.is_write:
             function = _guarded(function, method.name)
-        run = Run(
+        run = CommandRun(
             self._work, release.machine, method.name, function,
             [one.form.kind if is_plain(one) else None for one in method.parameters],
             [_reader(method, one) for one in method.parameters],
@@ -260,7 +260,7 @@ class Machines:
         is_write = any(method.is_write for method in methods.values())
         work = self._work
 
-        def current(words: Words) -> Run:
+        def current(words: Words) -> CommandRun:
             active = lineage.active
             if lineage.conflict or active not in runs:
                 error = lineage.refusal(name)
@@ -277,8 +277,8 @@ class Machines:
                 self._work.is_early = self._node.store.level < LEVEL
                 return run.write(node, words)
 
-            def look(node: Any, words: Words) -> Any:
-                return current(words).look(words)
+            def dry_run(node: Any, words: Words) -> Any:
+                return current(words).dry_run(words)
 
             def read(node: Any, words: Words) -> Any:
                 if work.is_open and work.in_direct_read():
@@ -296,20 +296,20 @@ class Machines:
                 is_internal=any(one.is_internal for one in methods.values()), source=Source.MACHINE,
             )  # fmt: skip
             if method.is_write:
-                mark(handler, idle=look, grows=method.grows, applied=run.write)
+                mark(handler, idle=dry_run, grows=method.grows, applied=run.write)
                 mark(handler, prepare=self._preparing(lineage, release, method))
             return handler
 
         earlier = {version: handler_of(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
-            mark(newest, stated=Stated(version, earlier))
+            mark(newest, stated=DeclaredVersion(version, earlier))
         is_open = any(method.more is not None for method in methods.values())
         most = 0 if is_open else max(method.most for method in methods.values())
         return [newest, "we" if is_write else "r", min(leasts.values()), most]
 
 
-def _in_between(work: Work, run: Run, words: Words) -> Any:
+def _in_between(work: Work, run: CommandRun, words: Words) -> Any:
     """Run a signal handler's read, and let the read that it has interrupted go on."""
     command, is_write = work.command, work.is_write
     try:
@@ -376,7 +376,9 @@ def _guarded(function: Callable[..., Any], command: str) -> Callable[..., Any]:
     return run
 
 
-def _waiting(lineage: Lineage, run: Run, is_write: bool, words: Words, nothing: NothingYet) -> Wait:
+def _waiting(
+    lineage: Lineage, run: CommandRun, is_write: bool, words: Words, nothing: NothingYet
+) -> Wait:
     """Block the caller until an item that the command looked at changes.
 
     Identical writes, and writes in the same line, take turns. Each is tried on this node's data
@@ -387,7 +389,7 @@ def _waiting(lineage: Lineage, run: Run, is_write: bool, words: Words, nothing: 
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
     keys = set(work.looks)
-    if len(keys) > LOOKS_MAX:
+    if len(keys) > WATCHED_MAX:
         keys = {part.key for part in work.parts}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)
@@ -398,10 +400,10 @@ def _waiting(lineage: Lineage, run: Run, is_write: bool, words: Words, nothing: 
     )  # fmt: skip
 
 
-def _finds(run: Run, is_write: bool, words: Words) -> bool:
+def _finds(run: CommandRun, is_write: bool, words: Words) -> bool:
     """Whether a blocked command could finish now."""
     try:
-        answer = run.look(words) if is_write else run.read(words, False)
+        answer = run.dry_run(words) if is_write else run.read(words, False)
     except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

@@ -36,20 +36,20 @@ class Position(NamedTuple):
         return f"{self.cluster:016x}-{self.entry}-{self.place}"
 
 
-def read_position(said: Position | str) -> Position:
+def read_position(position: Position | str) -> Position:
     """Parse the position that a reader resumes from. Raises ConfigError."""
     try:
-        if isinstance(said, str):
-            cluster, entry, place = said.split("-")
+        if isinstance(position, str):
+            cluster, entry, place = position.split("-")
             return Position(int(cluster, 16), int(entry), int(place))
-        return Position(*map(int, said))
+        return Position(*map(int, position))
     except (TypeError, ValueError):
         raise ConfigError(
-            f"{said!r:.100} is not a position: pass the `position` of a change, or its text"
+            f"{position!r:.100} is not a position: pass the `position` of a change, or its text"
         ) from None
 
 
-class Record(NamedTuple):
+class BufferedChange(NamedTuple):
     """One buffered change. `stored` is None if the item was removed."""
 
     entry: int
@@ -59,7 +59,7 @@ class Record(NamedTuple):
     stored: Any
 
 
-class Whole:
+class StateCopy:
     """A machine's state after one log entry, and the number of the next change.
 
     `parts` holds the state as stored. If it had to be migrated from an earlier version just for
@@ -75,7 +75,7 @@ class Whole:
         self.values: dict[str, Any] | None = None
 
 
-class Listener(Protocol):
+class FeedListener(Protocol):
     """Is told what the feed is told, in the thread that applies the log."""
 
     def changed(self, part: Part) -> None: ...
@@ -94,11 +94,11 @@ class Feed:
         self._store = work.store
         self.cluster: Callable[[], int] = lambda: 0  # the id of the node's cluster, once known
         self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
-        self.listener: Listener | None = None
+        self.listener: FeedListener | None = None
         self.has_ended = False  # the node has stopped
         self.next = 0  # number of the next change
         self._first = 0  # number of the oldest buffered change
-        self._records: dict[int, Record] = {}
+        self._records: dict[int, BufferedChange] = {}
         self._bytes = 0
         self._missing = NEVER  # entry and place of the newest change that may be missing
         self._entry = self._place = 0  # position of the newest change
@@ -131,7 +131,7 @@ class Feed:
         if entry != self._entry:
             self._entry, self._place = entry, 0
         self._place += 1
-        self._records[self.next] = Record(entry, self._place, part, name, stored)
+        self._records[self.next] = BufferedChange(entry, self._place, part, name, stored)
         self._bytes += _size(stored)
         self.next += 1
         while len(self._records) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
@@ -173,12 +173,12 @@ class Feed:
             self.listener.replaced()
         self._wake()
 
-    def history(self) -> tuple[tuple[int, int], list[Record]]:
+    def history(self) -> tuple[tuple[int, int], list[BufferedChange]]:
         """The newest change that may be missing, and those after it. Call it between entries."""
         self._switch_on()
         return self._missing, list(self._records.values())
 
-    def restore(self, missing: tuple[int, int], records: list[Record]) -> None:
+    def restore(self, missing: tuple[int, int], records: list[BufferedChange]) -> None:
         """Continue from the `history` of another process's feed."""
         self.keep()
         self.replaced()
@@ -198,13 +198,13 @@ class Feed:
         """Buffer changes as soon as the node starts."""
         self._work.feed = self
 
-    def whole(self, machine: Machine) -> Whole:
+    def whole(self, machine: Machine) -> StateCopy:
         """Capture a machine's current state. Run this through `Machines.reading`.
 
         It takes about 40 ms for a million items. Readers share the copy until an item changes.
         """
         self._switch_on()
-        whole = Whole(self._store.version, self.next)
+        whole = StateCopy(self._store.version, self.next)
         fields = machine._fields
         tables = [part for part in vars(machine).values() if isinstance(part, StoredDict)]
         if VERSION in fields.changes:
@@ -243,7 +243,7 @@ class Feed:
                 high = middle
         return None if at < self._missing else low  # checked last: more may just have been dropped
 
-    def get(self, number: int) -> Record | None:
+    def get(self, number: int) -> BufferedChange | None:
         """The change with this number, if it is buffered."""
         return self._records.get(number)
 

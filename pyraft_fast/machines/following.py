@@ -16,14 +16,14 @@ from functools import partial
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from pyraft_fast.errors import SURELY_NOT
-from pyraft_fast.future import Future, Pending, in_thread
+from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines.commands import Machines, changed_key
-from pyraft_fast.machines.feed import Position, Record, Whole, field_of
+from pyraft_fast.machines.feed import BufferedChange, Position, StateCopy, field_of
 from pyraft_fast.machines.frozen import LazyItems, key_of
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import StoredDict, StoredFields
-from pyraft_fast.worker.waiting import Look
+from pyraft_fast.worker.waiting import PendingRead
 
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")
@@ -31,13 +31,13 @@ AGAIN_SECONDS: Final = 0.1  # before asking for the whole state again
 CHANGES_AT_ONCE: Final = 100  # before a coroutine yields to its event loop
 
 
-class Read(Protocol):
+class ReadFunction(Protocol):
     """Runs a function on the node's current data, between two log entries.
 
     If the function returns `Wait`, it runs again when something changes.
     """
 
-    def __call__(self, name: str, function: Callable[[], Any], /) -> Look: ...
+    def __call__(self, name: str, function: Callable[[], Any], /) -> PendingRead: ...
 
 
 class Change(NamedTuple):
@@ -66,14 +66,14 @@ class Changes:
     """
 
     def __init__(
-        self, machines: Machines, kind: type[Machine], read: Read, since: Position | None,
+        self, machines: Machines, kind: type[Machine], read: ReadFunction, since: Position | None,
         is_lazy: bool = False,
     ) -> None:  # fmt: skip
         self._is_lazy = is_lazy
         self._feed = machines.feed
         self._kind = kind
         self._key = changed_key(kind)
-        self._look = machines.reading(kind, self._feed.whole)
+        self._read_state = machines.reading(kind, self._feed.whole)
         self._read = read
         self.position = since  # of the last change returned
         self._number: int | None = None  # of the next change in the feed
@@ -155,12 +155,12 @@ class Changes:
             elif feed.get(self._number) is None:  # check again: it may just have arrived
                 self._number = None  # it was dropped
 
-    def _is_new(self, record: Record) -> bool:
+    def _is_new(self, record: BufferedChange) -> bool:
         """Whether the reader has yet to see it. Its position may be from a node ahead of ours."""
         at = self.position
         return at is None or (record.entry, record.place) > (at.entry, at.place)
 
-    def _change(self, record: Record) -> Change:
+    def _change(self, record: BufferedChange) -> Change:
         part, name, stored = record.part, record.name, record.stored
         value = None if stored is None else part.form_of(name).fetch(stored)
         self.position = Position(self._feed.cluster(), record.entry, record.place)
@@ -171,17 +171,17 @@ class Changes:
 
     def _whole(self) -> Generator[Future | float, None, Change | None]:
         """Fetch the whole state, or return None if the node cannot serve it now."""
-        look = self._read("changes", self._look)
+        read = self._read("changes", self._read_state)
         try:
-            yield look
+            yield read
         finally:
-            look.leave()
-        if isinstance(look.value, SURELY_NOT) and not self._feed.has_ended:
+            read.leave()
+        if isinstance(read.value, SURELY_NOT) and not self._feed.has_ended:
             yield AGAIN_SECONDS
             return None
-        if isinstance(look.value, SURELY_NOT):
+        if isinstance(read.value, SURELY_NOT):
             return None
-        whole: Whole = look.get(0)
+        whole: StateCopy = read.get(0)
         state = whole.values
         if state is None:
             making = in_thread(partial(state_of, whole, self._is_lazy), "pyraft-state")
@@ -201,7 +201,7 @@ def _wait_for(future: Future) -> None:
             raise
 
 
-def state_of(whole: Whole, is_lazy: bool) -> dict[str, Any]:
+def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
     """The values of all fields of a machine."""
     state: dict[str, Any] = {}
     for frozen in whole.parts:
@@ -220,31 +220,31 @@ def state_of(whole: Whole, is_lazy: bool) -> dict[str, Any]:
     return state
 
 
-class Condition(Pending[T]):
+class Condition(AwaitableCall[T]):
     """The value of a condition once it becomes true. Await it, or call `get`."""
 
-    __slots__ = ("_look", "_seconds")
+    __slots__ = ("_read", "_seconds")
 
-    def __init__(self, look: Look, seconds: float | None) -> None:
-        self._look = look
+    def __init__(self, read: PendingRead, seconds: float | None) -> None:
+        self._read = read
         self._seconds = seconds
 
     def get(self) -> T:
         """Block until the condition holds. Raises TimeoutError."""
         try:
-            return self._take(self._look.get(None))
+            return self._take(self._read.get(None))
         finally:
-            self._look.leave()
+            self._read.leave()
 
     def __await__(self) -> Generator[Any, None, T]:
         try:
-            found = yield from self._look.__await__()
+            found = yield from self._read.__await__()
         finally:
-            self._look.leave()
+            self._read.leave()
         return self._take(found)
 
     def _give_up(self) -> None:
-        self._look.leave()
+        self._read.leave()
 
     def _take(self, found: Any) -> T:
         if found is LATE:
@@ -260,7 +260,7 @@ LATE: Final = _Late()
 
 
 def until(
-    read: Read, machines: Machines, kind: type[M], condition: Callable[[M], T],
+    read: ReadFunction, machines: Machines, kind: type[M], condition: Callable[[M], T],
     seconds: float | None,
 ) -> Condition[T]:  # fmt: skip
     """Evaluate a condition now and after each change to its machine, until it is true."""

@@ -26,7 +26,15 @@ from msgspec import inspect as kinds
 from pyraft_fast._digest import storable
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.limits import MIB
-from pyraft_fast.machines.codecs import DefaultMap, Items, Map, Record, Scalar, Use, codec_of
+from pyraft_fast.machines.codecs import (
+    DefaultMap,
+    ItemsCodec,
+    MapCodec,
+    Purpose,
+    RecordCodec,
+    Scalar,
+    codec_of,
+)
 from pyraft_fast.machines.constraints import check_of
 from pyraft_fast.machines.gaps import gaps_of
 from pyraft_fast.machines.models import is_model
@@ -94,7 +102,7 @@ class Form:
         self.title = _title(kind)
         self.inexact = self if declared in (None, kind) else Form(declared, where)
         parts = list(self.codec.walk(set()))
-        records = [part for part in parts if isinstance(part, Record)]
+        records = [part for part in parts if isinstance(part, RecordCodec)]
         infos = {type(one) for part in parts if isinstance(part, Scalar) for one in part.infos}
         self.is_simple: bool = self.inexact.kind in _SIMPLE
         self.is_fixed: bool = self.inexact is self and not any(part.is_mutable for part in parts)
@@ -103,7 +111,7 @@ class Form:
         self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType})
         self._has_bytes = kinds.BytesType in infos
         self._has_sets = any(
-            isinstance(part, Items) and part.cls in (set, frozenset) for part in parts
+            isinstance(part, ItemsCodec) and part.cls in (set, frozenset) for part in parts
         )
         self._encode = msgspec.msgpack.Encoder(enc_hook=_as_dict).encode
         self._decode: Any = None
@@ -124,7 +132,9 @@ class Form:
             isinstance(part, Scalar) and part.allows(*_BYTES)
             for part in getattr(self.codec, "members", [self.codec])
         )
-        self._has_json_keys = any(isinstance(part, Map) and part.has_json_keys for part in parts)
+        self._has_json_keys = any(
+            isinstance(part, MapCodec) and part.has_json_keys for part in parts
+        )
         is_unusual = self.needs_codec or self._has_json_keys
         self._lifts = is_unusual or any(part.post_init for part in records)
         self._lowers = self._lifts or self._has_sets or kinds.DateTimeType in infos
@@ -151,7 +161,7 @@ class Form:
         lifts = self._lifts and is_exact and (is_typed or self._has_json_keys)
         if lifts or self.needs_codec:
             data = msgspec.json.decode(word) if is_json else word
-            return self.codec.lift(data, Use.ARGUMENT if is_typed else Use.TEXT)
+            return self.codec.lift(data, Purpose.ARGUMENT if is_typed else Purpose.TEXT)
         if is_json:
             return msgspec.json.decode(word, type=self.kind, strict=False)
         return msgspec.convert(word, self.kind, strict=False)
@@ -190,7 +200,7 @@ class Form:
         """
         if type(value) in _SIMPLE or value is None:
             return value
-        return _plain(self.codec.lower(value, Use.ARGUMENT))
+        return _plain(self.codec.lower(value, Purpose.ARGUMENT))
 
     def _builtins(self, value: Any, str_keys: bool) -> Any:
         """Convert to plain data, sorted if the type has sets, whose order varies by process."""
@@ -207,7 +217,9 @@ class Form:
         if not (is_exact or self.needs_codec):
             plain = self._builtins(value, False)  # an error undoes the write, so it must match too
         else:
-            plain = _plain(self.codec.lower(value, Use.ANSWER) if self._lowers_answers else value)
+            plain = _plain(
+                self.codec.lower(value, Purpose.ANSWER) if self._lowers_answers else value
+            )
         return _numbers(plain, is_exact) if self._has_bools else plain
 
     def take(self, answer: Any) -> Any:
@@ -215,7 +227,7 @@ class Form:
         if type(answer) is self.kind and self.is_simple:
             return answer
         if self._lifts:
-            return self.codec.lift(answer, Use.FETCH)
+            return self.codec.lift(answer, Purpose.FETCH)
         return msgspec.convert(answer, self.kind, strict=False)
 
     def received(self, answer: Any) -> Any:
@@ -241,7 +253,7 @@ class Form:
         """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50")."""
         if type(key) is int and self.kind is not int:
             key = msgspec.convert(key, self.kind)
-        data = self.codec.lower(key, Use.KEY)
+        data = self.codec.lower(key, Purpose.KEY)
         return self.name(data, True) if type(data) is float else _text(_plain(data))
 
     def key(self, name: str, is_exact: bool = True) -> Any:
@@ -268,7 +280,7 @@ class Form:
         if not is_exact:
             stored = self._encode(self._builtins(value, True) if self._has_sets else value)
         else:
-            stored = self._encode(self.codec.lower(value, Use.STORE) if self._lowers else value)
+            stored = self._encode(self.codec.lower(value, Purpose.STORE) if self._lowers else value)
         if stored == before:
             return stored
         if len(stored) > ITEM_BYTES_MAX:
@@ -281,7 +293,7 @@ class Form:
         elif self._lowers:
             self._check(stored)
         elif not _equal(self._decode(stored), value):  # a subclass, a NaN, or a set in a list
-            stored = self._encode(self.codec.lower(value, Use.STORE))
+            stored = self._encode(self.codec.lower(value, Purpose.STORE))
         return stored
 
     def completed(self, stored: Any) -> Any:
@@ -300,8 +312,8 @@ class Form:
         except msgspec.ValidationError:
             if not self.gaps.in_stored(stored):
                 return stored
-        value = self.codec.lift(msgspec.msgpack.decode(stored), Use.FETCH)
-        return self._encode(self.codec.lower(value, Use.STORE))
+        value = self.codec.lift(msgspec.msgpack.decode(stored), Purpose.FETCH)
+        return self._encode(self.codec.lower(value, Purpose.STORE))
 
     def _check(self, stored: bytes) -> None:
         """Raise ValidationError unless the bytes can be fetched."""
@@ -312,7 +324,7 @@ class Form:
             except msgspec.ValidationError as error:
                 if "RFC3339" not in str(error):  # msgspec does not know named time zones
                     raise
-        self.codec.lift(msgspec.msgpack.decode(stored), Use.STORE)
+        self.codec.lift(msgspec.msgpack.decode(stored), Purpose.STORE)
 
     def fetch(self, stored: Any, is_exact: bool = True) -> Any:
         """The value that was stored, as a new object."""
@@ -325,7 +337,7 @@ class Form:
                 return self._decode(stored)
             except msgspec.ValidationError:
                 pass  # a named time zone, or a number that a generic class stored as text
-        return self.codec.lift(msgspec.msgpack.decode(stored), Use.FETCH)
+        return self.codec.lift(msgspec.msgpack.decode(stored), Purpose.FETCH)
 
     def fetch_all(self, stored: list[Any]) -> list[Any]:
         """`fetch` for many values."""

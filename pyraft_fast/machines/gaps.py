@@ -14,7 +14,15 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast.machines.codecs import SEQUENCES, Choice, Codec, Items, Map, Record, Row
+from pyraft_fast.machines.codecs import (
+    SEQUENCES,
+    Choice,
+    Codec,
+    ItemsCodec,
+    MapCodec,
+    RecordCodec,
+    TupleCodec,
+)
 
 SHORT_MAP: Final = 0x80  # msgpack begins a map of up to 15 items with this plus their number
 
@@ -27,16 +35,16 @@ class Gaps:
         parts = list(codec.walk(set()))
         self._names: dict[Codec, set[str]] = {
             part: {
-                slot.stored_name
-                for slot, _ in part.fields
-                if (slot.is_generated if is_generated else slot.has_default)
+                field.stored_name
+                for field, _ in part.fields
+                if (field.is_generated if is_generated else field.has_default)
             }
             for part in parts
-            if isinstance(part, Record)
+            if isinstance(part, RecordCodec)
         }
         self._leading = {part for part in parts if any(map(self._names.get, part.walk(set())))}
         self.first_byte = -1  # of stored values that certainly have no gaps
-        if isinstance(codec, Record) and self._leading.isdisjoint(codec.children()):
+        if isinstance(codec, RecordCodec) and self._leading.isdisjoint(codec.children()):
             count = len(codec.fields) + len(codec.tag)
             self.first_byte = SHORT_MAP + count if count < 16 else -1
         # These raise ValidationError for every gap, and for some data that have none.
@@ -71,19 +79,19 @@ class Gaps:
 
     def _found(self, codec: Codec, data: Any) -> bool:
         parts: Iterable[tuple[Codec, Any]] = ()
-        if isinstance(codec, Record):
+        if isinstance(codec, RecordCodec):
             data = codec.by_name(data)
             if not self._names[codec] <= data.keys():
                 return True
-            parts = [(one, data[slot.stored_name]) for slot, one in codec.fields
-                     if one in self._leading and slot.stored_name in data]  # fmt: skip
+            parts = [(one, data[field.stored_name]) for field, one in codec.fields
+                     if one in self._leading and field.stored_name in data]  # fmt: skip
         elif isinstance(codec, Choice):
             parts = [(codec.member(data), data)]
-        elif isinstance(codec, Map) and isinstance(data, dict):
+        elif isinstance(codec, MapCodec) and isinstance(data, dict):
             parts = ((codec.item, one) for one in data.values())
-        elif isinstance(codec, Items) and isinstance(data, SEQUENCES):
+        elif isinstance(codec, ItemsCodec) and isinstance(data, SEQUENCES):
             parts = ((codec.item, one) for one in codec.elements(data))
-        elif isinstance(codec, Row) and isinstance(data, SEQUENCES):
+        elif isinstance(codec, TupleCodec) and isinstance(data, SEQUENCES):
             parts = zip(codec.items, data, strict=False)
         return any(one in self._leading and self._found(one, item) for one, item in parts)
 
@@ -97,20 +105,20 @@ class Gaps:
             return reduce(operator.or_, members) | None
         if codec not in self._leading:
             return Any
-        if isinstance(codec, Items):
+        if isinstance(codec, ItemsCodec):
             return list[self._required(codec.item, outer)]  # type: ignore[misc]
-        if isinstance(codec, Map):
+        if isinstance(codec, MapCodec):
             return dict[Any, self._required(codec.item, outer)]  # type: ignore[misc]
-        if not isinstance(codec, Record) or codec.is_array or codec in outer:
+        if not isinstance(codec, RecordCodec) or codec.is_array or codec in outer:
             raise TypeError
         fields = [
-            (slot, self._required(one, (*outer, codec)))
-            for slot, one in codec.fields
-            if one in self._leading or slot.stored_name in self._names[codec]
+            (field, self._required(one, (*outer, codec)))
+            for field, one in codec.fields
+            if one in self._leading or field.stored_name in self._names[codec]
         ]
         return msgspec.defstruct(
-            "Required", [(slot.name, hint) for slot, hint in fields], gc=False,
-            rename={slot.name: slot.stored_name for slot, _ in fields},
+            "Required", [(field.name, hint) for field, hint in fields], gc=False,
+            rename={field.name: field.stored_name for field, _ in fields},
         )  # fmt: skip
 
 

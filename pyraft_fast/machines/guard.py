@@ -95,7 +95,7 @@ def _watched() -> set[Any]:
 
 
 _FUNCTIONS: Final = _watched()
-_DICE: Final = random.random.__self__  # type: ignore[attr-defined]  # the global generator
+_GLOBAL_RNG: Final = random.random.__self__  # type: ignore[attr-defined]  # the global generator
 _DRAWING: Final = {random.Random.random, random.Random.getrandbits}
 # Watched by code object: reading the environment, and creating an unseeded generator.
 _ENVIRONMENT: Final = {
@@ -193,7 +193,7 @@ def _shown(frame: FrameType) -> str:
     """The dotted name of the library function in a frame, or "" if it is private."""
     name = frame.f_code.co_name
     held = frame.f_locals.get("self")
-    if held is not None and held is not _DICE:
+    if held is not None and held is not _GLOBAL_RNG:
         name = type(held).__name__ + ("" if name == "__init__" else f".{name}")
     home = _module(frame)
     return "" if name.startswith("_") or "._" in name else f"{HOMES.get(home, home)}.{name}"
@@ -304,7 +304,7 @@ if sys.version_info >= (3, 12):
         if not is_watched and not (is_native and function in _DRAWING):
             return _monitoring.DISABLE
         guard = _inside.guard
-        if guard is not None and guard.with_calls and (is_watched or first is _DICE):
+        if guard is not None and guard.with_calls and (is_watched or first is _GLOBAL_RNG):
             name = name_of(function) if is_watched else f"random.{function.__name__}"
             guard.refuse(name, sys._getframe(1))
         return None

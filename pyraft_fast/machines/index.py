@@ -15,7 +15,7 @@ from msgspec import inspect as kinds
 from sortedcontainers import SortedList  # type: ignore[import-untyped]
 
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines.codecs import Codec, Record, Scalar
+from pyraft_fast.machines.codecs import Codec, RecordCodec, Scalar
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.state import StoredDict
 from pyraft_fast.machines.views import STEP_ITEMS, View
@@ -96,8 +96,8 @@ def _types_at(codec: Codec, path: list[str]) -> Iterator[type]:
     """The kinds of values that a dotted path may lead to; AnyType for those without an order."""
     for one in getattr(codec, "members", [codec]):
         if path:
-            for slot, inner in one.fields if isinstance(one, Record) else ():
-                if slot.name == path[0] and not issubclass(one.cls, dict):
+            for field, inner in one.fields if isinstance(one, RecordCodec) else ():
+                if field.name == path[0] and not issubclass(one.cls, dict):
                     yield from _types_at(inner, path[1:])
         elif not isinstance(one, Scalar):
             yield kinds.AnyType
@@ -139,7 +139,7 @@ def _bound(given: Any) -> Entry:
 
 
 def _release(shards: list[dict[str, Entry]], entries: Any) -> bool:
-    """A chore that frees an index in steps."""
+    """A background job that frees an index in steps."""
     del shards[-1:], entries[-STEP_ITEMS:]
     return bool(shards or entries)
 
@@ -155,7 +155,7 @@ class Order(View):
         self._incomplete: set[str] = set()  # items whose entry may hold a generated default
 
     def _clear(self) -> None:
-        self.table.store.chores.add(partial(_release, self._shards, self._sorted))
+        self.table.store.background_jobs.add(partial(_release, self._shards, self._sorted))
         self._sorted, self._shards = SortedList(), [{} for _ in range(SHARDS)]
         self._incomplete = set()
 

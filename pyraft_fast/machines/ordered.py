@@ -17,7 +17,7 @@ from pyraft_fast.machines.machine import Machine
 M = TypeVar("M", bound=Machine)
 
 
-class Ordered:
+class OrderedSender:
     """Sends each call when the one before it is answered. Any thread may use it.
 
     If the cluster fails a call, the calls that are queued behind it are not executed. A command's

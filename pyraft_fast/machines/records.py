@@ -33,7 +33,7 @@ CONSTANT_FACTORIES: Final = (
 )  # fmt: skip
 
 
-class Slot(NamedTuple):
+class RecordField(NamedTuple):
     """One field of a class."""
 
     name: str
@@ -66,47 +66,53 @@ def is_frozen(cls: Any) -> bool:
     return issubclass(cls, tuple) or bool(params and params.frozen)
 
 
-def slots_of(cls: Any) -> Iterator[Slot]:
+def slots_of(cls: Any) -> Iterator[RecordField]:
     """The fields in the order of their declaration."""
     one: Any
     if issubclass(cls, msgspec.Struct):
         for one in msgspec.structs.fields(cls):
             factory = None if one.default_factory is msgspec.NODEFAULT else one.default_factory
             has_default = not one.required and one.default is not msgspec.UNSET
-            yield Slot(one.name, one.encode_name, one.required, None, has_default, varies(factory))
+            yield RecordField(
+                one.name, one.encode_name, one.required, None, has_default, varies(factory)
+            )
     elif issubclass(cls, tuple):
         defaults = getattr(cls, "_field_defaults", ())
         for name in getattr(cls, "_fields", ()):
-            yield Slot(name, name, name not in defaults, None, name in defaults)
+            yield RecordField(name, name, name not in defaults, None, name in defaults)
     elif is_typeddict(cls):
         for name in cls.__annotations__:
-            yield Slot(name, name, name in cls.__required_keys__)
+            yield RecordField(name, name, name in cls.__required_keys__)
     elif hasattr(cls, "__attrs_attrs__"):
         for one in cls.__attrs_attrs__:
             is_required = repr(one.default) == "NOTHING"
-            yield _slot(one.name, is_required, one.default, getattr(one.default, "factory", None))
+            yield _field(one.name, is_required, one.default, getattr(one.default, "factory", None))
     elif models.is_model(cls):
         for name, one in models.fields_of(cls).items():
             is_required = one.is_required()
-            yield Slot(name, name, is_required, None, not is_required, varies(one.default_factory))
+            yield RecordField(
+                name, name, is_required, None, not is_required, varies(one.default_factory)
+            )
     else:
         yield from map(_dataclass_slot, dataclasses.fields(cls))
 
 
-def _dataclass_slot(field: dataclasses.Field[Any]) -> Slot:
+def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
     default: Any = field.default
     if models.is_pydantic(default) and hasattr(default, "is_required"):  # its `Field(...)`
-        slot = _slot(field.name, default.is_required(), default.default, default.default_factory)
-        return slot._replace(is_required=False)  # as schemas have it since level 3
+        record_field = _field(
+            field.name, default.is_required(), default.default, default.default_factory
+        )
+        return record_field._replace(is_required=False)  # as schemas have it since level 3
     factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
-    return _slot(field.name, not factory and default is dataclasses.MISSING, default, factory)
+    return _field(field.name, not factory and default is dataclasses.MISSING, default, factory)
 
 
-def _slot(name: str, is_required: bool, default: Any, factory: Any) -> Slot:
+def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordField:
     if is_required:
-        return Slot(name, name, True)
+        return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
-    return Slot(name, name, False, make, default is not msgspec.UNSET, varies(factory))
+    return RecordField(name, name, False, make, default is not msgspec.UNSET, varies(factory))
 
 
 def varies(factory: Any) -> bool:
@@ -161,7 +167,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any]:
         return partial(_rebuild_struct, cls)
     if issubclass(cls, msgspec.Struct | tuple | dict):
         return lambda fields: cls(**fields)
-    names = {slot.name for slot in slots_of(cls)}
+    names = {record_field.name for record_field in slots_of(cls)}
     return partial(_rebuild, cls, hook if hook and may_assign(cls, hook, names) else None)
 
 

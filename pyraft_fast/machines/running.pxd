@@ -13,7 +13,7 @@ cdef class GapScreen:
     cpdef bint finds(self, words) except -1
 
 
-cdef class Run:
+cdef class CommandRun:
     cdef public Work work
     cdef public object machine
     cdef public str name
@@ -39,6 +39,6 @@ cdef class Run:
     @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cdef call(self, words)
     cpdef write(self, node, words)
-    cpdef look(self, words)
+    cpdef dry_run(self, words)
     @cython.locals(is_migrated=bint)
     cpdef read(self, words, bint is_checked)

@@ -18,7 +18,7 @@ from pyraft_fast.machines.state import Work
 from pyraft_fast.worker.data.agreement import MACHINES
 from pyraft_fast.worker.words import arity_error
 
-LOOK_EVERY: Final = 16  # one read in this many is checked for in-place changes
+CHECK_EVERY: Final = 16  # one read in this many is checked for in-place changes
 
 
 class GapScreen:
@@ -43,7 +43,7 @@ class GapScreen:
             complete(words)
 
 
-class Run:
+class CommandRun:
     """One command of one node's machine.
 
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
@@ -139,14 +139,14 @@ class Run:
         finally:
             work.end()
 
-    def look(self, words: Any) -> Any:
+    def dry_run(self, words: Any) -> Any:
         """The answer of a write that changes nothing, or NotImplemented."""
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             value = self.answer(self.call(words), work.is_exact)
-            return value if work.is_idle() else NotImplemented
+            return value if work.is_noop() else NotImplemented
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
@@ -161,7 +161,7 @@ class Run:
             work.is_write = False
             value = self.answer(self.call(words), work.is_exact)
             self.reads += 1
-            if (is_checked or self.reads % LOOK_EVERY == 0) and not is_migrated:
+            if (is_checked or self.reads % CHECK_EVERY == 0) and not is_migrated:
                 work.settle()
             return value
         except NothingYet as nothing:

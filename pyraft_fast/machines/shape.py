@@ -15,9 +15,9 @@ from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_or
 import msgspec
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines.arguments import Intake, intake_of
+from pyraft_fast.machines.arguments import ArgumentIntake, intake_of
 from pyraft_fast.machines.attributes import ImplicitField, implicit_fields
-from pyraft_fast.machines.codecs import Items, Map, Model, factory_of
+from pyraft_fast.machines.codecs import ItemsCodec, MapCodec, Model, factory_of
 from pyraft_fast.machines.constraints import annotate, check_of
 from pyraft_fast.machines.containers import CounterTable, DefaultTable, LeaseTable
 from pyraft_fast.machines.forms import Form, explained, reading
@@ -34,7 +34,8 @@ logger = logging.getLogger(__name__)
 DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
 NONE: Final = inspect.Parameter.empty  # in place of a default
 VERSION: Final = "@version"  # of the state, among the fields of a machine that states one
-_INSPECTING: Final = threading.RLock()  # `_look` changes the class that another thread would walk
+# `_inspect` changes the class that another thread would walk.
+_INSPECTING: Final = threading.RLock()
 
 
 class Parameter(NamedTuple):
@@ -44,7 +45,7 @@ class Parameter(NamedTuple):
     form: Form
     read: Callable[..., Any]
     is_needed: bool
-    intake: Intake | None  # if its arguments need more than `read`
+    intake: ArgumentIntake | None  # if its arguments need more than `read`
 
 
 class Method(NamedTuple):
@@ -116,7 +117,7 @@ class Method(NamedTuple):
         return [self.name, *(form.plain(arg) for form, arg in zip(forms, args, strict=False))]
 
 
-class Step(NamedTuple):
+class FieldMigration(NamedTuple):
     """How the values of one field are migrated; see `converts`."""
 
     source: str
@@ -134,7 +135,7 @@ class Shape(NamedTuple):
     methods: Mapping[str, Method]  # by the name in the class
     inexact_defaults: dict[str, Any]  # as they are stored below agreement level 3
     indexes: Mapping[str, Index[Any]]
-    steps: Mapping[str, Step]  # by the field that they fill
+    steps: Mapping[str, FieldMigration]  # by the field that they fill
     table_classes: Mapping[str, Callable[..., StoredDict]]
     empties: frozenset[str]  # fields whose default is not declared, but an empty collection
     implicit: dict[str, Form]  # fields without an annotation, which schemas leave out
@@ -187,12 +188,12 @@ def shape_of(kind: type[Machine]) -> Shape:
     known = kind.__dict__.get("_shape")
     if known is None:
         with _INSPECTING:
-            known = kind.__dict__.get("_shape") or _look(kind)
+            known = kind.__dict__.get("_shape") or _inspect(kind)
             kind._shape = known  # type: ignore[attr-defined]
     return known
 
 
-def _look(kind: type[Machine]) -> Shape:
+def _inspect(kind: type[Machine]) -> Shape:
     tables: dict[str, tuple[Form, Form]] = {}
     fields = {VERSION: Form(int, kind.__name__)} if kind.machine_version else {}
     defaults: dict[str, Any] = {}
@@ -220,7 +221,7 @@ def _look(kind: type[Machine]) -> Shape:
             continue
         form = Form(bind(hint, kind, name), where, hint, bind(annotated[name], kind, name))
         fields[name] = form
-        if default is NONE and isinstance(form.codec, Items | Map):
+        if default is NONE and isinstance(form.codec, ItemsCodec | MapCodec):
             empties.add(name)
             defaults[name] = form.keep(factory_of(form.codec)())
         elif default is not NONE:
@@ -283,9 +284,9 @@ def _table_class(where: str, origin: Any, default: Any, values: Form) -> Callabl
     return partial(DefaultTable, factory=factory)
 
 
-def _steps(kind: type[Machine], fields: set[str]) -> dict[str, Step]:
+def _steps(kind: type[Machine], fields: set[str]) -> dict[str, FieldMigration]:
     """The converters of this very class: inherited ones belong to an earlier migration."""
-    steps: dict[str, Step] = {}
+    steps: dict[str, FieldMigration] = {}
     used = [*kind.machine_drops]
     for name, one in vars(kind).items():
         if not isinstance(one, Converter):
@@ -299,7 +300,9 @@ def _steps(kind: type[Machine], fields: set[str]) -> dict[str, Step]:
             raise ConfigError(f"{where} must convert a field, and have a name that no field has")
         if len(parameters) != 1 or parameters[0] not in hints:
             raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
-        steps[one.field] = Step(one.source, Form(hints[parameters[0]], where), one.function)
+        steps[one.field] = FieldMigration(
+            one.source, Form(hints[parameters[0]], where), one.function
+        )
         used += {one.field, one.source}
     for name in used:
         if used.count(name) > 1:

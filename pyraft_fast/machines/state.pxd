@@ -34,7 +34,7 @@ cdef class Work:
     @cython.locals(part=Part)
     cpdef bint settle(self) except -1
     @cython.locals(part=Part)
-    cpdef bint is_idle(self) except -1
+    cpdef bint is_noop(self) except -1
     @cython.locals(part=Part)
     cpdef commit(self)
 

@@ -48,7 +48,7 @@ class Work:
     def __init__(self, store: Store) -> None:
         self.store = store  # database 0 of the node
         self.databases = store.databases
-        self.notes = store.notes
+        self.notes = store.tracker
         self._exact_level, self._complete_level = MACHINES_LEVEL, COMPLETE_LEVEL  # as C integers
         self.outcome = store.outcome
         self.command = ""
@@ -96,7 +96,7 @@ class Work:
                 has_news = True
         return has_news
 
-    def is_idle(self) -> bool:
+    def is_noop(self) -> bool:
         """Whether the command changed nothing. Raises CommandError."""
         if not self.settle():
             return True
@@ -116,7 +116,7 @@ class Work:
             self.is_early = False
         for part in self.parts:
             if part.changes or part.deadlines:
-                if databases.is_noting:
+                if databases.is_digesting:
                     databases.change(part.title, self.command, part.put)
                 else:
                     part.put(part.store)

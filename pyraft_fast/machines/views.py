@@ -49,7 +49,7 @@ class View:
             self._is_started = True
             if self.table.data:
                 self._cursor, self._hashes = 0, HashOrder()
-                self.table.store.chores.add(self._step)
+                self.table.store.background_jobs.add(self._step)
 
     def _step(self) -> bool:
         data = self.table.data
@@ -77,7 +77,7 @@ class View:
             raise NeedsServingThread
         self.start()
         table, left = self.table, len(self.table.data) * (END - self._cursor) // END
-        if left > READ_ITEMS_MAX and not table.work.is_write and table.store.chores.wake:
+        if left > READ_ITEMS_MAX and not table.work.is_write and table.store.background_jobs.wake:
             raise TryAgain(
                 f"this node is still indexing {table.title}: about {left:,} items are left"
             )

@@ -30,31 +30,31 @@ LINE_BYTES_MAX: Final = KIB
 ARGUMENT_BYTES_MAX: Final = 512 * MIB  # Redis' own limit
 
 
-class Parts(NamedTuple):
+class AofFiles(NamedTuple):
     """The files to load, in order."""
 
     paths: list[Path]
     is_aof: bool
 
 
-def find_parts(name: str) -> Parts:
+def find_parts(name: str) -> AofFiles:
     """Given a folder, a manifest or any part of an AOF, list all its parts.
 
     Any other file is returned alone. Raises StorageError if parts are missing or ambiguous.
     """
     path = _choose(Path(name)) if Path(name).is_dir() else Path(name)
     if path.name.removesuffix(".gz").endswith(".manifest"):
-        return Parts(_read_manifest(path), True)
+        return AofFiles(_read_manifest(path), True)
     part = PART.fullmatch(path.name)
     if part is None or not path.exists():
-        return Parts([path], False)
+        return AofFiles([path], False)
     manifest = _plain_or_gzipped(path.with_name(f"{part[1]}.manifest"))
     if not manifest.exists():
-        return Parts(_siblings(path, part[1]), True)
+        return AofFiles(_siblings(path, part[1]), True)
     paths = _read_manifest(manifest)
     if path.name.removesuffix(".gz") not in [one.name.removesuffix(".gz") for one in paths]:
         raise StorageError(f"{path} is not a current part of {manifest}; import the manifest")
-    return Parts(paths, True)
+    return AofFiles(paths, True)
 
 
 def _choose(folder: Path) -> Path:

@@ -18,7 +18,7 @@ from typing import Final, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import ConfigError, RaftException, StorageError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.limits import MIB
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
@@ -28,8 +28,8 @@ from pyraft_fast.moving.connecting import (
 )
 from pyraft_fast.moving.inputs import unpacked
 from pyraft_fast.moving.outages import Outages
-from pyraft_fast.moving.progress import Progress, size_of
-from pyraft_fast.sharding.backups import Parts
+from pyraft_fast.moving.progress import ProgressLine, size_of
+from pyraft_fast.sharding.backups import BackupParts
 from pyraft_fast.storage.disk import OS_DISK, failed
 from pyraft_fast.storage.names import TEMPORARY
 from pyraft_fast.storage.snapshot import Meta, verify_snapshot
@@ -68,7 +68,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
-    options, progress = client_options(args), Progress(err)
+    options, progress = client_options(args), ProgressLine(err)
     connect = partial(Client, args.address, **options)
     client = connect()
 
@@ -88,12 +88,12 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
             sys.stdout.buffer.flush()
         else:
             meta = write_file(args.file, pieces)
-            progress.say(f"{args.file}: {shown(args.file, meta)}")
+            progress.print_line(f"{args.file}: {shown(args.file, meta)}")
     return 0
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast backup",
         description=DESCRIPTION,
         epilog=EPILOG,
@@ -109,7 +109,7 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def fetch(client: Client, progress: Progress, title: str = "") -> Iterator[bytes]:
+def fetch(client: Client, progress: ProgressLine, title: str = "") -> Iterator[bytes]:
     """Start a backup and yield its bytes in pieces. Raises RaftException.
 
     It includes every write acknowledged so far, because a client starts each connection with a
@@ -136,11 +136,11 @@ def fetch(client: Client, progress: Progress, title: str = "") -> Iterator[bytes
 
 
 def fetch_groups(
-    connect: Callable[..., Client], groups: list[int], progress: Progress, beside: str | None
+    connect: Callable[..., Client], groups: list[int], progress: ProgressLine, beside: str | None
 ) -> Iterator[bytes]:
     """Like `fetch`, for several groups. Temporary files go into the folder `beside`."""
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-", dir=beside) as folder:
-        parts, paths, whole = Parts(), [], os.path.join(folder, "whole")
+        parts, paths, whole = BackupParts(), [], os.path.join(folder, "whole")
         for turn in range(ROUNDS_MAX):
             for group in groups:
                 paths.append(os.path.join(folder, f"{turn}.{group}"))

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import NoPerm, ReplyError
-from pyraft_fast.moving.source import Source
+from pyraft_fast.moving.source import ImportSource
 
 NEVER: Final = 0
 PERSISTENT, GONE = -1, -2  # replies of PTTL and PEXPIRETIME
@@ -22,7 +22,7 @@ SKEW_MS_MAX: Final = 1000  # between source and cluster, before the user is warn
 class Deadlines:
     """Reads the deadlines of one source."""
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: ImportSource) -> None:
         self._source = source
         self._has_expiretime = True  # Redis 7.0 added it
 
@@ -55,7 +55,7 @@ class Deadlines:
         return [ends[key] for key in keys]
 
 
-def clock_warning(source: Source, cluster: Client) -> str:
+def clock_warning(source: ImportSource, cluster: Client) -> str:
     """Return a warning if the two clocks clearly disagree, or else ""."""
     try:
         before = _time_ms(cluster.command("TIME"))

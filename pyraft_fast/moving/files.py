@@ -14,10 +14,10 @@ from pyraft_fast.limits import MIB
 from pyraft_fast.moving import aof
 from pyraft_fast.moving.inputs import TOP_BYTES, read_top, unpacked
 from pyraft_fast.moving.scratch import Scratch
-from pyraft_fast.moving.target import Target
-from pyraft_fast.rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, Library, read_file
+from pyraft_fast.moving.target import ImportTarget
+from pyraft_fast.rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, RdbLibrary, read_file
 from pyraft_fast.rdb.payload import dump_libraries
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.sharding.backups import refuse_part
 from pyraft_fast.storage import snapshot
 from pyraft_fast.worker.acl.users import STORE as USERS
@@ -35,7 +35,7 @@ Show = Callable[[str, int, int], None]
 Warn = Callable[[str], None]
 
 
-def copy_file(name: str, target: Target, show: Show, warn: Warn) -> None:
+def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     """Import a file or folder, reporting progress to `show(step, done, total)`.
 
     Raises StorageError, before anything is written, if the input is unreadable or damaged.
@@ -62,10 +62,10 @@ def copy_file(name: str, target: Target, show: Show, warn: Warn) -> None:
         target.refuse(0, "(increments)", reason)
 
 
-def _send(entries: Iterable[Entry], target: Target) -> None:
+def _send(entries: Iterable[Entry], target: ImportTarget) -> None:
     libraries = []
     for entry in entries:
-        if isinstance(entry, Library):
+        if isinstance(entry, RdbLibrary):
             libraries.append(raw(entry.code))
         elif entry.trouble:
             target.refuse(entry.database, entry.name, entry.trouble)
@@ -82,7 +82,7 @@ def _counted(items: Iterable[Any], total: int, show: Show) -> Iterator[Any]:
         yield item
 
 
-def _copy_rdb(name: str, path: str, target: Target, show: Show, warn: Warn) -> None:
+def _copy_rdb(name: str, path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     with open(path, "rb") as file:
         entries = _read_rdb(name, file, "checking", show)
         databases = {entry.database for entry in entries if isinstance(entry, Key)}
@@ -100,7 +100,7 @@ def _read_rdb(name: str, file: BinaryIO, step: str, show: Show) -> Iterator[Entr
     """Yield all entries, then verify the checksum and leave `file` positioned after it."""
     size = file.seek(0, os.SEEK_END)
     file.seek(0)
-    reader = Reader(b"", file.read)
+    reader = RdbReader(b"", file.read)
     try:
         for entry in read_file(reader):
             show(step, reader.place, size)
@@ -117,7 +117,7 @@ def _read_rdb(name: str, file: BinaryIO, step: str, show: Show) -> Iterator[Entr
         raise DamagedFile(f"{name} is damaged or truncated: its checksum is wrong")
 
 
-def _copy_aof(files: dict[str, str], target: Target, show: Show, warn: Warn) -> None:
+def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: Warn) -> None:
     scratch = Scratch()
     for number, (name, path) in enumerate(files.items(), 1):
         size, scratch.database = os.path.getsize(path), 0
@@ -137,7 +137,7 @@ def _copy_aof(files: dict[str, str], target: Target, show: Show, warn: Warn) -> 
     _send(_counted(scratch.entries(), scratch.store.databases.count_keys(), show), target)
 
 
-def _copy_backup(path: str, target: Target, show: Show) -> None:
+def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
     """Import keys, scripts and functions. Only `restore` brings back users and machines."""
     meta = snapshot.verify_snapshot(path)
     shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0

@@ -10,7 +10,7 @@ from types import FrameType
 from typing import Final, TextIO
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
     add_client_flags,
@@ -22,14 +22,14 @@ from pyraft_fast.moving.connecting import (
 from pyraft_fast.moving.deadlines import clock_warning
 from pyraft_fast.moving.files import copy_file
 from pyraft_fast.moving.outages import Outages
-from pyraft_fast.moving.progress import Progress
-from pyraft_fast.moving.rounds import Copier, Count, Others
-from pyraft_fast.moving.source import PASSWORD_VARIABLE, Source, is_url, read_url
-from pyraft_fast.moving.target import Target
+from pyraft_fast.moving.progress import ProgressLine
+from pyraft_fast.moving.rounds import Copier, Count, UncopiedKeys
+from pyraft_fast.moving.source import PASSWORD_VARIABLE, ImportSource, is_url, read_url
+from pyraft_fast.moving.target import ImportTarget
 
 REFUSALS_SHOWN: Final = 1000
 PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took longer
-LOOK_SECONDS: Final = 0.05
+POLL_SECONDS: Final = 0.05
 DELETE_DELAY_SECONDS: Final = 5  # time to press Ctrl-C before --delete removes anything
 EXAMPLES_SHOWN: Final = 3
 DESCRIPTION: Final = """\
@@ -58,8 +58,8 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     if not is_url(args.source) and (args.follow or args.delete):
         raise ConfigError("--follow and --delete need a running server as the source, not a file")
     options = client_options(args)
-    target = Target(read_cluster(args.to), options)
-    progress = Progress(err)
+    target = ImportTarget(read_cluster(args.to), options)
+    progress = ProgressLine(err)
 
     def warn(text: str) -> None:
         progress.clear()
@@ -69,7 +69,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         if is_url(args.source):
             named = read_url(args.source)
             password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
-            with Source(named._replace(password=password)) as source:
+            with ImportSource(named._replace(password=password)) as source:
                 if warning := clock_warning(source, target.client(0)):
                     warn(warning)
                 removed = _copy_server(source, target, args, progress, warn)
@@ -83,7 +83,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast import",
         description=DESCRIPTION,
         epilog=EPILOG,
@@ -130,29 +130,29 @@ class Switch:
         """Sleep for `seconds`, or until Ctrl-C."""
         until = time.monotonic() + seconds
         while not self.is_asked and time.monotonic() < until:
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
 
 
 def _copy_server(
-    source: Source,
-    target: Target,
+    source: ImportSource,
+    target: ImportTarget,
     args: argparse.Namespace,
-    progress: Progress,
+    progress: ProgressLine,
     warn: Callable[[str], None],
 ) -> int:
     """Copy a running server, and return the number of keys removed."""
 
-    def looked(done: int, total: int) -> None:
+    def on_progress(done: int, total: int) -> None:
         progress.show(f"{done:,} of {total:,} keys", done, total)
 
-    copier = Copier(source, target, looked)
+    copier = Copier(source, target, on_progress)
     removed = _round(copier, progress)[0].removed
     if args.delete:
         removed += _remove_others(copier.find_others(), target, progress, warn)
     if not args.follow:
         return removed
     switch = Switch()
-    progress.say("Press Ctrl-C when nothing writes to the source any more.")
+    progress.print_line("Press Ctrl-C when nothing writes to the source any more.")
     seconds = PAUSE_SECONDS
     is_last = False
     while not is_last:
@@ -164,7 +164,7 @@ def _copy_server(
 
 
 def _remove_others(
-    others: Others, target: Target, progress: Progress, warn: Callable[[str], None]
+    others: UncopiedKeys, target: ImportTarget, progress: ProgressLine, warn: Callable[[str], None]
 ) -> int:
     """Say which keys `--delete` is about to remove, remove them, and return their number."""
     if others.unknown:
@@ -174,7 +174,7 @@ def _remove_others(
     examples = ", ".join(f"{key!r:.60}" for _, key in others.absent[:EXAMPLES_SHOWN])
     warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
     if progress.is_watched:
-        progress.say(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
+        progress.print_line(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
         time.sleep(DELETE_DELAY_SECONDS)
     for database, key in others.absent:
         target.send(database, ["DEL", key])
@@ -182,18 +182,18 @@ def _remove_others(
     return len(others.absent)
 
 
-def _round(copier: Copier, progress: Progress) -> tuple[Count, float]:
+def _round(copier: Copier, progress: ProgressLine) -> tuple[Count, float]:
     began = time.monotonic()
     count = copier.round()
     seconds = time.monotonic() - began
-    progress.say(
+    progress.print_line(
         f"{time.strftime('%H:%M:%S')}  {count.keys:,} keys checked, {count.sent:,} written, "
         f"{count.removed:,} removed in {seconds:.1f} s"
     )
     return count, seconds
 
 
-def _report(target: Target, out: TextIO) -> int:
+def _report(target: ImportTarget, out: TextIO) -> int:
     """List what could not be imported, and return the exit status."""
     refusals = list(target.refusals.items())
     if not refusals:

@@ -10,7 +10,7 @@ from typing import Any, Final
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
 
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 ANSWER_SECONDS: Final = 2.0
 
 
@@ -35,7 +35,7 @@ class Outages:
 
     def _watch(self) -> None:
         asked = [0, 1]  # any group can tell, unless it is down itself
-        while not self._is_over.wait(LOOK_SECONDS):
+        while not self._is_over.wait(POLL_SECONDS):
             with contextlib.suppress(RaftException):
                 asked.append(asked.pop(0))
                 options = {**self._options, "group": asked[-1], "timeout": ANSWER_SECONDS}

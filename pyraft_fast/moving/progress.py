@@ -11,7 +11,7 @@ CLEAR: Final = "\r\x1b[K"
 UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 
 
-class Progress:
+class ProgressLine:
     """Redraws the line at most every SHOW_SECONDS."""
 
     def __init__(self, err: TextIO | None) -> None:
@@ -19,7 +19,7 @@ class Progress:
         self._next = 0.0
         self._is_shown = False
 
-    def __enter__(self) -> Progress:
+    def __enter__(self) -> ProgressLine:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -43,7 +43,7 @@ class Progress:
         self._err.flush()
         self._is_shown = True
 
-    def say(self, text: str) -> None:
+    def print_line(self, text: str) -> None:
         """Print a permanent line on the terminal."""
         if self._err is not None:
             self.clear()

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, TextIO
 
 from pyraft_fast.client.threads import Client
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.moving.connecting import (
     ADDRESS_HELP,
@@ -21,7 +21,7 @@ from pyraft_fast.moving.connecting import (
     explained,
 )
 from pyraft_fast.moving.outages import Outages
-from pyraft_fast.moving.progress import Progress
+from pyraft_fast.moving.progress import ProgressLine
 from pyraft_fast.sharding.slots import Slots
 from pyraft_fast.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
 
@@ -60,7 +60,7 @@ def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
-    options, progress = client_options(args), Progress(sys.stderr)
+    options, progress = client_options(args), ProgressLine(sys.stderr)
 
     def warn(text: str) -> None:
         progress.clear()
@@ -101,7 +101,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(prog="pyraft-fast rebalance", description=DESCRIPTION, allow_abbrev=False)
+    parser = FlagParser(prog="pyraft-fast rebalance", description=DESCRIPTION, allow_abbrev=False)
     parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
         "--remove", type=int, action="append", default=[], metavar="GROUP",
@@ -116,7 +116,7 @@ def _describe(client: Client) -> Any:
     return next(group for group in client.command("RAFT.GROUPS") if group["is_mine"])
 
 
-def _show(progress: Progress, title: str, done: int, total: int, move: dict[str, Any]) -> None:
+def _show(progress: ProgressLine, title: str, done: int, total: int, move: dict[str, Any]) -> None:
     seconds = max(0, int(time.time()) - move["create_time"])
     trouble = f" (before: {move['message']:.60})" if move["message"] else ""
     progress.show(f"{title}: {move['state']}, {seconds} s{trouble}", done, total)

@@ -16,7 +16,7 @@ from typing import Final, TextIO
 
 from pyraft_fast.address import check_nid
 from pyraft_fast.errors import StartError, StorageError
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.moving.inputs import read_top, unpacked
 from pyraft_fast.rdb.files import NAMES
 from pyraft_fast.serving.process.restoring import has_log, restore
@@ -65,7 +65,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast restore",
         description=DESCRIPTION,
         epilog=EPILOG,

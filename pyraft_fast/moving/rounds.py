@@ -16,8 +16,8 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.errors import CommandError, ReplyError
 from pyraft_fast.limits import MIB
 from pyraft_fast.moving.deadlines import GONE, Deadlines
-from pyraft_fast.moving.source import Source
-from pyraft_fast.moving.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, Target
+from pyraft_fast.moving.source import ImportSource
+from pyraft_fast.moving.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, ImportTarget
 from pyraft_fast.rdb.payload import CHECK_BYTES, FOOTER_BYTES, restore_libraries, seal
 
 ASKED_MAX: Final = 500  # keys per pipeline
@@ -34,14 +34,14 @@ class Count(NamedTuple):
     removed: int
 
 
-class Others(NamedTuple):
+class UncopiedKeys(NamedTuple):
     """The cluster's keys that a round did not copy."""
 
     absent: list[tuple[int, str]]  # the database and name of each key that the source lacks
     unknown: int  # how many belong to other masters, or are hidden from the source's user
 
 
-class Seen:
+class SentKeys:
     """The checksums and deadlines of one database's keys, as last sent."""
 
     __slots__ = ("checks", "ends")
@@ -54,7 +54,7 @@ class Seen:
         """Remove and return a key's checksum and deadline, or (None, 0) if it is unknown."""
         return self.checks.pop(key, None), self.ends.pop(key, 0) if self.ends else 0
 
-    def note(self, key: str, check: int, end_ms: int) -> None:
+    def record(self, key: str, check: int, end_ms: int) -> None:
         """Record a key. `end_ms` is 0 if it has no deadline."""
         self.checks[key] = check
         if end_ms:
@@ -62,17 +62,19 @@ class Seen:
 
 
 class Copier:
-    """Runs the rounds, and reports progress to `looked(done, total)`.
+    """Runs the rounds, and reports progress to `on_progress(done, total)`.
 
     It keeps about 200 bytes per key from one round to the next.
     """
 
-    def __init__(self, source: Source, target: Target, looked: Callable[[int, int], None]) -> None:
+    def __init__(
+        self, source: ImportSource, target: ImportTarget, on_progress: Callable[[int, int], None]
+    ) -> None:
         self._source = source
         self._deadlines = Deadlines(source)
         self._target = target
-        self._looked = looked
-        self._seen: dict[int, Seen] = {}  # by database
+        self._on_progress = on_progress
+        self._seen: dict[int, SentKeys] = {}  # by database
         self._selected = 0
         self._functions = b""
         self._libraries: set[str] = set()  # their names
@@ -87,14 +89,14 @@ class Copier:
         self._sent = 0
         for database in sorted({*databases, *self._seen}):
             self._select(database)
-            before, now = self._seen.get(database, Seen()), Seen()
+            before, now = self._seen.get(database, SentKeys()), SentKeys()
             for keys in self._keys():
                 fresh = [key for key in keys if key not in now.checks]  # SCAN can repeat keys
                 while fresh:
                     some, fresh = fresh[: self._asked], fresh[self._asked :]
                     self._copy(database, some, before, now)
                     done += len(some)
-                    self._looked(done, total)
+                    self._on_progress(done, total)
             removed += self._remove_vanished(database, before, now)
             self._seen[database] = now
         self._copy_functions()
@@ -106,7 +108,7 @@ class Copier:
             self._source.ask("SELECT", database)
             self._selected = database
 
-    def _remove_vanished(self, database: int, before: Seen, now: Seen) -> int:
+    def _remove_vanished(self, database: int, before: SentKeys, now: SentKeys) -> int:
         """Remove the keys that are left in `before` and were deleted. Returns how many."""
         removed = 0
         for key, answer in self._exist(list(before.checks)):
@@ -114,7 +116,7 @@ class Copier:
                 self._target.send(database, ["DEL", key])
                 removed += 1
             elif not _is_elsewhere(answer):
-                now.note(key, before.checks[key], before.ends.get(key, 0))  # ask again next time
+                now.record(key, before.checks[key], before.ends.get(key, 0))  # ask again next time
                 if isinstance(answer, ReplyError):
                     self._target.refuse(database, key, f"the source answers {answer}")
         return removed
@@ -126,7 +128,7 @@ class Copier:
             answers = list(self._source.ask_all([["EXISTS", key] for key in some]))
             yield from zip(some, answers, strict=True)
 
-    def find_others(self) -> Others:
+    def find_others(self) -> UncopiedKeys:
         """Find the cluster's keys that the source does not have. Call it after a round.
 
         Raises CommandError if the source was empty, which is usually a mistake.
@@ -144,15 +146,15 @@ class Copier:
                     if answer == 0:
                         absent.append((database, key))
                     unknown += isinstance(answer, ReplyError)
-        return Others(list(dict.fromkeys(absent)), unknown)
+        return UncopiedKeys(list(dict.fromkeys(absent)), unknown)
 
     def _databases(self) -> dict[int, int]:
         """Return the key count of each database to copy."""
         found = {}
         for line in self._source.ask("INFO", "keyspace").decode().splitlines():
-            name, _, facts = line.partition(":keys=")
-            if facts and name.startswith("db"):
-                found[int(name[2:])] = int(facts.partition(",")[0])
+            name, _, fields = line.partition(":keys=")
+            if fields and name.startswith("db"):
+                found[int(name[2:])] = int(fields.partition(",")[0])
         only = self._source.database
         return found if only is None else {only: found.get(only, 0)}
 
@@ -164,7 +166,7 @@ class Copier:
             if cursor == b"0":
                 return
 
-    def _copy(self, database: int, keys: list[str], before: Seen, now: Seen) -> None:
+    def _copy(self, database: int, keys: list[str], before: SentKeys, now: SentKeys) -> None:
         """Send the keys that have changed, and record all that still exist."""
         ends = self._deadlines.read(keys)
         payloads = list(self._source.ask_all([["DUMP", key] for key in keys]))
@@ -177,11 +179,11 @@ class Copier:
                 continue
             if payload is None or end_ms == GONE:  # deleted or expired since SCAN
                 if old is not None:
-                    before.note(key, old, 0)
+                    before.record(key, old, 0)
                 continue
             nbytes += len(payload)
             check = int.from_bytes(payload[-CHECK_BYTES:], "little")
-            now.note(key, check, end_ms)
+            now.record(key, check, end_ms)
             has_value = old == check and (database, key) not in target.refusals
             if has_value and end_ms == old_end_ms:
                 continue

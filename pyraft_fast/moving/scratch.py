@@ -15,12 +15,12 @@ from pyraft_fast._routing import slot_of
 from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import DATABASES_MAX
 from pyraft_fast.moving.rewriting import emptied_slots, rewrite
-from pyraft_fast.rdb.files import Entry, Key, Library
+from pyraft_fast.rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast.rdb.values import STRING
 from pyraft_fast.worker.commands.dumping import frozen, rdb_entries
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from pyraft_fast.worker.data.databases import inside
-from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.data.dice import SeededRandom
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.types import TreeNode
@@ -44,7 +44,7 @@ class Scratch:
         self.store = Store()
         self.store.agree(Agreement(level=LEVEL))
         self.store.databases.count = DATABASES_MAX
-        self.random = Dice(0)
+        self.random = SeededRandom(0)
         self.worker = RedisWorker()
         self.database = 0
         self._now_ms = time.time_ns() // 1_000_000
@@ -52,7 +52,7 @@ class Scratch:
 
     def load(self, entry: Entry) -> None:
         """Add a key or library from the AOF's base."""
-        if isinstance(entry, Library):
+        if isinstance(entry, RdbLibrary):
             self.run(["function", "load", "replace", entry.code])
             return
         store = self.store.databases.enter(entry.database)

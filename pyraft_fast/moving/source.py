@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from pyraft_fast._resp import ReplyParser, encode_command
-from pyraft_fast.client.addresses import Named, read_members
+from pyraft_fast.client.addresses import ParsedAddresses, read_members
 from pyraft_fast.client.line import secured
 from pyraft_fast.errors import ConfigError, ProtocolError, ReplyError, StorageError
 
@@ -22,7 +22,7 @@ def is_url(text: str) -> bool:
     return "://" in text
 
 
-def read_url(text: str) -> Named:
+def read_url(text: str) -> ParsedAddresses:
     """Parse a server's address and credentials. Raises ConfigError."""
     scheme, _, rest = text.partition("://")
     if scheme.lower() not in SCHEMES:
@@ -33,13 +33,13 @@ def read_url(text: str) -> Named:
     return named
 
 
-class Source:
+class ImportSource:
     """Sends commands to the source. Methods raise StorageError if the connection fails.
 
     `database` is None if all databases are to be copied.
     """
 
-    def __init__(self, named: Named) -> None:
+    def __init__(self, named: ParsedAddresses) -> None:
         self.place = named.members[0]
         self.database = named.database
         self._parser = ReplyParser(bulk_bytes_max=REPLY_BYTES_MAX)
@@ -57,7 +57,7 @@ class Source:
                 line.close()
                 raise ReplyError(f"{self.place} rejected the user name or password")
 
-    def __enter__(self) -> Source:
+    def __enter__(self) -> ImportSource:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -38,7 +38,7 @@ BUILD_ATTEMPTS: Final = 3
 SCAN_COUNT: Final = 1000
 
 
-class Target:
+class ImportTarget:
     """Collects keys and sends them in batches. `options` are passed to `Client`."""
 
     def __init__(self, members: str, options: dict[str, Any]) -> None:
@@ -51,7 +51,7 @@ class Target:
         self.refusals: dict[tuple[int, str], str] = {}  # reasons, by database and key
         self.taken = 0
 
-    def __enter__(self) -> Target:
+    def __enter__(self) -> ImportTarget:
         return self
 
     def __exit__(self, *_: object) -> None:

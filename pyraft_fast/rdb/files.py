@@ -17,7 +17,7 @@ from pyraft_fast._rdb import crc64, encode_elements
 from pyraft_fast.errors import BadPayload
 from pyraft_fast.rdb.payload import CHECK_BYTES as CHECK_BYTES
 from pyraft_fast.rdb.payload import FUNCTION, KEY_METADATA, VERSION, VERSIONS
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.rdb.values import Value, read_template, read_value, skip_key_metadata, skip_module
 from pyraft_fast.rdb.writing import length, write_value
 
@@ -38,16 +38,16 @@ class Key(NamedTuple):
     trouble: str
 
 
-class Library(NamedTuple):
+class RdbLibrary(NamedTuple):
     """A library of functions."""
 
     code: str
 
 
-Entry: TypeAlias = Key | Library
+Entry: TypeAlias = Key | RdbLibrary
 
 
-def read_file(reader: Reader) -> Iterator[Entry]:
+def read_file(reader: RdbReader) -> Iterator[Entry]:
     """Yield a file's entries. Raises BadPayload if it is damaged or too new."""
     head = reader.take(HEAD_BYTES)
     _check_head(head)
@@ -61,7 +61,7 @@ def read_file(reader: Reader) -> Iterator[Entry]:
         elif mark == END_SECONDS:
             end_ms = reader.number(4) * 1000
         elif mark == FUNCTION:
-            yield Library(reader.text())
+            yield RdbLibrary(reader.text())
         elif mark == TEMPLATE:
             read_template(reader)
         elif mark == KEY_METADATA and head.startswith(b"REDIS"):  # Valkey uses it otherwise
@@ -88,7 +88,7 @@ def _body(entries: Iterable[Entry]) -> Iterator[bytes]:
     yield b"REDIS%04d" % VERSION
     database = None
     for entry in entries:
-        if isinstance(entry, Library):
+        if isinstance(entry, RdbLibrary):
             yield bytes((FUNCTION,)) + encode_elements([entry.code])
             continue
         if entry.database != database:
@@ -110,7 +110,7 @@ def _check_head(head: bytes) -> None:
         raise BadPayload(f"RDB version {int(digits)} is not supported")
 
 
-def _skip(reader: Reader, mark: int) -> None:
+def _skip(reader: RdbReader, mark: int) -> None:
     """Skip the operands of an opcode that we have no use for."""
     if mark == ABOUT:
         reader.blob()

@@ -16,7 +16,7 @@ from typing import Final
 from pyraft_fast._rdb import crc64
 from pyraft_fast.errors import BadPayload, CommandError
 from pyraft_fast.limits import LIBRARIES_BYTES_MAX
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.rdb.values import Value, read_value, skip_key_metadata
 from pyraft_fast.rdb.writing import length, write_value
 
@@ -43,7 +43,7 @@ def restore_value(data: bytes, shift_ms: int = 0) -> Value:
     Raises BadPayload if it is malformed. Raises CommandError if the version or checksum is wrong,
     or if the value is not supported.
     """
-    reader = Reader(_opened(data))
+    reader = RdbReader(_opened(data))
     form = reader.byte()
     if form == KEY_METADATA:
         skip_key_metadata(reader)
@@ -67,8 +67,8 @@ def restore_libraries(data: bytes, accepts_newer: bool = False) -> list[bytes]:
         raise CommandError(f"the payload has more than {2 * LIBRARIES_BYTES_MAX:,} bytes")
     if not accepts_newer and version_of(data) in NEWER_VERSIONS:
         raise CommandError(WRONG_FOOTER)
-    reader = Reader(_opened(data))
-    reader.room_bytes = LIBRARIES_BYTES_MAX
+    reader = RdbReader(_opened(data))
+    reader.budget_bytes = LIBRARIES_BYTES_MAX
     codes = []
     try:
         while not reader.is_over:

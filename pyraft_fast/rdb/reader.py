@@ -21,7 +21,7 @@ PIECE_BYTES: Final = MIB  # read from a file at a time
 More = Callable[[int], bytes]
 
 
-class Reader:
+class RdbReader:
     """Reads consecutive values from `data`, then from whatever `more` supplies.
 
     A valid but unsupported value, such as an overlong string, is skipped, and `trouble` gives the
@@ -35,7 +35,7 @@ class Reader:
         self._before = 0  # the file offset of `_data`
         self.templates: dict[str, list[str]] = {}  # field names that hashes share, by template id
         self.trouble = ""
-        self.room_bytes = VALUE_BYTES_MAX  # the remaining budget for this value's strings
+        self.budget_bytes = VALUE_BYTES_MAX  # the remaining budget for this value's strings
 
     @property
     def place(self) -> int:
@@ -50,9 +50,9 @@ class Reader:
     def begin(self) -> None:
         """Start a new value."""
         self.trouble = ""
-        self.room_bytes = VALUE_BYTES_MAX
+        self.budget_bytes = VALUE_BYTES_MAX
 
-    def note(self, trouble: str) -> None:
+    def mark_unsupported(self, trouble: str) -> None:
         """Mark the current value as unsupported. The first reason is kept."""
         self.trouble = self.trouble or trouble
 
@@ -113,13 +113,13 @@ class Reader:
         first = self.byte()
         if first < 0xC0:
             size = self._length_of(first)
-            return self.take(size) if self._has_room(size) else self._passed(size)
+            return self.take(size) if self._has_space(size) else self._passed(size)
         if first < 0xC3:
             return b"%d" % self.number(1 << (first - 0xC0))
         if first > 0xC3:
             raise BadPayload("a string has an unknown encoding")
         size, whole = self.length(), self.length()
-        if not self._has_room(max(size, whole)):
+        if not self._has_space(max(size, whole)):
             return self._passed(size)
         try:
             return unpack(self.take(size), whole)
@@ -136,12 +136,14 @@ class Reader:
                 return data[at + 1 : end].decode("utf-8", "surrogateescape")
         return self.blob().decode("utf-8", "surrogateescape")
 
-    def _has_room(self, size: int) -> bool:
+    def _has_space(self, size: int) -> bool:
         if size > BULK_BYTES_MAX:
-            self.note(f"it has a string of {size:,} bytes; {BULK_BYTES_MAX:,} are allowed")
-        self.room_bytes -= size
-        if self.room_bytes < 0:
-            self.note(f"it has more than {VALUE_BYTES_MAX:,} bytes")
+            self.mark_unsupported(
+                f"it has a string of {size:,} bytes; {BULK_BYTES_MAX:,} are allowed"
+            )
+        self.budget_bytes -= size
+        if self.budget_bytes < 0:
+            self.mark_unsupported(f"it has more than {VALUE_BYTES_MAX:,} bytes")
         return not self.trouble
 
     def _passed(self, size: int) -> bytes:

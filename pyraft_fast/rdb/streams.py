@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import BadPayload
 from pyraft_fast.rdb.packed import listpack
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 
 DELETED, SAME_FIELDS = 1, 2  # flags of an entry
 SEQUENCE_MAX: Final = 2**64 - 1
@@ -37,21 +37,21 @@ def _id(data: bytes) -> tuple[int, int]:
     return ms, sequence
 
 
-def _read_count(reader: Reader) -> int:
+def _read_count(reader: RdbReader) -> int:
     count = reader.length()
     if count > COUNT_MAX:
         raise BadPayload("a stream has a counter that is out of range")
     return count
 
 
-def _read_time(reader: Reader, shift_ms: int) -> int:
+def _read_time(reader: RdbReader, shift_ms: int) -> int:
     ms = reader.number(8)
     if not -TIME_MS_MAX < ms < TIME_MS_MAX:
         raise BadPayload("a stream has a time that is out of range")
     return ms - shift_ms
 
 
-def read_stream(reader: Reader, version: int, shift_ms: int) -> list[Any]:
+def read_stream(reader: RdbReader, version: int, shift_ms: int) -> list[Any]:
     """Read a stream, converting its times to the log's clock. Raises BadPayload."""
     blocks: list[list[Any]] = []
     for _ in range(reader.length()):
@@ -72,11 +72,11 @@ def read_stream(reader: Reader, version: int, shift_ms: int) -> list[Any]:
         _skip_producers(reader)
     if not reader.trouble and size != sum(map(count_entries, blocks)):
         raise BadPayload("a stream has the wrong length")
-    room, room_bytes = _room(blocks[-1]) if blocks else (0, 0)
-    return [[*last, *deleted, added, room, room_bytes, 0], groups, *blocks]
+    free_entries, free_bytes = _free_space(blocks[-1]) if blocks else (0, 0)
+    return [[*last, *deleted, added, free_entries, free_bytes, 0], groups, *blocks]
 
 
-def _skip_producers(reader: Reader) -> None:
+def _skip_producers(reader: RdbReader) -> None:
     """Skip the recent message ids by which XADD IDMP (Redis 8.6) recognises duplicates."""
     _ = reader.length(), reader.length()  # how long and how many ids are kept
     for _producer in range(reader.length()):
@@ -107,14 +107,14 @@ def count_entries(block: list[Any]) -> int:
     return count
 
 
-def _room(block: list[Any]) -> tuple[int, int]:
+def _free_space(block: list[Any]) -> tuple[int, int]:
     """Return how many more entries and bytes fit in the last block."""
     entries = entries_of(block)
     nbytes = sum(
         ENTRY_BYTES + sum(WORD_BYTES + len(word) for word in entry[1:]) for entry in entries
     )
-    room, room_bytes = BLOCK_ENTRIES - len(entries), BLOCK_BYTES - nbytes
-    return (room, room_bytes) if room > 0 and room_bytes > 0 else (0, 0)
+    free_entries, free_bytes = BLOCK_ENTRIES - len(entries), BLOCK_BYTES - nbytes
+    return (free_entries, free_bytes) if free_entries > 0 and free_bytes > 0 else (0, 0)
 
 
 def _read_block(first: bytes, parts: list[str]) -> list[Any]:
@@ -149,7 +149,7 @@ def _read_block(first: bytes, parts: list[str]) -> list[Any]:
     return block
 
 
-def _read_group(reader: Reader, version: int, shift_ms: int) -> list[Any]:
+def _read_group(reader: RdbReader, version: int, shift_ms: int) -> list[Any]:
     name = reader.text()
     last = reader.length(), reader.length()
     read = reader.length() if version >= 2 else SEQUENCE_MAX
@@ -180,7 +180,7 @@ def _read_group(reader: Reader, version: int, shift_ms: int) -> list[Any]:
 
 
 def _read_pending(
-    reader: Reader, given: dict[tuple[int, int], tuple[int, int]], consumer: int
+    reader: RdbReader, given: dict[tuple[int, int], tuple[int, int]], consumer: int
 ) -> list[list[int]]:
     """Read one consumer's pending ids, and move their time and count out of `given`."""
     found = []

@@ -8,7 +8,7 @@ from typing import Any, Final
 from pyraft_fast.errors import BadPayload
 from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.packed import intset, listpack, ziplist, zipmap
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.rdb.streams import read_stream
 
 STRING: Final = "string"
@@ -25,7 +25,7 @@ EXPIRING_FORMS: Final = (22, 24, 25)  # hashes that have fields with deadlines
 Value = tuple[str, Any]  # its type, as TYPE names it, and its plain form
 
 
-def read_value(reader: Reader, form: int, shift_ms: int = 0) -> Value:
+def read_value(reader: RdbReader, form: int, shift_ms: int = 0) -> Value:
     """Read the value that follows the type byte `form`.
 
     `shift_ms` is how far the wall clock is ahead of the log's clock, which streams use. An
@@ -43,32 +43,32 @@ def read_value(reader: Reader, form: int, shift_ms: int = 0) -> Value:
     elif kind in (SET, SORTED_SET, HASH):
         plain = _unlike(reader, kind, plain)
     if not plain and kind != STRING:
-        reader.note("it is empty")
+        reader.mark_unsupported("it is empty")
     return kind, plain
 
 
-def _unlike(reader: Reader, kind: str, flat: list[Any]) -> Any:
+def _unlike(reader: RdbReader, kind: str, flat: list[Any]) -> Any:
     """Check for duplicate members or fields, and turn a hash into a dict."""
     members = flat if kind == SET else flat[::2]
     together = dict(zip(members, flat if kind == SET else flat[1::2], strict=True))
     if len(together) != len(members):
-        reader.note("it has a member twice")
+        reader.mark_unsupported("it has a member twice")
     return together if kind == HASH else flat
 
 
-def _text(reader: Reader) -> str:
+def _text(reader: RdbReader) -> str:
     return reader.text()
 
 
-def _texts(reader: Reader) -> list[str]:
+def _texts(reader: RdbReader) -> list[str]:
     return [reader.text() for _ in range(reader.length())]
 
 
-def _pairs(reader: Reader) -> list[str]:
+def _pairs(reader: RdbReader) -> list[str]:
     return [reader.text() for _ in range(2 * reader.length())]
 
 
-def _scored(reader: Reader, score: Callable[[Reader], float]) -> list[Any]:
+def _scored(reader: RdbReader, score: Callable[[RdbReader], float]) -> list[Any]:
     flat: list[Any] = []
     for _ in range(reader.length()):
         member = reader.text()
@@ -82,7 +82,7 @@ def _sound(score: float) -> float:
     return score
 
 
-def _shown_score(reader: Reader) -> float:
+def _shown_score(reader: RdbReader) -> float:
     """Read a score stored as text. Three special lengths stand for NaN, inf and -inf."""
     size = reader.byte()
     if size >= 0xFD:
@@ -97,14 +97,14 @@ def _number(text: str) -> float:
         raise BadPayload("a score is not a number") from None
 
 
-def _nodes(reader: Reader) -> list[str]:
+def _nodes(reader: RdbReader) -> list[str]:
     found: list[str] = []
     for _ in range(reader.length()):
         found += ziplist(reader.blob())
     return found
 
 
-def _marked_nodes(reader: Reader) -> list[str]:
+def _marked_nodes(reader: RdbReader) -> list[str]:
     found: list[str] = []
     for _ in range(reader.length()):
         kind = reader.length()
@@ -129,14 +129,14 @@ def _packed_scores(flat: list[str]) -> list[Any]:
     return mixed
 
 
-def _with_deadlines(reader: Reader, flat: list[Any]) -> Any:
+def _with_deadlines(reader: RdbReader, flat: list[Any]) -> Any:
     """Make a hash of fields, values and deadlines, where None stands for no deadline."""
     fields = _unlike(reader, HASH, [part for at, part in enumerate(flat) if at % 3 < 2])
     ends_ms = {flat[at - 2]: flat[at] for at in range(2, len(flat), 3) if flat[at] is not None}
     return ExpiringFields(fields.items(), ends_ms) if ends_ms else fields
 
 
-def _hash_of_valkey(reader: Reader) -> list[Any]:
+def _hash_of_valkey(reader: RdbReader) -> list[Any]:
     """Read each field with its value and deadline (-1 for none)."""
     flat: list[Any] = []
     for _ in range(reader.length()):
@@ -146,7 +146,7 @@ def _hash_of_valkey(reader: Reader) -> list[Any]:
     return flat
 
 
-def _ending_hash(reader: Reader) -> list[Any]:
+def _ending_hash(reader: RdbReader) -> list[Any]:
     """Read the earliest deadline, then each field's distance from it plus 1, name and value."""
     first_ms = reader.number(8)
     flat: list[Any] = []
@@ -156,7 +156,7 @@ def _ending_hash(reader: Reader) -> list[Any]:
     return flat
 
 
-def _packed_ending_hash(reader: Reader) -> list[Any]:
+def _packed_ending_hash(reader: RdbReader) -> list[Any]:
     """Read the earliest deadline, then a listpack of field, value and deadline (0 for none)."""
     reader.take(8)
     flat: list[Any] = listpack(reader.blob())
@@ -169,23 +169,23 @@ def _packed_ending_hash(reader: Reader) -> list[Any]:
     return flat
 
 
-def _inline_fields(reader: Reader) -> list[str]:
+def _inline_fields(reader: RdbReader) -> list[str]:
     """Read the field names of a template hash in a DUMP payload."""
     return _texts(reader) if reader.length() else listpack(reader.blob())
 
 
-def _template(reader: Reader, number: str) -> list[str]:
+def _template(reader: RdbReader, number: str) -> list[str]:
     if number not in reader.templates:
         raise BadPayload("a hash refers to an unknown template")
     return reader.templates[number]
 
 
-def _template_hash(reader: Reader, fields: list[str]) -> list[str]:
+def _template_hash(reader: RdbReader, fields: list[str]) -> list[str]:
     """Read one value for each field of a template."""
     return [word for field in fields for word in (field, reader.text())]
 
 
-def _packed_template_hash(reader: Reader, fields: list[str] | None) -> list[str]:
+def _packed_template_hash(reader: RdbReader, fields: list[str] | None) -> list[str]:
     """Read a listpack with a template id and the values. Without `fields`, look up that id."""
     parts = listpack(reader.blob())
     if not parts:
@@ -196,15 +196,15 @@ def _packed_template_hash(reader: Reader, fields: list[str] | None) -> list[str]
     return [word for at, name in enumerate(names) for word in (name, parts[at + 1])]
 
 
-def read_template(reader: Reader) -> None:
+def read_template(reader: RdbReader) -> None:
     """Read a hash template, which later keys in the file refer to."""
     number = str(reader.length())
     reader.templates[number] = _texts(reader)
 
 
-def _array(reader: Reader) -> str:
+def _array(reader: RdbReader) -> str:
     """Skip an array: a count, an optional cursor, then each element's index, tag and value."""
-    reader.note("it is an array, a type that is not supported")
+    reader.mark_unsupported("it is an array, a type that is not supported")
     count = reader.length()
     if reader.length():
         reader.length()
@@ -217,26 +217,26 @@ def _array(reader: Reader) -> str:
     return ""
 
 
-def _module(reader: Reader) -> str:
+def _module(reader: RdbReader) -> str:
     skip_module(reader)
-    reader.note(MODULE)
+    reader.mark_unsupported(MODULE)
     return ""
 
 
-def skip_module(reader: Reader) -> None:
+def skip_module(reader: RdbReader) -> None:
     """Skip a module's data: its id, then a sequence of self-describing parts."""
     reader.length()
     _skip_module_parts(reader)
 
 
-def skip_key_metadata(reader: Reader) -> None:
+def skip_key_metadata(reader: RdbReader) -> None:
     """Skip the metadata that modules have attached to the next key."""
     for _ in range(reader.length()):
         reader.take(4)
         _skip_module_parts(reader)
 
 
-def _skip_module_parts(reader: Reader) -> None:
+def _skip_module_parts(reader: RdbReader) -> None:
     while part := reader.length():
         if part in (1, 2):
             reader.length()
@@ -249,13 +249,13 @@ def _skip_module_parts(reader: Reader) -> None:
 
 
 _STREAMS: Final = {15: 1, 19: 2, 21: 3, 26: 4, 27: 5}  # stream version by type byte
-_FORMS: Final[dict[int, tuple[str, Callable[[Reader], Any]]]] = {
+_FORMS: Final[dict[int, tuple[str, Callable[[RdbReader], Any]]]] = {
     0: (STRING, _text),
     1: (LIST, _texts),
     2: (SET, _texts),
     3: (SORTED_SET, lambda reader: _scored(reader, _shown_score)),
     4: (HASH, _pairs),
-    5: (SORTED_SET, lambda reader: _scored(reader, Reader.double)),
+    5: (SORTED_SET, lambda reader: _scored(reader, RdbReader.double)),
     7: (STRING, _module),
     9: (HASH, lambda reader: zipmap(reader.blob())),
     10: (LIST, lambda reader: ziplist(reader.blob())),

@@ -1,20 +1,20 @@
-"""The connection between the owner and a guest: lists in msgpack, each after its length.
+"""The connection between the owner and a client: lists in msgpack, each after its length.
 
-From a guest:
+From a client:
 
     submit ID PREFIX WORDS OFFSET     run a command; WORDS are packed, and PREFIX goes before them
     catch_up ID                       answer once the node has every acknowledged write
-    sync ID                           the same for the guest's copy of the machines
+    sync ID                           the same for the client's copy of the machines
     interest ID PAUSED ABANDONED      the caller has stopped waiting, or is back
     resign                            stop the node, and never take it over again
 
 From the owner:
 
     answer ID KIND VALUE              see `answer_frame`
-    status FACTS                      the node's role and members
+    status INFO                        the node's role and members
     begin, items, history, loaded     a new copy of the machines; see `journal`
     updates CLOCK UPDATES             changes to that copy
-    leaving                           the node is about to stop, so that a guest can take over
+    leaving                           the node is about to stop, so that a client can take over
     ended STATUS REASON               the node has failed or was shut down, and stays down
 """
 
@@ -80,8 +80,8 @@ class Channel(asyncio.Protocol):
         self.loop = asyncio.get_running_loop()
         self._input = bytearray()
         self._output: list[bytes] = []  # written at the end of this turn
-        self.has_room = asyncio.Event()  # the other end keeps up with our output
-        self.has_room.set()
+        self.has_space = asyncio.Event()  # the other end keeps up with our output
+        self.has_space.set()
 
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
@@ -89,13 +89,13 @@ class Channel(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         self.transport, self.fd = None, -1
-        self.has_room.set()
+        self.has_space.set()
 
     def pause_writing(self) -> None:
-        self.has_room.clear()
+        self.has_space.clear()
 
     def resume_writing(self) -> None:
-        self.has_room.set()
+        self.has_space.set()
 
     def data_received(self, data: bytes) -> None:
         pending = self._input

@@ -11,7 +11,7 @@ FORKED_WITHOUT_EXEC: Final = 0x40  # PF_FORKNOEXEC of Linux
 RELOADER_VARIABLES: Final = ("WERKZEUG_RUN_MAIN", "RUN_MAIN")  # of Flask and of Django
 
 
-class Process(NamedTuple):
+class ProcessInfo(NamedTuple):
     """What /proc says about a process."""
 
     parent: int
@@ -20,10 +20,10 @@ class Process(NamedTuple):
     command: bytes
 
 
-def _look_up(pid: int) -> Process:
+def _look_up(pid: int) -> ProcessInfo:
     fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     command = Path(f"/proc/{pid}/cmdline").read_bytes()
-    return Process(int(fields[1]), int(fields[3]), int(fields[6]), command)
+    return ProcessInfo(int(fields[1]), int(fields[3]), int(fields[6]), command)
 
 
 def reloader_pid() -> int:

@@ -1,6 +1,6 @@
-"""Sends the owner's machines to the guests that follow them: first a copy, then every change.
+"""Sends the owner's machines to the clients that follow them: first a copy, then every change.
 
-Values travel as they are stored, so the owner decodes nothing. A guest gets a new copy after
+Values travel as they are stored, so the owner decodes nothing. A client gets a new copy after
 anything but a plain change, such as a snapshot or a migration, or if it falls too far behind.
 """
 
@@ -61,18 +61,18 @@ class Journal:
     # In the serving thread
 
     def changed(self, part: Part) -> None:
-        """See `feed.Listener`."""
+        """See `feed.FeedListener`."""
         ends = part.ends
         names = {*part.changes, *part.deadlines} if ends or part.deadlines else ()
         deadlines = {name: ends.get(name) for name in names}
         self._add(part, dict(part.changes), deadlines, [*part.removed])
 
     def expired(self, part: Part, name: str) -> None:
-        """See `feed.Listener`."""
+        """See `feed.FeedListener`."""
         self._add(part, {name: None}, {}, [])
 
     def replaced(self) -> None:
-        """See `feed.Listener`."""
+        """See `feed.FeedListener`."""
         self._updates = []
         soon(self._loop, self._send, None)
 
@@ -135,7 +135,7 @@ class Journal:
 
 
 class Follower:
-    """What is still to be sent to one guest. Owner's loop only."""
+    """What is still to be sent to one client. Owner's loop only."""
 
     def __init__(self, journal: Journal, channel: Channel) -> None:
         self._journal = journal
@@ -150,7 +150,7 @@ class Follower:
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
-        """The guest is gone."""
+        """The client is gone."""
         self._journal.followers.discard(self)
         self._task.cancel()
 
@@ -160,7 +160,7 @@ class Follower:
         self._copy, self._is_current = copy, True
 
     def add(self, updates: bytes | None) -> None:
-        """Queue updates, or None if the guest needs a new copy."""
+        """Queue updates, or None if the client needs a new copy."""
         if updates is None or self._updates_bytes > FEED_BYTES_MAX:
             self._is_current, self._updates, self._updates_bytes = False, [], 0
         elif self._is_current:
@@ -169,7 +169,7 @@ class Follower:
         self._news.set()
 
     def sync(self, number: int) -> None:
-        """Answer a request once the guest has everything that was acknowledged before it."""
+        """Answer a request once the client has everything that was acknowledged before it."""
 
         def queue(done: Future) -> None:
             if isinstance(done.value, BaseException):
@@ -178,8 +178,8 @@ class Follower:
                 self._syncs.append(number)
                 self._news.set()
 
-        look = self._journal.engine.read_here("sync", self._journal.flush)
-        look.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
+        pending = self._journal.engine.read_here("sync", self._journal.flush)
+        pending.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
 
     async def _run(self) -> None:
         while True:
@@ -196,8 +196,8 @@ class Follower:
             for data in copy:
                 self._channel.send(data)
                 await asyncio.sleep(0)  # answers to commands go out in between
-                await self._channel.has_room.wait()
+                await self._channel.has_space.wait()
             for data in (*updates, *(answer_frame(number, error) for number in syncs)):
                 self._channel.send(data)
-            await self._channel.has_room.wait()
+            await self._channel.has_space.wait()
             await (self._news.wait() if error is None else asyncio.sleep(AGAIN_SECONDS))

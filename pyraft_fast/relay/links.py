@@ -1,4 +1,4 @@
-"""A guest's two ways to the node: through the owner, or directly once it has taken over.
+"""A client's two ways to the node: through the owner, or directly once it has taken over.
 
 Methods return errors instead of raising them. Relay loop only.
 """
@@ -68,27 +68,27 @@ class LocalLink:
         self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
     ) -> Any:
         """See `Link`."""
-        look = self._engine.read_here(name, function)
+        pending = self._engine.read_here(name, function)
         try:
-            return await value_of(look)
+            return await value_of(pending)
         finally:
-            look.leave()
+            pending.leave()
 
 
-class Request(Future):
+class OwnerRequest(Future):
     """The owner's answer. Any thread may pause or abandon it, and the owner is told."""
 
-    __slots__ = ("tell",)
+    __slots__ = ("notify",)
 
-    tell: Callable[[], object]
+    notify: Callable[[], object]
 
     def abandon(self) -> None:
         """See `Future`."""
         super().abandon()
-        self.tell()
+        self.notify()
 
     def _pause_changed(self) -> None:
-        self.tell()
+        self.notify()
 
 
 class OwnerLink(Channel):
@@ -104,7 +104,7 @@ class OwnerLink(Channel):
         self.on_updates = mirror.update
         self._mirror = mirror
         self._numbers = count()
-        self._requests: dict[int, Request] = {}
+        self._requests: dict[int, OwnerRequest] = {}
         self._ended: tuple[int, str] | None = None
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -127,8 +127,8 @@ class OwnerLink(Channel):
         self._ended = status, reason
 
     def _ask(self, name: str, *fields: Any) -> Future:
-        request, number = Request((name,)), next(self._numbers)
-        request.tell = lambda: soon(self.loop, self._tell, number)
+        request, number = OwnerRequest((name,)), next(self._numbers)
+        request.notify = lambda: soon(self.loop, self._notify, number)
         if self.transport is None:
             request.set(TryAgain("the process with the node has ended; nothing was executed"))
         else:
@@ -136,7 +136,7 @@ class OwnerLink(Channel):
             self._requests[number] = request
         return request
 
-    def _tell(self, number: int) -> None:
+    def _notify(self, number: int) -> None:
         with contextlib.suppress(KeyError):  # it has been answered
             request = self._requests[number]
             self.send(frame("interest", number, request.is_paused, request.is_abandoned))

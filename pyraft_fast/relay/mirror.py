@@ -1,6 +1,6 @@
-"""A guest's copy of the machines, on which `node.until` and `node.changes` run as on a node.
+"""A client's copy of the machines, on which `node.until` and `node.changes` run as on a node.
 
-It uses the stores and the feed of the guest's own node, which is not running. Relay loop only.
+It uses the stores and the feed of the client's own node, which is not running. Relay loop only.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.feed import Record
+from pyraft_fast.machines.feed import BufferedChange
 from pyraft_fast.machines.state import Part
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.worker.data.agreement import read_agreement
@@ -39,7 +39,8 @@ class Mirror:
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()
             lineage.work.end()  # we may have been forked in the middle of a command
-        store.agreed = store.chores.wake = None  # they belong to a node that has run here before
+        # They belong to a node that has run here before.
+        store.agreed = store.background_jobs.wake = None
         store.clear()
         store.agree(read_agreement(agreement))
         store.version, store.now_ms, self._history = version, now_ms, []
@@ -65,7 +66,7 @@ class Mirror:
                 parts.update({part.title: part for part in own})
         rows, self._history = self._history, []
         records = [
-            Record(entry, place, parts[title], name, stored)
+            BufferedChange(entry, place, parts[title], name, stored)
             for entry, place, title, name, stored in rows
             if title in parts
         ]

@@ -1,4 +1,4 @@
-"""The owner's side: runs the commands of its guests as if they were the program's own."""
+"""The owner's side: runs the commands of its clients as if they were the program's own."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from pyraft_fast.relay.rendezvous import GREETING, PROTOCOL, peer_of
 from pyraft_fast.serving.clients.accepting import ClientPort
 
 STATUS_SECONDS: Final = 0.2
-CLOSE_SECONDS_MAX: Final = 0.5  # for guests to read their last answers
-FACTS: Final = (
+CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
+INFO_FIELDS: Final = (
     "index", "leader_addr", "leader_nid", "members", "process_id", "snapshot_index", "state",
     "term",
 )  # fmt: skip
 
 
 class Owner:
-    """Serves guests from now on. Relay loop only. `resign` stops the node in this process."""
+    """Serves clients from now on. Relay loop only. `resign` stops the node in this process."""
 
     def __init__(
         self, journal: Journal, listener: socket.socket, server_pid: int, resign: Callable[[], None]
@@ -33,53 +33,53 @@ class Owner:
         self.engine = journal.engine
         self.greeting = GREETING.pack(PROTOCOL, server_pid)
         self.resign = resign
-        self.guests: set[Guest] = set()
+        self.clients: set[ClientChannel] = set()
         self.is_leaving = False
-        self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: Guest(self))
+        self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
 
     def report(self) -> None:
-        """Send the node's status now, and regularly as long as there are guests."""
+        """Send the node's status now, and regularly as long as there are clients."""
         if self._timer is not None:
             self._timer.cancel()
-        if self.guests:
-            facts = self.engine.facts()
-            status = {name: facts[name] for name in FACTS if name in facts}
+        if self.clients:
+            info = self.engine.info()
+            status = {name: info[name] for name in INFO_FIELDS if name in info}
             level = self.journal.store.level
             data = frame("status", {**status, "role": self.engine.role, "level": level})
-            for guest in self.guests:
-                if guest.has_room.is_set():
-                    guest.send(data)
+            for client in self.clients:
+                if client.has_space.is_set():
+                    client.send(data)
             self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
 
     def leave(self) -> None:
-        """Tell the guests that the errors from now on are worth a retry with the next owner."""
+        """Tell the clients that the errors from now on are worth a retry with the next owner."""
         self.is_leaving = True
-        for guest in self.guests:
-            guest.send(frame("leaving"))
+        for client in self.clients:
+            client.send(frame("leaving"))
 
     async def close(self, ended: tuple[int, str] | None) -> None:
-        """Disconnect the guests. With `ended`, an exit status and its reason, they stop too."""
+        """Disconnect the clients. With `ended`, an exit status and its reason, they stop too."""
         self._port.stop_accepting()
-        for guest in self.guests:
+        for client in self.clients:
             if ended is not None:
-                guest.send(frame("ended", *ended))
-            guest.flush()
-            guest.transport.close()
+                client.send(frame("ended", *ended))
+            client.flush()
+            client.transport.close()
         loop = asyncio.get_running_loop()
         until = loop.time() + CLOSE_SECONDS_MAX
-        while self.guests and loop.time() < until:
+        while self.clients and loop.time() < until:
             await asyncio.sleep(0.005)
         self._port.close()
 
 
-class Guest(Channel):
-    """The connection to one guest."""
+class ClientChannel(Channel):
+    """The connection to one client."""
 
     def __init__(self, owner: Owner) -> None:
         super().__init__()
         self._owner = owner
-        self._calls: dict[int, GuestCall] = {}
+        self._calls: dict[int, ClientCall] = {}
         self._follower: Follower | None = None
 
     def connection_made(self, transport: Any) -> None:
@@ -88,14 +88,14 @@ class Guest(Channel):
             transport.abort()
             return
         transport.write(self._owner.greeting)
-        self._owner.guests.add(self)
+        self._owner.clients.add(self)
         self._owner.report()
         if self._owner.is_leaving:
             self.send(frame("leaving"))
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
-        self._owner.guests.discard(self)
+        self._owner.clients.discard(self)
         for call in self._calls.values():
             call.abandon()
         if self._follower is not None:
@@ -121,7 +121,7 @@ class Guest(Channel):
 
     def _begin(self, number: int, future: Future) -> None:
         future.add_done_callback(lambda _: soon(self.loop, self._answer, number, future.value))
-        self._calls[number] = GuestCall()
+        self._calls[number] = ClientCall()
         self._calls[number].depend_on(future)
 
     def _answer(self, number: int, value: Any) -> None:
@@ -129,13 +129,13 @@ class Guest(Channel):
         self.send(answer_frame(number, value))
 
 
-class GuestCall(Future):
-    """Stands for a caller in a guest. It passes on whether that caller is still waiting."""
+class ClientCall(Future):
+    """Stands for a caller in a client. It passes on whether that caller is still waiting."""
 
     __slots__ = ()
 
     def take_interest(self, is_paused: bool, is_abandoned: bool) -> None:
-        """Do to the command what the guest has done to its future."""
+        """Do to the command what the client has done to its future."""
         if is_abandoned:
             self.abandon()
         elif is_paused != self.is_paused:

@@ -1,7 +1,7 @@
-"""Stands in for the engine in a guest, and carries its calls over a change of owner.
+"""Stands in for the engine in a client, and carries its calls over a change of owner.
 
 A write is wrapped in RAFT.ONCE, so it can be sent again if the owner ends before it answers. While
-the owner stays the same, a guest gets the errors that the owner itself would get.
+the owner stays the same, a client gets the errors that the owner itself would get.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from pyraft_fast._entry import packb
 from pyraft_fast.client.retrying import answer_of
-from pyraft_fast.client.rules import ENDED_AT_ONCE, Session
+from pyraft_fast.client.rules import ENDED_AT_ONCE, ClientSession
 from pyraft_fast.errors import SURELY_NOT, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import CALLS_MAX
@@ -28,8 +28,8 @@ from pyraft_fast.relay.links import Link, OwnerLink, value_of
 from pyraft_fast.relay.mirror import Mirror
 from pyraft_fast.serving.clients.calls import too_many_calls
 from pyraft_fast.serving.host import Host
-from pyraft_fast.worker.commands.once import CARRIED, END, NAME
-from pyraft_fast.worker.waiting import Look, Wait
+from pyraft_fast.worker.commands.once import END, NAME, WRAPPED_AT
+from pyraft_fast.worker.waiting import PendingRead, Wait
 
 TAKEOVER_SECONDS_MAX: Final = 8.0  # that a call waits for a node; less than `Answer.get` does
 AGAIN_SECONDS: Final = 0.05
@@ -39,7 +39,7 @@ FAREWELL_SECONDS_MAX: Final = 0.5
 NOT_RUNNING: Final = "the node is not running; the command was not executed"
 
 
-class Relayed(Future):
+class RelayedReply(Future):
     """The answer to a command. `news` is set in `loop` when it is paused, resumed or abandoned."""
 
     __slots__ = ("loop", "news")
@@ -65,7 +65,10 @@ class Relayed(Future):
 
 
 class Proxy:
-    """Implements `engine.Remote`. Those methods are for any thread, and the rest for `loop`."""
+    """Implements `engine.RemoteEngine`.
+
+    Those methods are for any thread, and the rest for `loop`.
+    """
 
     def __init__(self, host: Host, machines: Machines, loop: asyncio.AbstractEventLoop) -> None:
         self.status: dict[str, Any] = {}  # as the owner last reported it
@@ -84,13 +87,13 @@ class Proxy:
         self._tasks: dict[Future, asyncio.Task[None] | None] = {}
         self._ahead_ms = 0.0  # of the cluster's clock, compared with ours
         self._names = (f"{token}.{at}" for token in [secrets.token_urlsafe(12)] for at in count())
-        self._sessions: list[Session] = []  # idle ones
+        self._sessions: list[ClientSession] = []  # idle ones
 
     # From any thread
 
     def submit(self, words: Sequence[Any], offset: int) -> Future:
         """See `Engine.submit`."""
-        answer = Relayed(words, offset)
+        answer = RelayedReply(words, offset)
         answer.loop, answer.news = self._loop, asyncio.Event()
         try:
             packed = packb(words)
@@ -111,17 +114,17 @@ class Proxy:
         self._begin(answer, ask)
         return answer
 
-    def read(self, name: str, function: Callable[[], Any]) -> Look:
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
         """See `Engine.read`."""
-        look = Look(name)
+        pending = PendingRead(name)
         self._is_following = True
-        self._begin(look, partial(self._read, look, name, function, time.monotonic()))
+        self._begin(pending, partial(self._read, pending, name, function, time.monotonic()))
 
         def leave() -> None:
-            soon(self._loop, look.set, None)
+            soon(self._loop, pending.set, None)
 
-        look.parked(leave)
-        return look
+        pending.parked(leave)
+        return pending
 
     def cluster(self) -> int:
         """The cluster's id, or 0 until the mirror is loaded. Asking starts the mirror."""
@@ -154,18 +157,18 @@ class Proxy:
                 task.cancel()
 
         self._tasks[answer] = self._loop.create_task(run())
-        if isinstance(answer, Look):  # a command with a callback could not be paused
+        if isinstance(answer, PendingRead):  # a command with a callback could not be paused
             answer.add_done_callback(end)
 
-    async def _command(self, answer: Relayed, words: bytes) -> Any:
+    async def _command(self, answer: RelayedReply, words: bytes) -> Any:
         offset, name = answer.worker_offset, answer.cmd[0] if answer.cmd else ""
         is_once = not offset and str(name).lower() in (NAME, END)
         row = self._row(offset, name)
-        inner = self._row(0, answer.cmd[CARRIED]) if is_once and answer.cmd[CARRIED:] else row
+        inner = self._row(0, answer.cmd[WRAPPED_AT]) if is_once and answer.cmd[WRAPPED_AT:] else row
         may_block = inner is not None and inner.is_blocking
         session = None
         if row is not None and row.logged and not (offset or is_once):
-            session = self._sessions.pop() if self._sessions else Session(next(self._names))
+            session = self._sessions.pop() if self._sessions else ClientSession(next(self._names))
             session.number += 1
 
         async def attempt(link: Link) -> Any:
@@ -199,7 +202,9 @@ class Proxy:
         lineage = self._machines.versions.lineages.get(row.name.partition(".")[0])
         return lineage.newest.methods.get(row.name) if lineage else None
 
-    async def _read(self, look: Look, name: str, function: Callable[[], Any], born: float) -> Any:
+    async def _read(
+        self, pending: PendingRead, name: str, function: Callable[[], Any], born: float
+    ) -> Any:
         timer: asyncio.TimerHandle | None = None
         has_waited = False
 
@@ -207,7 +212,7 @@ class Proxy:
             nonlocal timer, has_waited
             if not has_waited and wait.seconds is not None:  # it runs on through a takeover
                 left = born + wait.seconds - time.monotonic()
-                timer = self._loop.call_later(max(0.0, left), look.set, wait.otherwise)
+                timer = self._loop.call_later(max(0.0, left), pending.set, wait.otherwise)
             has_waited = True
 
         try:
@@ -298,7 +303,7 @@ class Proxy:
             await asyncio.wait(tasks, timeout=FAREWELL_SECONDS_MAX)
         for answer in list(self._tasks):
             late = Uncertain("the node was stopped before the answer came")
-            answer.set(TryAgain(NOT_RUNNING) if isinstance(answer, Look) else late)
+            answer.set(TryAgain(NOT_RUNNING) if isinstance(answer, PendingRead) else late)
         self.use(None)
         if link is not None and not link.is_leaving and self._sessions:
             ended = self._sessions[:ENDED_AT_ONCE]  # any others expire on their own

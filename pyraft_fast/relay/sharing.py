@@ -1,9 +1,10 @@
-"""The life of a shared node in one process: as a guest, as the owner, or first one and then both.
+"""The lifecycle of a shared node in one process: as a client, as the owner, or first one and then
+both.
 
-Two threads do the work. One runs an event loop for the sockets. The other exists only in a guest:
-it waits for the owner to end, and then races the other guests for the folder's lock.
+Two threads do the work. One runs an event loop for the sockets. The other exists only in a client:
+it waits for the owner to end, and then races the other clients for the folder's lock.
 
-A forked child of a process that had started the node is a guest from its first call on. It never
+A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
 """
 
@@ -31,7 +32,7 @@ from pyraft_fast.relay.owner import Owner
 from pyraft_fast.relay.proxy import Proxy
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process import forks, startup
-from pyraft_fast.serving.process.engine import Engine, Remote
+from pyraft_fast.serving.process.engine import Engine, RemoteEngine
 from pyraft_fast.storage.lock import LOCK_POLL_SECONDS, LOCK_SECONDS, lock_folder
 
 BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
@@ -39,7 +40,7 @@ PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about t
 STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
 
 
-class Node(Host, Protocol):
+class SharingHost(Host, Protocol):
     """The node as this module sees it."""
 
     @property
@@ -52,10 +53,10 @@ class Node(Host, Protocol):
         """Begin to stop the node in this process."""
 
 
-class Sharing:
+class SharedNode:
     """One run of a shared node, from `enter` to `close`. `serve` starts the node itself."""
 
-    def __init__(self, node: Node, serve: Callable[[], None]) -> None:
+    def __init__(self, node: SharingHost, serve: Callable[[], None]) -> None:
         self._node = node
         self._engine = node.engine
         self._serve = serve
@@ -78,7 +79,7 @@ class Sharing:
         self._link: OwnerLink | None = None
 
     @property
-    def is_guest(self) -> bool:
+    def is_relay_client(self) -> bool:
         """Whether the node is not this process's to run."""
         return self._lock_fd < 0
 
@@ -93,7 +94,7 @@ class Sharing:
     # Starting
 
     def enter(self) -> bool:
-        """Become the owner, who must then start the node, or a guest. Returns True for the owner.
+        """Become the owner, who must then start the node, or a client. Returns True for the owner.
 
         Raises StartError if another program has the folder.
         """
@@ -103,7 +104,7 @@ class Sharing:
         if connection is None:
             self._own()
         else:
-            self._become_guest(connection)
+            self._become_client(connection)
         return connection is None
 
     def _find(self) -> socket.socket | None:
@@ -153,7 +154,7 @@ class Sharing:
         return True
 
     def _own(self) -> None:
-        """Serve guests. We keep the lock until they are told to look for a new owner."""
+        """Serve clients. We keep the lock until they are told to look for a new owner."""
         node, engine = self._node, self._engine
         engine.lock = lambda: os.dup(self._lock_fd)
         try:
@@ -187,9 +188,9 @@ class Sharing:
         loop.call_soon_threadsafe(lambda: loop.create_task(run()))
         return done.get()
 
-    # As a guest
+    # As a client
 
-    def _become_guest(self, connection: socket.socket | None) -> Proxy:
+    def _become_client(self, connection: socket.socket | None) -> Proxy:
         def make() -> Proxy:
             return Proxy(self._node, self._node.machines, asyncio.get_running_loop())
 
@@ -280,7 +281,7 @@ class Sharing:
             self._is_ending.set()
 
     def withdraw(self) -> None:
-        """Stop being a guest, and announce that the node stops if it runs here."""
+        """Stop being a client, and announce that the node stops if it runs here."""
         self.stop_takeover()
         if self._proxy is not None:
             self._run(self._proxy.close)
@@ -311,7 +312,7 @@ class Sharing:
         """In a forked child: let go of the parent's lock and sockets."""
         if self._thread is None and not self._is_child:
             return
-        channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "guests", ())]
+        channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "clients", ())]
         fds = [channel.fd for channel in channels if channel is not None]
         fds += [] if self._listener is None else [self._listener.fileno()]
         forks.release([fd for fd in fds if fd >= 0])
@@ -324,9 +325,9 @@ class Sharing:
         self._is_child = True
         self._engine.remote = self._join_as_child
 
-    def _join_as_child(self) -> Remote | None:
+    def _join_as_child(self) -> RemoteEngine | None:
         with self._joining:
             if self._proxy is None and not self._is_ending.is_set():
                 self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
-                self._become_guest(None).has_status.wait(rendezvous.GREETING_SECONDS)
+                self._become_client(None).has_status.wait(rendezvous.GREETING_SECONDS)
         return self._proxy

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from typing import Final, TextIO
 
 from pyraft_fast.errors import RaftException
-from pyraft_fast.flags import Parser
+from pyraft_fast.flags import FlagParser
 from pyraft_fast.replay.judging import with_program, with_snapshot
-from pyraft_fast.replay.past import Past
+from pyraft_fast.replay.past import NodeHistory
 from pyraft_fast.replay.report import lines
 
 DESCRIPTION: Final = """\
@@ -37,12 +37,12 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
     """Run the command and return its exit status. `put_out("")` flushes the output."""
     args = _parser().parse_args(argv)
     try:
-        past = Past(args.files, args.nid)
+        past = NodeHistory(args.files, args.nid)
         if args.before is None:
             verdict = with_snapshot(past, args.program)
         else:
             verdict = with_program(past, args.before, args.program)
-        for line in lines(verdict, past.notes):
+        for line in lines(verdict, past.warnings):
             put_out(line + "\n")
         put_out("")
     except RaftException as error:
@@ -52,7 +52,7 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = Parser(
+    parser = FlagParser(
         prog="pyraft-fast replay",
         description=DESCRIPTION,
         epilog=EPILOG,

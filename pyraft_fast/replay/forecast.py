@@ -33,15 +33,15 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
 
 
 def _commands(store: Store, machines: Registry, offers: Offers) -> Iterator[str]:
-    for name, said in store.agreement.commands.items():
+    for name, meaning in store.agreement.commands.items():
         if name not in offers:
             yield f"{name} is removed"
-        elif isinstance(said, Meaning) and not can(offers[name], said):
+        elif isinstance(meaning, Meaning) and not can(offers[name], meaning):
             yield f"{name} has other code, so it is unavailable during the rollout"
-        elif isinstance(said, Meaning) and not machines.machine_of(name):
+        elif isinstance(meaning, Meaning) and not machines.machine_of(name):
             version = offers[name][0].version
-            if version != said.version:
-                yield f"{name} goes from version {said.version} to {version}"
+            if version != meaning.version:
+                yield f"{name} goes from version {meaning.version} to {version}"
 
 
 def _migration(lineage: Lineage) -> Iterator[str]:

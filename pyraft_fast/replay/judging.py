@@ -17,13 +17,13 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.replay.past import Past, Place
-from pyraft_fast.replay.program import Program
+from pyraft_fast.replay.past import NodeHistory, StartingPoint
+from pyraft_fast.replay.program import ReplayProgram
 from pyraft_fast.replay.showing import (
     UNCHANGED,
-    Change,
     Held,
     PlainBytes,
+    ValueChange,
     answers_apart,
     held_in,
     keys_apart,
@@ -46,11 +46,11 @@ class Example(NamedTuple):
 
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
     command: str
-    changes: list[Change]
+    changes: list[ValueChange]
 
 
 @dataclass(slots=True)
-class Differing:
+class CommandDifferences:
     """The differences for one command name: `count` of `total` runs, or keys if `total` is 0."""
 
     count: int = 0
@@ -60,47 +60,48 @@ class Differing:
 
 @dataclass(slots=True)
 class Verdict:
-    """The result. `place` is where the replay began, and `facts` is the player's summary.
+    """The result. `place` is where the replay began, and `summary` is the player's summary.
 
     `before` names the original program, or is empty if a snapshot was compared. `unknown` lists the
     commands that the original program lacks.
     """
 
     program: str
-    place: Place
-    facts: dict[str, Any]
+    place: StartingPoint
+    summary: dict[str, Any]
     before: str = ""
     unknown: list[str] = field(default_factory=list)
-    commands: dict[str, Differing] = field(default_factory=dict)  # with a different effect
-    keys: dict[str, Differing] = field(default_factory=dict)  # final differences, by last writer
+    commands: dict[str, CommandDifferences] = field(default_factory=dict)  # with a different effect
+    # Final differences, by last writer.
+    keys: dict[str, CommandDifferences] = field(default_factory=dict)
     keys_total: int = 0
 
     @property
     def differs(self) -> bool:
         """Whether any difference was found."""
-        return bool(self.commands or self.keys_total or self.facts["missing"])
+        return bool(self.commands or self.keys_total or self.summary["missing"])
 
 
-def with_snapshot(past: Past, program: str) -> Verdict:
+def with_snapshot(past: NodeHistory, program: str) -> Verdict:
     """Run the log up to the newest snapshot and compare the data with what that holds.
 
     Raises ConfigError if the necessary files are missing.
     """
     target, place = _stretch(past)
-    with Program(program, past) as player:
+    with ReplayProgram(program, past) as player:
         player.ask("run", place, target.index)
         verdict = Verdict(player.name, place, player.value())
-        if verdict.facts["index"] < target.index:
+        if verdict.summary["index"] < target.index:
             raise ConfigError(
-                f"the log ends at entry {verdict.facts['index']}, before the snapshot of entry "
-                f"{target.index}: {verdict.facts['ended']}"
+                f"the log ends at entry {verdict.summary['index']}, before the snapshot of entry "
+                f"{target.index}: {verdict.summary['ended']}"
             )
         _check_ran(verdict)
         player.ask("state")
         keys = differing(blocks(words_in(target.path)), player.blocks())
     verdict.keys_total = len(keys)
     if keys:
-        with Program(program, past) as player:
+        with ReplayProgram(program, past) as player:
             player.ask("trace", place, target.index, [], keys[:KEYS_MAX])
             _, writers = player.value()
             verdict.keys = _by_writer(
@@ -109,7 +110,7 @@ def with_snapshot(past: Past, program: str) -> Verdict:
     return verdict
 
 
-def _stretch(past: Past) -> tuple[Place, Place]:
+def _stretch(past: NodeHistory) -> tuple[StartingPoint, StartingPoint]:
     """The newest snapshot, and the oldest state from which the log leads there."""
     advice = "compare with the original program (--before)"
     if not past.snapshots:
@@ -127,7 +128,7 @@ def _stretch(past: Past) -> tuple[Place, Place]:
     )
 
 
-def with_program(past: Past, before: str, after: str) -> Verdict:
+def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
     """Run the log through both programs and compare all that their commands do.
 
     Raises ConfigError if the necessary files are missing.
@@ -150,12 +151,12 @@ def with_program(past: Past, before: str, after: str) -> Verdict:
         wanted = [number for run in runs.values() for number in run.numbers]
         _ask(old, new, "trace", place, sys.maxsize, wanted, keys[:KEYS_MAX])
         (seen, writers), (seen_now, writers_now) = old.value(), new.value()
-        totals = list(verdict.facts["counts"].items())
+        totals = list(verdict.summary["counts"].items())
         plain = new.plain_bytes()
         for at, run in runs.items():
             name, total = totals[at]
             examples = [_example(seen[at], seen_now[at], plain) for at in run.numbers]
-            verdict.commands[name] = Differing(run.count, total, examples)
+            verdict.commands[name] = CommandDifferences(run.count, total, examples)
         both = zip(writers, writers_now, strict=True)
         known = (then if then[1] else now for then, now in both)
         others = [
@@ -167,7 +168,7 @@ def with_program(past: Past, before: str, after: str) -> Verdict:
 
 def _check_ran(verdict: Verdict) -> None:
     """Raise ConfigError if there was nothing to replay."""
-    if not verdict.facts["commands"]:
+    if not verdict.summary["commands"]:
         raise ConfigError(
             f"there is no command in the log after entry {verdict.place.index}, where the replay "
             f"starts: {COPY}"
@@ -175,12 +176,14 @@ def _check_ran(verdict: Verdict) -> None:
 
 
 @contextmanager
-def _both(past: Past, before: str, after: str) -> Iterator[tuple[Program, Program]]:
-    with Program(before, past) as old, Program(after, past) as new:
+def _both(
+    past: NodeHistory, before: str, after: str
+) -> Iterator[tuple[ReplayProgram, ReplayProgram]]:
+    with ReplayProgram(before, past) as old, ReplayProgram(after, past) as new:
         yield old, new
 
 
-def _ask(old: Program, new: Program, name: str, *fields: Any) -> None:
+def _ask(old: ReplayProgram, new: ReplayProgram, name: str, *fields: Any) -> None:
     for player in (old, new):
         player.ask(name, *fields)
 
@@ -230,12 +233,12 @@ def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
 
 def _by_writer(
     writers: list[Any], before: Values, after: Values, plain: PlainBytes
-) -> dict[str, Differing]:
+) -> dict[str, CommandDifferences]:
     """Keys that differ in the end, by the command that wrote them last."""
-    found: dict[str, Differing] = {}
+    found: dict[str, CommandDifferences] = {}
     chosen: list[Any] = []
     for by in writers:
-        row = found.setdefault(by[1], Differing())
+        row = found.setdefault(by[1], CommandDifferences())
         row.count += 1
         if row.count <= EXAMPLES:
             chosen.append(by)

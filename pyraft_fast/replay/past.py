@@ -16,22 +16,22 @@ from pyraft_fast.errors import ConfigError, DamagedFile
 from pyraft_fast.serving.replica.members import Members, read_members
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OsDisk, failed
-from pyraft_fast.storage.groups import Broken, parse_group
+from pyraft_fast.storage.groups import BrokenGroup, parse_group
 from pyraft_fast.storage.segments import find_segments, read_segment
 from pyraft_fast.storage.snapshot import Meta, verify_snapshot
 
 
-class Place(NamedTuple):
+class StartingPoint(NamedTuple):
     """A starting point for a replay: a snapshot, or the start of the log if `path` is empty."""
 
     path: str
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
 
 
-BEGINNING: Final = Place("", 0)
+BEGINNING: Final = StartingPoint("", 0)
 
 
-class _Held(OsDisk):
+class _PinningDisk(OsDisk):
     """Keeps files open, because a running node may delete them at any time."""
 
     def __init__(self, folder: str, shown: Sequence[str]) -> None:
@@ -56,28 +56,28 @@ class _Held(OsDisk):
         return list(self._shown)
 
 
-class Past:
+class NodeHistory:
     """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
 
-    `notes` lists what could not be read. Raises ConfigError if the files belong to no node, or to
-    several and `nid` is not given. Raises StorageError if the log is unreadable.
+    `warnings` lists what could not be read. Raises ConfigError if the files belong to no node, or
+    to several and `nid` is not given. Raises StorageError if the log is unreadable.
     """
 
     def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
         folder, shown = _listed(files)
         self.nid = _chosen_node(files, shown, nid)
-        self.disk = _Held(folder, shown)
+        self.disk = _PinningDisk(folder, shown)
         self._segments = find_segments(self.disk, folder, self.nid)
         self._newest = read_segment(self.disk, self._segments[-1])  # the node may still be writing
-        self.notes: list[str] = []
+        self.warnings: list[str] = []
         self.ended = ""  # why the log ended early; set by `entries`
-        self.snapshots: list[Place] = []  # oldest first
+        self.snapshots: list[StartingPoint] = []  # oldest first
         self.members = Members(0, (), ())
         for name in reversed(names.snapshots(shown, self.nid)):
             try:
                 self._take(names.joined(folder, name.name))
             except DamagedFile as error:
-                self.notes.append(str(error))
+                self.warnings.append(str(error))
         first = next(self.entries(0), None)
         self.first = 0 if first is None else header(first).index  # first index; 0 if empty
         if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
@@ -86,7 +86,7 @@ class Past:
     def _take(self, path: str) -> None:
         meta: Meta = verify_snapshot(path, self.disk)
         if meta.cluster == self._segments[0].head.identity.cluster:
-            self.snapshots.append(Place(self.disk.lasting(path), meta.index))
+            self.snapshots.append(StartingPoint(self.disk.lasting(path), meta.index))
             self.members = read_members(meta.membership)
 
     @property
@@ -95,7 +95,7 @@ class Past:
         known = (member.addr for member in self.members.members if member.nid == self.nid)
         return next(known, "127.0.0.1:5010")
 
-    def places(self) -> list[Place]:
+    def places(self) -> list[StartingPoint]:
         """The states from which the log continues without a gap, oldest first."""
         known = [BEGINNING, *self.snapshots]
         return [place for place in known if 0 < self.first <= place.index + 1]
@@ -127,7 +127,7 @@ class Past:
             data = self._newest if is_newest else read_segment(self.disk, segment)
             offset = segment.begin
             while (group := parse_group(data, segment.head, offset)) is not None:
-                if isinstance(group, Broken):
+                if isinstance(group, BrokenGroup):
                     self.ended = (
                         f"{segment.path} is incomplete from offset {offset} on, which is normal "
                         f"after a crash or in a copy of a running node: {group.reason}"

@@ -19,17 +19,17 @@ from pyraft_fast._entry import header
 from pyraft_fast.errors import CommandError, DamagedFile, broken
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.replay.forecast import forecast
-from pyraft_fast.replay.past import Past
+from pyraft_fast.replay.past import NodeHistory
 from pyraft_fast.replay.showing import held_by
 from pyraft_fast.replay.states import blocks, words_of
-from pyraft_fast.replay.watching import Trace, Watch, Words
+from pyraft_fast.replay.watching import Trace, Tracer, Words
 from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.divergence.running_digest import OFF, Track
 from pyraft_fast.serving.process.engine import Engine
-from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.process.service import NodeService
 from pyraft_fast.serving.replica.apply import Applier, NodeFailure
-from pyraft_fast.serving.replica.consensus_link import Consensus, Events
+from pyraft_fast.serving.replica.consensus_link import Consensus, ConsensusEvents
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.serving.upgrades.programs import Functions, Unable
 from pyraft_fast.storage.parts import hashable
@@ -40,10 +40,10 @@ READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block
 
 
-class _Replay(Applier):
+class _ReplayApplier(Applier):
     """An applier that, unlike a node's, continues past commands that the program lacks."""
 
-    def __init__(self, service: Service, track: Track) -> None:
+    def __init__(self, service: NodeService, track: Track) -> None:
         super().__init__(
             service.host, service.shard.rows, service.shard.proposer,
             service.shard.read_queue, service.shard.dirty,
@@ -74,7 +74,7 @@ class _Replay(Applier):
             return super().find_row(offset, words)
         except NodeFailure:
             row = Row(str(words[0]).lower(), self._lack, 1, UNLIMITED, self._rows.failures)
-            return self._track.noted(row) if self._noting else row
+            return self._track.digested(row) if self._digesting else row
 
     def _lack(self, node: Any, words: Any) -> NoReturn:
         name = str(words[0]).lower()
@@ -86,7 +86,7 @@ class Player(Engine):
     """Replaces the engine of the program's node. `past` and `line` must be set first."""
 
     uses_folder = False
-    past: Past
+    past: NodeHistory
     line: Connection
 
     def start(self) -> None:
@@ -111,10 +111,10 @@ class Player(Engine):
         """Replay, and send the checksums of every command in blocks."""
         store = self._host.store
         words = Words(store, self.line.send_bytes)
-        facts = self._play(place, until, Watch(store, words))
+        summary = self._play(place, until, Tracer(store, words))
         words.flush()
         self.line.send_bytes(END)
-        self._send({**facts, "counts": words.counts()})
+        self._send({**summary, "counts": words.counts()})
 
     def answer_trace(
         self, place: list[Any], until: int, numbers: list[int], keys: list[Any]
@@ -122,7 +122,7 @@ class Player(Engine):
         """Replay, and send details of the given commands and the last writers of the keys."""
         store = self._host.store
         trace = Trace(store, numbers, map(hashable, keys))
-        self._play(place, until, Watch(store, trace))
+        self._play(place, until, Tracer(store, trace))
         self._send([trace.seen, trace.writers()])
 
     def answer_forecast(self, path: str) -> None:
@@ -130,7 +130,7 @@ class Player(Engine):
         host: Any = self._host
         for _ in self._set_up(Track(OFF, host.store)).load(path):
             continue
-        self._send(forecast(host.store, host.machines.versions, Functions(host.worker_map).look()))
+        self._send(forecast(host.store, host.machines.versions, Functions(host.worker_map).scan()))
 
     def answer_state(self) -> None:
         """Send the checksums of all keys in blocks."""
@@ -178,20 +178,20 @@ class Player(Engine):
             "ended": gap or self.past.ended,
         }
 
-    def _set_up(self, track: Track) -> _Replay:
+    def _set_up(self, track: Track) -> _ReplayApplier:
         """Build a service that is never started, with a replay applier."""
         host = self._host
         host.store.clear()
         loop = asyncio.new_event_loop()
-        service = Service(host, self.settings, Callbacks(host), loop, _no_consensus)
+        service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
         service.shard.versions.accepts_changes = True
-        service.shard.versions.look()
-        applier = _Replay(service, track)
+        service.shard.versions.refresh()
+        applier = _ReplayApplier(service, track)
         service.shard.applier = applier
-        host.store.databases.once = Once(host.store, applier.carry)
+        host.store.databases.once = Once(host.store, applier.run_wrapped)
         self._service, self._ident = service, threading.get_ident()
         return applier
 
 
-def _no_consensus(loop: asyncio.AbstractEventLoop, events: Events) -> Consensus:
+def _no_consensus(loop: asyncio.AbstractEventLoop, events: ConsensusEvents) -> Consensus:
     raise broken("a replay starts no consensus process")

@@ -20,7 +20,7 @@ from typing import Any, Final, NoReturn
 
 from pyraft_fast import node
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.replay.past import Past
+from pyraft_fast.replay.past import NodeHistory
 from pyraft_fast.replay.player import Player
 from pyraft_fast.replay.showing import Held, PlainBytes
 from pyraft_fast.serialization import packb, unpackb
@@ -33,14 +33,14 @@ OURS: Final = (__file__, runpy.run_path.__code__.co_filename)  # left out of tra
 WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
 
 
-class Program:
+class ReplayProgram:
     """A program that replays `past`. `line` is its file or `-m module`, followed by its flags.
 
     Use it as a context manager, which ends the process. Raises ConfigError if the program never
     starts a node.
     """
 
-    def __init__(self, line: str, past: Past | None) -> None:
+    def __init__(self, line: str, past: NodeHistory | None) -> None:
         words = _words(line)
         self.name = words[1] if words[0] == "-m" and len(words) > 1 else words[0]
         self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-replay-")
@@ -61,11 +61,11 @@ class Program:
             _become(words, identity, self._output)
         theirs.close()
 
-    def __enter__(self) -> Program:
+    def __enter__(self) -> ReplayProgram:
         try:
             if not self._line.poll(START_SECONDS):
                 raise ConfigError(
-                    f"{self.name} has not started a node within {START_SECONDS:.0f} s{self._said()}"
+                    f"{self.name} has not started a node within {START_SECONDS:.0f} s{self._tail()}"
                 )
             self.receive()
             self._is_ready = True
@@ -125,9 +125,9 @@ class Program:
         how = f"was ended by signal {-code}" if code < 0 else f"ended with status {code}"
         when = "while it ran the log" if self._is_ready else "before it started a node"
         hint = FLAGS_HINT if code == 2 and not self._is_ready else ""
-        return ConfigError(f"{self.name} {how} {when}{hint}{self._said()}")
+        return ConfigError(f"{self.name} {how} {when}{hint}{self._tail()}")
 
-    def _said(self) -> str:
+    def _tail(self) -> str:
         """The last lines of what the program printed."""
         try:
             with open(self._output, "rb") as file:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from pyraft_fast.replay.judging import KEYS_MAX, Differing, Verdict
+from pyraft_fast.replay.judging import KEYS_MAX, CommandDifferences, Verdict
 
 NAMES_SHOWN: Final = 20
 BREAKS_RULES: Final = (
@@ -14,24 +14,24 @@ BREAKS_RULES: Final = (
 )
 
 
-def lines(verdict: Verdict, notes: Sequence[str]) -> Iterator[str]:
-    """The report; `notes` are about files that could not be used."""
-    facts, program, before = verdict.facts, verdict.program, verdict.before
-    last, commands = facts["index"], _count(facts["commands"], "command")
+def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
+    """The report; `warnings` are about files that could not be used."""
+    summary, program, before = verdict.summary, verdict.program, verdict.before
+    last, commands = summary["index"], _count(summary["commands"], "command")
     entries = f"entries {verdict.place.index + 1} to {last} ({commands})"
     way = f"with {before} and with {program}" if before else f"with {program}, up to a snapshot"
     yield f"{_outcome(verdict)}: {entries} were run {way}."
-    for name, count in facts["missing"].items():
+    for name, count in summary["missing"].items():
         yield (
             f"{program} has no handler {name!r} when it starts its node, and the log needs it "
             f"{_count(count, 'time')}: a node gets its data from others then, or stops."
         )
     if verdict.unknown:
         yield f"{before} has no handler {', '.join(verdict.unknown)}: is it the original?"
-    if facts["changed"]:
-        yield f"Code that changed since the log was written: {', '.join(facts['changed'])}."
-    if facts["failures"] and not before:
-        failures = ", ".join(f"{name} ({count:,})" for name, count in facts["failures"].items())
+    if summary["changed"]:
+        yield f"Code that changed since the log was written: {', '.join(summary['changed'])}."
+    if summary["failures"] and not before:
+        failures = ", ".join(f"{name} ({count:,})" for name, count in summary["failures"].items())
         yield f"Handlers raised exceptions, as they may have done then: {failures}."
     yield from _rows(verdict.commands, _runs_line)
     if verdict.commands and verdict.keys:
@@ -40,7 +40,7 @@ def lines(verdict: Verdict, notes: Sequence[str]) -> Iterator[str]:
     yield from _rows(verdict.keys, _keys_line)
     if verdict.keys_total > KEYS_MAX:
         yield f"Of {verdict.keys_total:,} keys that differ, {KEYS_MAX:,} were traced."
-    left_out = [*_left_out(verdict), *notes]
+    left_out = [*_left_out(verdict), *warnings]
     if left_out:
         yield ""
         yield "Not compared:"
@@ -48,15 +48,15 @@ def lines(verdict: Verdict, notes: Sequence[str]) -> Iterator[str]:
 
 
 def _left_out(verdict: Verdict) -> Iterator[str]:
-    facts = verdict.facts
+    summary = verdict.summary
     if verdict.place.index:
         yield f"entries 1 to {verdict.place.index}: the files no longer hold all of them"
     if not verdict.before:
         yield "answers, and what was overwritten later: not in any file; --before compares them"
-    if facts["goes_on"]:
-        yield f"entries after {facts['index']}: no snapshot holds them yet; --before runs them"
-    if facts["ended"]:
-        yield f"everything after entry {facts['index']}: {facts['ended']}"
+    if summary["goes_on"]:
+        yield f"entries after {summary['index']}: no snapshot holds them yet; --before runs them"
+    if summary["ended"]:
+        yield f"everything after entry {summary['index']}: {summary['ended']}"
 
 
 def _outcome(verdict: Verdict) -> str:
@@ -74,17 +74,19 @@ def _count(number: int, what: str) -> str:
     return f"{number:,} {what}{'s' * (number != 1)}"
 
 
-def _runs_line(name: str, row: Differing) -> str:
+def _runs_line(name: str, row: CommandDifferences) -> str:
     return f"{name}: {row.count:,} of {row.total:,} do something else"
 
 
-def _keys_line(name: str, row: Differing) -> str:
+def _keys_line(name: str, row: CommandDifferences) -> str:
     if not name:
         return f"no command that ran wrote {row.count:,} of the keys"
     return f"{name} wrote {row.count:,} of the keys last"
 
 
-def _rows(rows: Mapping[str, Differing], title: Callable[[str, Differing], str]) -> Iterator[str]:
+def _rows(
+    rows: Mapping[str, CommandDifferences], title: Callable[[str, CommandDifferences], str]
+) -> Iterator[str]:
     ordered = sorted(rows.items(), key=lambda row: -row[1].count)
     for name, row in ordered[:NAMES_SHOWN]:
         yield ""

@@ -31,7 +31,7 @@ PlainBytes: TypeAlias = Collection[tuple[str, str]]  # machine fields that hold 
 Held: TypeAlias = Sequence[Any]  # a key's packed value, and its deadline in ms or None
 
 
-class Change(NamedTuple):
+class ValueChange(NamedTuple):
     """A difference in a reply or in a key."""
 
     what: str
@@ -39,7 +39,7 @@ class Change(NamedTuple):
     after: str
 
 
-class _Said(str):
+class _Description(str):
     """Text about a value, not the value itself."""
 
     __slots__ = ()
@@ -48,9 +48,9 @@ class _Said(str):
         return str(self)
 
 
-NOTHING: Final = _Said("nothing")
+NOTHING: Final = _Description("nothing")
 UNCHANGED: Final = packb([TEXT, "not changed"])
-THERE: Final = _Said("there")
+THERE: Final = _Description("there")
 
 
 def command_line(words: list[Any]) -> str:
@@ -124,23 +124,23 @@ def held_in(path: str, keys: Sequence[Any]) -> list[Held]:
 # Comparing
 
 
-def answers_apart(before: Packed, after: Packed) -> Iterator[Change]:
+def answers_apart(before: Packed, after: Packed) -> Iterator[ValueChange]:
     """The difference of two answers, if there is one."""
     if before != after:
         where, *texts = difference(before, after)
-        yield Change(f"answer{where}", *texts)
+        yield ValueChange(f"answer{where}", *texts)
 
 
 def keys_apart(
     key: Any, before: Held, after: Held, plain_bytes: PlainBytes = ()
-) -> Iterator[Change]:
+) -> Iterator[ValueChange]:
     """The differences in a key's value and deadline. See also `Shape.plain_bytes`."""
     name = shown_key(key)
     if before[0] != after[0]:
         where, *texts = difference(before[0], after[0], is_packed(key, plain_bytes))
-        yield Change(f"{name}{where}", *texts)
+        yield ValueChange(f"{name}{where}", *texts)
     if before[1] != after[1]:
-        yield Change(f"{name}, deadline", _time(before[1]), _time(after[1]))
+        yield ValueChange(f"{name}, deadline", _time(before[1]), _time(after[1]))
 
 
 def _time(deadline_ms: int | None) -> str:
@@ -177,7 +177,7 @@ def _unpacked(packed: Packed, is_packed: bool) -> Any:
     if is_packed and type(plain) is bytes:
         with contextlib.suppress(msgspec.DecodeError):  # another version stored raw bytes
             return msgspec.msgpack.decode(plain)
-    return _Said(plain) if code == TEXT else thaw(code, plain)
+    return _Description(plain) if code == TEXT else thaw(code, plain)
 
 
 def _is_shuffled(old: Any, new: Any) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final, TypeAlias
 
-from pyraft_fast._digest import Keyspace, Notes, digest, mix
+from pyraft_fast._digest import Keyspace, KeyTracker, digest, mix
 from pyraft_fast.worker.data.store import Store
 
 Keys: TypeAlias = list[Any]
@@ -15,15 +15,15 @@ Keys: TypeAlias = list[Any]
 
 def _nothing() -> int:
     """The digest of a command that changes nothing."""
-    notes = Notes()
-    notes.begin()
-    return notes.end("", Keyspace(), Keyspace())
+    tracker = KeyTracker()
+    tracker.begin()
+    return tracker.end("", Keyspace(), Keyspace())
 
 
 UNCHANGED: Final = _nothing()
 
 
-class Touching:
+class KeyRecorder:
     """Tracks all databases while a command at `offset` runs.
 
     Keys outside database 0 are reported as (number or name, key).
@@ -33,7 +33,7 @@ class Touching:
         self._databases = main.databases
         self._own = main.databases.at(offset)
         self._others: list[Store] = []
-        self._count = 0  # how many databases existed at the last look
+        self._count = 0  # how many databases existed at the last check
 
     @property
     def stores(self) -> list[Store]:
@@ -44,9 +44,9 @@ class Touching:
         """A command is about to run."""
         if self._count != len(self._databases):
             self._look_up()
-        self._own.notes.begin()
+        self._own.tracker.begin()
         for store in self._others:
-            store.notes.begin()
+            store.tracker.begin()
 
     def _look_up(self) -> list[Store]:
         """Refresh the list of databases and return the new ones."""
@@ -62,9 +62,9 @@ class Touching:
     def digest(self, name: str) -> int:
         """Finish tracking, and return a 64-bit digest of the changes."""
         own = self._own
-        total = own.notes.end(name, own.data, own.deadlines)
+        total = own.tracker.end(name, own.data, own.deadlines)
         for store in self._others:
-            word = store.notes.end("", store.data, store.deadlines)
+            word = store.tracker.end("", store.data, store.deadlines)
             if word != UNCHANGED:
                 total = mix(total, mix(digest(store.number), word))
         for store in self._entered():
@@ -80,8 +80,8 @@ class Touching:
         fetched: Keys = []
         is_known = True
         for store in self.stores:
-            touched = store.notes.touched(store.data)
-            store.notes.end("", store.data, store.deadlines)
+            touched = store.tracker.touched(store.data)
+            store.tracker.end("", store.data, store.deadlines)
             if touched is None:
                 is_known = False
                 continue

@@ -1,7 +1,7 @@
 """Records the effect of each command during a replay.
 
-A `Watch` replaces the node's running digest (`serving.divergence.running_digest`). It uses the same
-notes of touched keys, but covers every command and also sees the replies.
+A `Tracer` replaces the node's running digest (`serving.divergence.running_digest`). It uses the
+same notes of touched keys, but covers every command and also sees the replies.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from pyraft_fast._entry import crc32c
 from pyraft_fast._resp import encode
 from pyraft_fast.replay.showing import command_line, held_by, name_of, pack_value
-from pyraft_fast.replay.touching import Touching
+from pyraft_fast.replay.touching import KeyRecorder
 from pyraft_fast.serving.divergence.running_digest import ALL, Track
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
 from pyraft_fast.worker.data.store import Store
@@ -25,24 +25,24 @@ NOBODY: Final = ("", 0, "")
 Function: TypeAlias = Callable[[Any, list[Any]], Any]
 
 
-class Watcher(Protocol):
+class CommandObserver(Protocol):
     """Records something about each command in the log."""
 
     def watch(self, row: Row) -> Function:
         """Wrap a row in a function that runs it, records it, and returns its reply."""
 
 
-class Watch(Track):
+class Tracer(Track):
     """Passes every command to a watcher."""
 
-    def __init__(self, store: Store, watcher: Watcher) -> None:
+    def __init__(self, store: Store, watcher: CommandObserver) -> None:
         super().__init__(ALL, store)
         self._watcher = watcher
 
     def begin(self) -> None:
         """An entry is about to apply."""
 
-    def noted(self, row: Row) -> Any:
+    def digested(self, row: Row) -> Any:
         """The row to run in place of `row`."""
         return Row(row.name, self._watcher.watch(row), 1, UNLIMITED, row.failures)
 
@@ -63,7 +63,7 @@ class Words:
 
     def watch(self, row: Row) -> Function:
         """Wrap a row so that each run adds its three words."""
-        touching = Touching(self._store, row.offset)
+        touching = KeyRecorder(self._store, row.offset)
         block, name = self._block, row.name
         number = self._names.setdefault(name, len(self._names))
 
@@ -106,7 +106,7 @@ class Trace:
 
     def watch(self, row: Row) -> Function:
         """Wrap a row so that its runs are traced."""
-        touching = Touching(self._store, row.offset)
+        touching = KeyRecorder(self._store, row.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()

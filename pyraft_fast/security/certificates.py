@@ -229,7 +229,7 @@ def _is_wrong_purpose(error: ssl.SSLError | None) -> bool:
 
 def reason_of(error: BaseException | None) -> str:
     """Describe an error of TLS, or of the connection under it."""
-    told = getattr(error, "verify_message", None) or getattr(error, "reason", None)
-    if told:
-        return str(told).replace("_", " ").lower()
+    reason = getattr(error, "verify_message", None) or getattr(error, "reason", None)
+    if reason:
+        return str(reason).replace("_", " ").lower()
     return str(error) if isinstance(error, ValueError) else "the connection closed"

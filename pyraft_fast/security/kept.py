@@ -14,13 +14,13 @@ from typing import Final, Generic, TypeVar
 
 from pyraft_fast.errors import ConfigError
 
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 30.0  # refused files can become good: a certificate that is not valid yet
 
 T = TypeVar("T")
 
 
-class Kept(Generic[T]):
+class Reloadable(Generic[T]):
     """The value that `load` builds from `files`. Raises ConfigError if the first load fails.
 
     `check(old, new)` raises ConfigError to refuse a new value. `warn` gets a line for each change.
@@ -40,24 +40,24 @@ class Kept(Generic[T]):
         self._files = files
         self._warn = warn
         self._names = files()  # CONFIG SET may name others
-        self._stamps = self._look()
+        self._stamps = self._stat_files()
         self._value = load()
-        self._looked = self._tried = time.monotonic()
+        self._polled = self._tried = time.monotonic()
         self._changes = 0
         self._problem = ""
 
     def get(self) -> T:
         """Return the value in use."""
         now, names = time.monotonic(), self._files()
-        if now - self._looked >= LOOK_SECONDS or names != self._names:
-            self._looked, self._names = now, names
-            stamps = self._look()
+        if now - self._polled >= POLL_SECONDS or names != self._names:
+            self._polled, self._names = now, names
+            stamps = self._stat_files()
             if stamps != self._stamps or (self._problem and now - self._tried >= RETRY_SECONDS):
                 self._stamps, self._tried = stamps, now
                 self._reload()
         return self._value
 
-    def facts(self) -> dict[str, object]:
+    def info(self) -> dict[str, object]:
         """For monitoring: how often the value changed, and why the current files are refused."""
         self.get()
         return {"name": self._what, "changes": self._changes, "problem": self._problem}
@@ -77,7 +77,7 @@ class Kept(Generic[T]):
             self._changes += 1
             self._warn(f"the {self._what} has changed, and the new one is in use")
 
-    def _look(self) -> list[tuple[str, int, int, int]]:
+    def _stat_files(self) -> list[tuple[str, int, int, int]]:
         """Return a stamp for each file that changes with its content or its permissions."""
         stamps = []
         for file in filter(None, self._names):

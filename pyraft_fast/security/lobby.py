@@ -6,7 +6,7 @@ import asyncio
 from typing import Protocol
 
 
-class Guest(Protocol):
+class PendingConnection(Protocol):
     """A connection that has not finished its handshake."""
 
     def abort(self) -> None:
@@ -14,33 +14,37 @@ class Guest(Protocol):
         ...
 
 
-class Lobby:
-    """Holds up to `guests_max` connections for `seconds` each.
+class PendingHandshakes:
+    """Holds up to `connections_max` connections for `seconds` each.
 
     When it is full, the oldest is closed, so silent connections cannot lock others out.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, guests_max: int, seconds: float) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, connections_max: int, seconds: float
+    ) -> None:
         self._loop = loop
-        self._guests_max = guests_max
+        self._connections_max = connections_max
         self._seconds = seconds
-        self._guests: dict[Guest, asyncio.TimerHandle] = {}  # oldest first
+        self._connections: dict[PendingConnection, asyncio.TimerHandle] = {}  # oldest first
 
     def __len__(self) -> int:
-        return len(self._guests)
+        return len(self._connections)
 
-    def enter(self, guest: Guest) -> None:
+    def enter(self, connection: PendingConnection) -> None:
         """Add a new connection."""
-        if len(self._guests) >= self._guests_max:
-            self._expel(next(iter(self._guests)))
-        self._guests[guest] = self._loop.call_later(self._seconds, self._expel, guest)
+        if len(self._connections) >= self._connections_max:
+            self._expel(next(iter(self._connections)))
+        self._connections[connection] = self._loop.call_later(
+            self._seconds, self._expel, connection
+        )
 
-    def leave(self, guest: Guest) -> None:
+    def leave(self, connection: PendingConnection) -> None:
         """Remove a connection that has finished its handshake or has closed."""
-        timer = self._guests.pop(guest, None)
+        timer = self._connections.pop(connection, None)
         if timer is not None:
             timer.cancel()
 
-    def _expel(self, guest: Guest) -> None:
-        self.leave(guest)
-        guest.abort()
+    def _expel(self, connection: PendingConnection) -> None:
+        self.leave(connection)
+        connection.abort()

@@ -62,20 +62,20 @@ def _encode(text: str) -> bytes:
     return text.encode("utf-8", "surrogateescape")
 
 
-def code_of(key: bytes, side: str, nonces: Sequence[bytes], *facts: object) -> bytes:
-    """Return the code of `side` for both nonces (the caller's first) and the facts."""
+def code_of(key: bytes, side: str, nonces: Sequence[bytes], *fields: object) -> bytes:
+    """Return the code of `side` for both nonces (the caller's first) and the fields."""
     parts = [b"pyraft-fast link", side.encode(), *nonces]
-    parts += [_encode(str(fact)) for fact in facts]
+    parts += [_encode(str(field)) for field in fields]
     text = b"".join(len(part).to_bytes(4, "little") + part for part in parts)
     return hmac.digest(key, text, "sha256")
 
 
 def key_of(
-    keys: Sequence[bytes], code: bytes, side: str, nonces: Sequence[bytes], *facts: object
+    keys: Sequence[bytes], code: bytes, side: str, nonces: Sequence[bytes], *fields: object
 ) -> bytes | None:
     """Return the key that `code` was made with, or None if it is none of `keys`."""
     found = None
     for key in keys:  # try them all, so that timing reveals nothing
-        if hmac.compare_digest(code_of(key, side, nonces, *facts), code):
+        if hmac.compare_digest(code_of(key, side, nonces, *fields), code):
             found = key
     return found

@@ -1,7 +1,8 @@
 """A TLS layer for asyncio: a protocol to the transport below, a transport to the protocol above.
 
 The protocol above learns of the connection once the handshake is done. Until then the connection
-waits in a `Lobby` and costs only what OpenSSL needs. All tunnels of a loop share a receive buffer.
+waits in `PendingHandshakes` and costs only what OpenSSL needs. All tunnels of a loop share a
+receive buffer.
 """
 
 from __future__ import annotations
@@ -13,17 +14,17 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pyraft_fast.limits import KIB
-from pyraft_fast.security.lobby import Lobby
+from pyraft_fast.security.lobby import PendingHandshakes
 
-ROOM_BYTES: Final = 256 * KIB
+BUFFER_BYTES: Final = 256 * KIB
 PIECE_BYTES: Final = 256 * KIB  # encrypted at a time, so that large writes are not held twice
 HANDSHAKE: Final = b"\x16\x03"  # the first bytes from any TLS client
 VERSIONS: Final = range(1, 5)  # of TLS, in the third byte
 
 
-def make_room() -> memoryview:
+def make_buffer() -> memoryview:
     """Allocate the receive buffer for the tunnels of one loop."""
-    return memoryview(bytearray(ROOM_BYTES))
+    return memoryview(bytearray(BUFFER_BYTES))
 
 
 def is_tls(data: bytes) -> bool:
@@ -45,21 +46,21 @@ class Tunnel(asyncio.BufferedProtocol):
         self,
         above: Any,
         context: ssl.SSLContext,
-        room: memoryview,
+        buffer: memoryview,
         *,
         is_server: bool,
-        lobby: Lobby | None = None,
+        handshakes: PendingHandshakes | None = None,
         failed: Callable[[Exception | None], None] = lambda error: None,
         is_plain_taken: bool = False,
     ) -> None:
-        self._room = room
+        self._buffer = buffer
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._engine = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
         self._is_server = is_server
-        self._lobby = lobby
+        self._handshakes = handshakes
         self._failed = failed
-        self._is_unheard = is_plain_taken
+        self._is_fresh = is_plain_taken
         self._below: Any = None
         self._is_open = False
         self._is_reading = True
@@ -71,21 +72,21 @@ class Tunnel(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: Any) -> None:
         self._below = transport
-        if self._lobby is not None:
-            self._lobby.enter(self)
+        if self._handshakes is not None:
+            self._handshakes.enter(self)
         if not self._is_server:
             self._shake_hands()
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return self._room
+        return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        if self._is_unheard:
-            self._is_unheard = False
-            if not is_tls(bytes(self._room[:3][:nbytes])):
-                self._step_aside(bytes(self._room[:nbytes]))
+        if self._is_fresh:
+            self._is_fresh = False
+            if not is_tls(bytes(self._buffer[:3][:nbytes])):
+                self._step_aside(bytes(self._buffer[:nbytes]))
                 return
-        self._incoming.write(self._room[:nbytes])
+        self._incoming.write(self._buffer[:nbytes])
         if self._is_open or self._shake_hands():
             self._deliver()
 
@@ -96,7 +97,7 @@ class Tunnel(asyncio.BufferedProtocol):
         return True
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._leave_lobby()
+        self._leave_handshakes()
         self._is_closing = True
         self._is_reading = False
         error = self._error or error
@@ -129,7 +130,7 @@ class Tunnel(asyncio.BufferedProtocol):
             self._below.close()
             return False
         self._send()
-        self._leave_lobby()
+        self._leave_handshakes()
         self._is_open = True
         self._begin()
         return True
@@ -138,21 +139,21 @@ class Tunnel(asyncio.BufferedProtocol):
         """Tell the protocol above that the handshake is done."""
         self._above.connection_made(self)
 
-    def _leave_lobby(self) -> None:
-        if self._lobby is not None:
-            self._lobby.leave(self)
+    def _leave_handshakes(self) -> None:
+        if self._handshakes is not None:
+            self._handshakes.leave(self)
 
     def _step_aside(self, data: bytes) -> None:
         """Connect the protocol above directly to the transport, and pass it the first `data`."""
-        self._leave_lobby()
+        self._leave_handshakes()
         above = self._above
         self._below.set_protocol(above)
         above.connection_made(self._below)
         left = memoryview(data)
         while left:
-            room = above.get_buffer(len(left))
-            count = min(len(room), len(left))
-            room[:count] = left[:count]
+            buffer = above.get_buffer(len(left))
+            count = min(len(buffer), len(left))
+            buffer[:count] = left[:count]
             above.buffer_updated(count)
             left = left[count:]
 
@@ -163,13 +164,13 @@ class Tunnel(asyncio.BufferedProtocol):
         above = self._above
         is_full = True  # a read that does not fill the buffer has finished its record
         while self._is_reading and (is_full or self._incoming.pending):
-            room = above.get_buffer(-1)
-            count = self._read(room)
+            buffer = above.get_buffer(-1)
+            count = self._read(buffer)
             if count <= 0:
                 if count == 0:
                     self._end()
                 break
-            is_full = count == len(room)
+            is_full = count == len(buffer)
             above.buffer_updated(count)
             above = self._above  # it may have called set_protocol
 
@@ -182,10 +183,10 @@ class Tunnel(asyncio.BufferedProtocol):
     def _has_more(self) -> bool:
         return bool(self._incoming.pending or self._engine.pending())
 
-    def _read(self, room: memoryview) -> int:
+    def _read(self, buffer: memoryview) -> int:
         """Decrypt a record. Returns its size, 0 at the end of the stream, -1 if incomplete."""
         try:
-            count = self._engine.read(len(room), room)
+            count = self._engine.read(len(buffer), buffer)
         except ssl.SSLWantReadError:
             self._send()  # OpenSSL may have a reply of its own
             return -1
@@ -243,10 +244,10 @@ class Tunnel(asyncio.BufferedProtocol):
         if not self._is_closing:
             self._is_closing = True
             self._is_reading = False
-            self._say_end()
+            self._send_close()
             self._below.close()
 
-    def _say_end(self) -> None:
+    def _send_close(self) -> None:
         """Send close_notify, without waiting for the peer's."""
         if self._is_open and not self._below.is_closing():
             with contextlib.suppress(ssl.SSLError):
@@ -324,7 +325,8 @@ class MutualTunnel(Tunnel):
     def _begin(self) -> None:
         if not self._engine.getpeercert():
             self._above = Tunnel(
-                self._above, self._verifier, self._room, is_server=False, lobby=self._lobby,
+                self._above, self._verifier, self._buffer, is_server=False,
+                handshakes=self._handshakes,
                 failed=self._failed,
             )  # fmt: skip
         super()._begin()

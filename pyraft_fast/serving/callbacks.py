@@ -46,7 +46,7 @@ class Callbacks:
         thread.start()
         self._thread = thread
 
-    def tell(self, event: str) -> None:
+    def notify(self, event: str) -> None:
         """Queue a call of the node's method `event`. Safe to call from any thread."""
         self._events.put(event)
         if self._on_event is not None:

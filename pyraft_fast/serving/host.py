@@ -47,7 +47,7 @@ class Host(Protocol):
         """The node cannot go on: log `text`, stop without waiting, exit with `status`."""
 
 
-def say(host: Host, level: int, text: str) -> None:
+def log_line(host: Host, level: int, text: str) -> None:
     """Log a line that consensus sent, with the node's prefix."""
     if level >= logging.ERROR:
         host.log_error(text)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 
 
-class Soon:
+class DeferredCall:
     """A call runs `action` after `seconds`, or in the loop's next turn. Loop thread only."""
 
     def __init__(

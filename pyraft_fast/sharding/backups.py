@@ -50,7 +50,7 @@ def refuse_old_groups(folder: str) -> None:
         raise StorageError(f"{log.parent} holds a group of the old cluster; move it away first")
 
 
-class Parts:
+class BackupParts:
     """Snapshots that were all taken after the backup began. The first is that of group 0."""
 
     def __init__(self) -> None:

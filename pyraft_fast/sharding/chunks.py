@@ -16,8 +16,8 @@ from msgspec import Struct, field
 from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB, MOVED_KEY_BYTES_MAX
-from pyraft_fast.sharding.edits import COLLECTIONS, Editor, key_of, plain_key, put_edits
-from pyraft_fast.sharding.router import Touched
+from pyraft_fast.sharding.edits import COLLECTIONS, EditRecorder, key_of, plain_key, put_edits
+from pyraft_fast.sharding.router import DirtyKeys
 from pyraft_fast.sharding.state import ENTRY
 from pyraft_fast.worker.commands.once import ANSWERS, SESSIONS
 from pyraft_fast.worker.data.codes import STREAM, freeze, shift_clock, shifted
@@ -39,14 +39,14 @@ class Chunk(Struct):
     edits: list[bytes] = field(default_factory=list)  # applied after the keys
 
 
-def take_chunk(store: Store, waiting: Touched, touched: Touched) -> Chunk:
+def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
     """Remove some names from `waiting` and pack their current values. Raises CommandError.
 
-    `touched` records the writes. If it is an `Editor`, the chunk also gets some of its edits.
+    `touched` records the writes. If it is an `EditRecorder`, the chunk also gets some of its edits.
     """
     chunk, size = Chunk(), 0
     stores = [one for one in store.databases.selectable() if one.data]
-    editor = touched if isinstance(touched, Editor) else None
+    editor = touched if isinstance(touched, EditRecorder) else None
     for names, items, pack in (
         (waiting.keys, chunk.keys, partial(_take_key, stores, touched)),
         (waiting.sessions, chunk.sessions, partial(_pack_session, store)),
@@ -62,10 +62,10 @@ def take_chunk(store: Store, waiting: Touched, touched: Touched) -> Chunk:
     return chunk
 
 
-def _take_key(stores: list[Store], touched: Touched, key: Any) -> bytes:
+def _take_key(stores: list[Store], touched: DirtyKeys, key: Any) -> bytes:
     touched.keys.pop(key, None)
     touched.followed.pop(key, None)
-    if not isinstance(touched, Editor):
+    if not isinstance(touched, EditRecorder):
         if any(store.data.kind(key) is ExpiringHash for store in stores):
             raise CommandError(
                 f"key {key!r:.100} has fields that expire; send RAFT.UPGRADE to both groups"

@@ -12,12 +12,12 @@ from pyraft_fast.protocol.replies import Status
 from pyraft_fast.sharding.agent import Agent
 from pyraft_fast.sharding.codec import encode
 from pyraft_fast.sharding.entries import END, END_LEVEL, check_end
-from pyraft_fast.sharding.requests import Request
+from pyraft_fast.sharding.requests import GroupRequest
 from pyraft_fast.sharding.shared import FUNCTION
 from pyraft_fast.sharding.slots import Slots
 from pyraft_fast.sharding.state import ENTRY, FIRST
-from pyraft_fast.sharding.trust import Proof
-from pyraft_fast.sharding.views import View
+from pyraft_fast.sharding.trust import ProofState
+from pyraft_fast.sharding.views import TopologyView
 from pyraft_fast.worker.admin.cluster import replicas_in
 from pyraft_fast.worker.commands.functions import do_function
 from pyraft_fast.worker.data.store import Context
@@ -37,9 +37,10 @@ from pyraft_fast.worker.words import (
 COMMANDS: Final = Commands("cluster")
 OK: Final = Status("OK")
 LINK: Final = "raft.link"
-VIEWS: Final[dict[str, Callable[[View], Any]]] = {
-    "INFO": View.info, "MYID": View.myid, "NODES": View.nodes, "SHARDS": View.shards,
-    "SLOTS": View.slots,
+VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
+    "INFO": TopologyView.info, "MYID": TopologyView.myid, "NODES": TopologyView.nodes,
+    "SHARDS": TopologyView.shards,
+    "SLOTS": TopologyView.slots,
 }  # fmt: skip
 
 
@@ -72,7 +73,10 @@ class GroupCommands:
             "COUNTKEYSINSLOT": (lambda words: len(self._keys(words[2])), 3),
             "GETKEYSINSLOT": (self._get_keys, 4),
             "MIGRATESLOTS": (self._migrate, 0),
-            "GETSLOTMIGRATIONS": (lambda _: self._read(lambda: View(agent).migrations()), 2),
+            "GETSLOTMIGRATIONS": (
+                lambda _: self._read(lambda: TopologyView(agent).migrations()),
+                2,
+            ),
             "CANCELSLOTMIGRATIONS": (lambda _: self._confirm(self._replica.log, "cancel"), 2),
             "REPLICAS": (self._replicas, 3),
             "SLAVES": (self._replicas, 3),
@@ -86,7 +90,7 @@ class GroupCommands:
         return {
             "asking": lambda node, words: OK,
             "cluster": self._cluster,
-            "raft.groups": lambda node, words: View(self._agent).groups(),
+            "raft.groups": lambda node, words: TopologyView(self._agent).groups(),
             FUNCTION: self._function,
             LINK: self._link,
         }
@@ -94,14 +98,14 @@ class GroupCommands:
     def _link(self, caller: Any, words: Words) -> Any:
         agent, step = self._agent, (option(words[1]), len(words))
         if step == ("HELLO", 3):
-            caller.proof = Proof(raw(words[2]))
+            caller.proof = ProofState(raw(words[2]))
             return agent.trust.challenge(caller.proof)
         if step == ("PROVE", 3):
             return agent.trust.verify(caller.proof, words[2])
         agent.trust.check(caller.proof, caller.is_authenticated and not caller.is_restricted)
         if step != ("CALL", 6):
             raise syntax_error()
-        request = Request(self._replica, agent.links, agent.gossip, words[2])
+        request = GroupRequest(self._replica, agent.links, agent.gossip, words[2])
         return self._replica.spawn(request.answer(words[3], words[4], raw(words[5])))
 
     def _function(self, node: Context, words: Words) -> Any:
@@ -109,9 +113,9 @@ class GroupCommands:
             return self._agent.change([FUNCTION, *words[1:]])
         return self._read(lambda: do_function(node, words))
 
-    def _read(self, look: Callable[[], Any]) -> Any:
+    def _read(self, function: Callable[[], Any]) -> Any:
         async def read() -> Any:
-            return look()
+            return function()
 
         return self._replica.answer(read)
 
@@ -126,7 +130,9 @@ class GroupCommands:
         name = option(words[1])
         if name not in VIEWS and name not in self._subcommands:
             raise subcommand_error("cluster", words[1])
-        run, count = self._subcommands.get(name, (lambda _: VIEWS[name](View(self._agent)), 2))
+        run, count = self._subcommands.get(
+            name, (lambda _: VIEWS[name](TopologyView(self._agent)), 2)
+        )
         if count and len(words) != count:
             raise arity_error(f"cluster|{name.lower()}")
         return run(words)
@@ -135,7 +141,7 @@ class GroupCommands:
         return [Status(f"CLUSTER {name}") for name in (*VIEWS, *self._subcommands)]
 
     def _replicas(self, words: Words) -> list[str]:
-        return replicas_in(View(self._agent).nodes(), str(words[2]))
+        return replicas_in(TopologyView(self._agent).nodes(), str(words[2]))
 
     def _keys(self, word: Any) -> list[Any]:
         slot, store = _slot(word), self._router.store

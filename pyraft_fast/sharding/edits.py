@@ -8,7 +8,7 @@ An edit is a packed list that starts with its verb:
     part bytes, ..., join              an edit that is too large for one log entry
 
 Such a key gets its deadline only once the slots are frozen. Otherwise its copy could expire while
-the write that extends its life is still on the way.
+the write that extends its lifetime is still on the way.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from pyraft_fast._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.limits import KIB
 from pyraft_fast.sharding.keys import keys_of
-from pyraft_fast.sharding.router import Touched
+from pyraft_fast.sharding.router import DirtyKeys
 from pyraft_fast.sharding.state import ENTRY, KEY, STORE
 from pyraft_fast.worker.data.codes import STREAM, freeze, shift_clock, shifted, thaw
 from pyraft_fast.worker.data.copies import FIXED
@@ -57,7 +57,7 @@ def key_of(plain: Any) -> Any:
 # The source
 
 
-class Editor(Touched):
+class EditRecorder(DirtyKeys):
     """Records the writes to followed keys as edits, and only the names of all other keys.
 
     For a followed key, the target's copy plus the queued edits is the current value.
@@ -232,7 +232,7 @@ def take_parts(main: Store) -> list[bytes]:
     """Remove and return the parts that have arrived. They are stored beside the group's state."""
 
     def take(store: Store) -> list[bytes]:
-        parts = [store.data.look(name) for name in names]
+        parts = [store.data.get_unpacked(name) for name in names]
         for name in names:
             store.delete(name)
         return parts
@@ -247,7 +247,7 @@ def _add(key: Any, ahead_ms: int, code: int, plain: Any, store: Store) -> None:
     if key not in store.data:
         store.load_item(key, code, plain, None)
         return
-    value, piece = store.lend(key), thaw(code, plain)
+    value, piece = store.get_for_update(key), thaw(code, plain)
     if type(value) is Stream:
         value.entries.blocks += piece.entries.blocks
         value.entries.size += piece.entries.size

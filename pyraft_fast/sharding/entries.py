@@ -10,7 +10,7 @@ from pyraft_fast.sharding import shared
 from pyraft_fast.sharding.codec import decode, invoke
 from pyraft_fast.sharding.moves import Moves
 from pyraft_fast.sharding.router import Router
-from pyraft_fast.sharding.shared import Shared
+from pyraft_fast.sharding.shared import SharedState
 from pyraft_fast.sharding.slots import ALL, Slots
 from pyraft_fast.sharding.state import FIRST, LEVEL, Claim, Directory, Listing, Number, State
 from pyraft_fast.worker.data.store import Context
@@ -35,7 +35,7 @@ def apply_entry(router: Router, node: Context, words: Words) -> Any:
     if verb == END and node.store.level >= END_LEVEL:
         check_end(router.state)
         return router.ungroup()
-    result = invoke(Entries(node, router.state), verb, arguments)
+    result = invoke(GroupEntries(node, router.state), verb, arguments)
     router.save(router.state)
     return result
 
@@ -75,7 +75,7 @@ def _publish(router: Router, sender: str, serial: int, messages: bytes) -> None:
             router.store.channels.publish(channel, text)
 
 
-class Entries(Moves):
+class GroupEntries(Moves):
     """The entries of one group. Only group 0 has those that raise the directory's version."""
 
     def __init__(self, node: Context, state: State) -> None:
@@ -84,7 +84,7 @@ class Entries(Moves):
 
     def do_adopt(self, encoded: bytes) -> None:
         """Take over the shared state. The first time, this makes the group part of the cluster."""
-        newer = decode(encoded, Shared)
+        newer = decode(encoded, SharedState)
         if newer.directory.version > self.state.directory.version:
             shared.adopt(self._node, newer.content)
             self.state.directory = newer.directory

@@ -10,7 +10,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import MEMBERS_MAX
 from pyraft_fast.sharding.links import NOT_LISTED, Links
 from pyraft_fast.sharding.replica import Replica
-from pyraft_fast.sharding.state import FIRST, Listing, Member
+from pyraft_fast.sharding.state import FIRST, GroupMember, Listing
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.worker.admin.cluster import node_id
 from pyraft_fast.worker.admin.info import is_down
@@ -32,7 +32,7 @@ def listing_of(replica: Replica, token: str) -> Listing:
     addresses = {one["nid"]: one["addr"] for one in replica.members()}
     if replica.settings.nid in addresses:  # the log learns of a new address only after the start
         addresses[replica.settings.nid] = replica.settings.addr
-    return Listing(token, [Member(member_id(token, nid), at) for nid, at in addresses.items()])
+    return Listing(token, [GroupMember(member_id(token, nid), at) for nid, at in addresses.items()])
 
 
 class Gossip:
@@ -58,19 +58,19 @@ class Gossip:
         ]
         claims, version = self._topology.claims, state.directory.version
         report = Report(members, replica.is_current, down, claims, version, self._commands)
-        self._hear(state.number, report)
+        self._receive(state.number, report)
         return report
 
-    def _hear(self, group: int, report: Report) -> None:
+    def _receive(self, group: int, report: Report) -> None:
         is_awaited = group in self._topology.awaited
-        self._topology.hear(group, report)
+        self._topology.receive(group, report)
         if is_awaited:
             self._replica.loop.call_soon(self._replica.resume_clients)
 
     async def follow(self, group: int) -> None:
         """Poll a group for as long as it is in the directory."""
         replica, topology = self._replica, self._topology
-        heard_at = replica.loop.time()
+        received_at = replica.loop.time()
         while group in topology.reports and not replica.is_stopped:
             pause = POLL_SECONDS
             try:
@@ -78,7 +78,7 @@ class Gossip:
                     group, "report", kind=Report, seconds=ANSWER_SECONDS
                 )
             except RaftException as error:
-                if replica.loop.time() - heard_at < DOWN_SECONDS:
+                if replica.loop.time() - received_at < DOWN_SECONDS:
                     pause = HURRIED_SECONDS
                 elif group not in topology.lost and group in topology.reports:
                     topology.lost.add(group)
@@ -93,6 +93,6 @@ class Gossip:
                         "their files"
                     )
             else:
-                self._hear(group, report)
-                heard_at = replica.loop.time()
+                self._receive(group, report)
+                received_at = replica.loop.time()
             await asyncio.sleep(pause)

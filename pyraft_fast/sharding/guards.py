@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._routing import Checked, keys_in, slot_of
+from pyraft_fast._routing import RoutedHandler, keys_in, slot_of
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.sharding import keys
 from pyraft_fast.sharding.entries import apply_entry
@@ -13,8 +13,8 @@ from pyraft_fast.sharding.moves import Moves
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.sharding.shared import CHANGES, FUNCTION
 from pyraft_fast.sharding.state import ENTRY
-from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.commands.once import WRAPPED_AT
 from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.data.watches import WATCH
 from pyraft_fast.worker.spec import CommandSpec, Source, not_in_groups
@@ -41,9 +41,9 @@ def guarded(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Ha
         return router.run_write(name, run, context, words) if writes else run(context, words)
 
     def once(context: Context, words: Words) -> Any:
-        carried = words[CARRIED:]
-        inner = router.route(str(carried[0]).lower()) if carried else None
-        return (run if inner is not None and inner.is_served(carried) else checked)(context, words)
+        wrapped = words[WRAPPED_AT:]
+        inner = router.route(str(wrapped[0]).lower()) if wrapped else None
+        return (run if inner is not None and inner.is_served(wrapped) else checked)(context, words)
 
     route = router.route(name)
     if route is None:
@@ -52,7 +52,11 @@ def guarded(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Ha
         return partial(router.run_script, name, run)
     if name == ONCE:
         return once
-    return checked if spec.group_refusal or spec.is_blocking else Checked(route, run, checked).run
+    return (
+        checked
+        if spec.group_refusal or spec.is_blocking
+        else RoutedHandler(route, run, checked).run
+    )
 
 
 def guarded_entry(router: Router, name: str, handler: Handler | None) -> Handler | None:

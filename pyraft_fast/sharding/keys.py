@@ -7,8 +7,8 @@ from typing import Any
 
 from pyraft_fast._routing import Route
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.commands.once import WRAPPED_AT
 from pyraft_fast.worker.spec import SPECS, UNDESCRIBED, CommandSpec
 from pyraft_fast.worker.syntax import NO_KEYS
 from pyraft_fast.worker.words import Words
@@ -35,8 +35,8 @@ def keys_of(name: str, words: Words) -> list[Any]:
     spec = SPECS[name]
     try:
         if name == ONCE:
-            inner = str(words[CARRIED]).lower()
-            return keys_of(inner, words[CARRIED:]) if inner != ONCE and has_keys(inner) else []
+            inner = str(words[WRAPPED_AT]).lower()
+            return keys_of(inner, words[WRAPPED_AT:]) if inner != ONCE and has_keys(inner) else []
         if spec.find_keys is not None:
             return [key for key, _ in spec.find_keys(words)]
         return (spec.chosen_by(words) if spec.keys == NO_KEYS else spec).keys.of(words)

@@ -138,8 +138,8 @@ def _supervise(
         for number in [number for number, at in due.items() if at <= now]:
             nodes[number], started[number] = start(number), now
             del due[number]
-        heard = signal.sigtimedwait(awaited, min(due.values(), default=now + 3600) - now)
-        if heard is not None and heard.si_signo != signal.SIGCHLD:
+        caught = signal.sigtimedwait(awaited, min(due.values(), default=now + 3600) - now)
+        if caught is not None and caught.si_signo != signal.SIGCHLD:
             return
         for number, node in list(nodes.items()):
             if (status := node.poll()) is None:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast._resp import encode_command
 from pyraft_fast.address import parse_address
-from pyraft_fast.client.coroutines import Line
+from pyraft_fast.client.coroutines import AsyncLine
 from pyraft_fast.client.failures import OURS, failure_of
 from pyraft_fast.errors import (
     ClusterDown,
@@ -39,7 +39,7 @@ NOT_LISTED: Final = "the calling group is not in this node's directory"
 NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
 
 
-async def _ask(line: Line, *words: Any) -> bytes:
+async def _ask(line: AsyncLine, *words: Any) -> bytes:
     reply = await line.ask(encode_command(["RAFT.LINK", *words]))[0]
     if not isinstance(reply, ReplyError):
         return raw(str(reply))
@@ -54,7 +54,7 @@ class Links:
     def __init__(self, replica: Replica, trust: Trust) -> None:
         self._replica = replica
         self._trust = trust
-        self._idle: dict[tuple[str, float], list[Line]] = {}
+        self._idle: dict[tuple[str, float], list[AsyncLine]] = {}
         self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
 
     async def call(
@@ -86,8 +86,8 @@ class Links:
             except RaftException as error:
                 self._failed.setdefault(group, {})[address] = self._replica.loop.time()
                 if not isinstance(failure, Uncertain) and NOT_LISTED not in str(failure):
-                    told = Uncertain if isinstance(error, Uncertain) else ClusterDown
-                    failure = told(f"group {group} at {address}: {error}")
+                    failure_class = Uncertain if isinstance(error, Uncertain) else ClusterDown
+                    failure = failure_class(f"group {group} at {address}: {error}")
                 if isinstance(error, Uncertain) and verb in NOT_REPEATED:
                     break
         raise failure
@@ -157,11 +157,11 @@ class Links:
             else:
                 line.close()
 
-    async def _connect(self, address: str, seconds: float) -> Line:
+    async def _connect(self, address: str, seconds: float) -> AsyncLine:
         if self._replica.is_stopped:
             raise ClusterDown("this node is stopping")
         limit = min(seconds, CONNECT_SECONDS)
-        line = await Line.open(parse_address(address), seconds, limit, self._trust.context)
+        line = await AsyncLine.open(parse_address(address), seconds, limit, self._trust.context)
         try:
             await self._trust.introduce(partial(_ask, line))
         except BaseException:

@@ -16,10 +16,10 @@ from pyraft_fast._routing import keys_in
 from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.limits import MIB
 from pyraft_fast.sharding import chunks, edits
-from pyraft_fast.sharding.edits import Editor
+from pyraft_fast.sharding.edits import EditRecorder
 from pyraft_fast.sharding.links import Links
 from pyraft_fast.sharding.replica import Replica
-from pyraft_fast.sharding.router import Touched
+from pyraft_fast.sharding.router import DirtyKeys
 from pyraft_fast.sharding.slots import ALL, Slots
 from pyraft_fast.sharding.state import FROZEN, Attempt, Claim
 from pyraft_fast.worker.commands.once import SESSIONS
@@ -109,8 +109,8 @@ class Transfer:
         self._replica, self._links, self._attempt = replica, links, attempt
         self._router = replica.router
         self._loads = replica.loads
-        self._touched = Touched()
-        self._editor = Editor()  # stays empty unless it takes the place of `_touched`
+        self._touched = DirtyKeys()
+        self._editor = EditRecorder()  # stays empty unless it takes the place of `_touched`
         self._is_losing = False  # clients write faster than we copy
         self._place = 0  # of the next chunk
         self._sent_at = self._held_at = replica.loop.time()
@@ -149,7 +149,7 @@ class Transfer:
 
     async def _copy_all(self) -> None:
         """Sessions do not record the slot of their last write, so all of them are copied."""
-        databases, waiting = self._router.store.databases, Touched()
+        databases, waiting = self._router.store.databases, DirtyKeys()
         for stores, slots, names in (
             (list(databases.selectable()), self._attempt.move.slots, waiting.keys),
             ([databases.enter(SESSIONS)], ALL, waiting.sessions),
@@ -168,7 +168,7 @@ class Transfer:
         """Copy what has changed, round after round, until one chunk is enough for a round."""
         touched, editor = self._touched, self._editor
         for _ in range(ROUNDS_MAX):
-            waiting, count, place, goal = Touched(), self._behind, self._place, editor.queued
+            waiting, count, place, goal = DirtyKeys(), self._behind, self._place, editor.queued
             waiting.keys, touched.keys = touched.keys, {}
             waiting.sessions, touched.sessions = touched.sessions, {}
             while waiting or editor.is_copying or editor.taken < goal:
@@ -183,7 +183,7 @@ class Transfer:
     def _behind(self) -> int:
         return len(self._touched) + self._editor.queued - self._editor.taken
 
-    async def _copy(self, waiting: Touched) -> None:
+    async def _copy(self, waiting: DirtyKeys) -> None:
         """Send a chunk before the freeze, and slow clients down if that is necessary."""
         is_slowing = self._is_losing or self._editor.queued_bytes > BACKLOG_BYTES_MAX
         is_over = self._replica.loop.time() > self._held_at + HOLD_SECONDS
@@ -199,7 +199,7 @@ class Transfer:
         if not self._touched.holds_clients:
             self._touched.holds_clients, self._held_at = True, self._replica.loop.time()
 
-    async def _send(self, waiting: Touched, is_final: bool = False) -> bool:
+    async def _send(self, waiting: DirtyKeys, is_final: bool = False) -> bool:
         """Send a chunk, and return whether the target has taken the slots with it."""
         replica, attempt = self._replica, self._attempt
         _check_data(replica, self._loads)  # a snapshot skips entries, whose writes we would miss

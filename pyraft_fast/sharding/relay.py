@@ -64,7 +64,7 @@ class Relay:
     def publish(self, channel: str, text: str) -> None:
         """A PUBLISH is being applied."""
         router = self._replica.router
-        if router.state is None or not router.store.channels.courier.is_own():
+        if router.state is None or not router.store.channels.broadcaster.is_own():
             return
         for group in router.state.directory.groups.keys() - {router.state.number}:
             if group not in self._backlogs:

@@ -14,7 +14,7 @@ from pyraft_fast.sharding.gossip import Gossip
 from pyraft_fast.sharding.links import NOT_LISTED, Links
 from pyraft_fast.sharding.moves import can_import
 from pyraft_fast.sharding.replica import Replica
-from pyraft_fast.sharding.shared import Shared
+from pyraft_fast.sharding.shared import SharedState
 from pyraft_fast.sharding.slots import ALL, Slots
 from pyraft_fast.sharding.state import FIRST, Attempt, Claim, Listing, Number
 from pyraft_fast.sharding.topology import Report
@@ -23,7 +23,7 @@ from pyraft_fast.worker.admin.shutdown import objection
 MEMORY_SHARE_MAX: Final = 0.9  # arriving keys cannot be evicted, and would push out all others
 
 
-class Request:
+class GroupRequest:
     """One call from the group whose token is `sender`."""
 
     def __init__(self, replica: Replica, links: Links, gossip: Gossip, sender: str) -> None:
@@ -104,7 +104,9 @@ class Request:
 
     async def do_shared(self) -> bytes:
         self._check_current()  # half a snapshot may have no users
-        return encode(Shared(self._router.joined.directory, shared.content_of(self._router.store)))
+        return encode(
+            SharedState(self._router.joined.directory, shared.content_of(self._router.store))
+        )
 
     async def do_adopt(self, newer: bytes) -> None:
         await self._replica.log("adopt", newer)

@@ -38,7 +38,7 @@ def _shows_map(name: str, words: Words) -> bool:
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
-class Touched:
+class DirtyKeys:
     """The keys and RAFT.ONCE sessions that have changed since a move last copied them."""
 
     def __init__(self) -> None:
@@ -69,7 +69,7 @@ class Router:
         self.state: State | None = None  # None in a cluster of one group
         self.table = bytearray([ELSEWHERE]) * SLOTS
         self.topology = Topology()
-        self.touched: Touched | None = None  # only on the node that drives a move
+        self.touched: DirtyKeys | None = None  # only on the node that drives a move
         self.commands: dict[str, Handler] = {}  # these replace built-in ones, and run locally
         self.on_change: Callable[[], None] = lambda: None
         self.siblings: Any = None  # a `Siblings`, under `--groups`
@@ -102,7 +102,7 @@ class Router:
 
     def load(self) -> None:
         """Read the state from a snapshot that was just loaded."""
-        stored = self.store.databases.enter(STORE).data.look(KEY)
+        stored = self.store.databases.enter(STORE).data.get_unpacked(KEY)
         if stored is not None:
             self._follow(decode(stored, State))
         elif self.state is not None:
@@ -263,7 +263,7 @@ class Router:
         if touched is None:
             return run(node, words)
         keys = [key for key in keys_of(name, words) if self.table[slot_of(key)] == LEAVING]
-        if keys and name == ONCE:  # the write that it carries comes here too
+        if keys and name == ONCE:  # the write that it wraps comes here too
             touched.sessions[str(words[1])] = None
         keys = [key for key in keys if not isinstance(key, (list, dict))]  # those are no keys
         if not keys or name == ONCE:

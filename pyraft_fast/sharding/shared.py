@@ -28,7 +28,7 @@ FUNCTION: Final = "function"
 _STORES: Final = (users.STORE, shared_settings.STORE)
 
 
-class Shared(Struct):
+class SharedState(Struct):
     """One version of the shared state."""
 
     directory: Directory
@@ -50,7 +50,7 @@ def adopt(node: Context, content: bytes) -> None:
     store.libraries.clear()
     for name, library in libraries.items():
         store.libraries.load(name, library)
-    store.databases.users.look()
+    store.databases.users.refresh()
     shared_settings.adopt(node)
 
 

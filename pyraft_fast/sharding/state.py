@@ -24,7 +24,7 @@ SUCCESS, FAILED, CANCELLED = "success", "failed", "cancelled"  # and how it can 
 Number = Annotated[int, Meta(ge=0, lt=GROUPS_MAX)]
 
 
-class Member(Struct, frozen=True):
+class GroupMember(Struct, frozen=True):
     """A node, under the id that clients see."""
 
     id: str
@@ -35,7 +35,7 @@ class Listing(Struct):
     """A group in the directory."""
 
     token: str
-    members: list[Member]
+    members: list[GroupMember]
     is_leaving: bool = False  # no slots may move to it
 
 

@@ -13,14 +13,14 @@ from msgspec import Struct, field
 from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.sharding.slots import NONE, Slots
-from pyraft_fast.sharding.state import FIRST, Claim, Listing, Member, State, merged
+from pyraft_fast.sharding.state import FIRST, Claim, GroupMember, Listing, State, merged
 from pyraft_fast.worker.admin.info import split_addr
 
 
 class Report(Struct):
     """What a node tells other groups about its own."""
 
-    members: list[Member]  # the leader comes first
+    members: list[GroupMember]  # the leader comes first
     is_serving: bool = False
     down: list[str] = field(default_factory=list)  # ids of members
     claims: list[Claim] = field(default_factory=list)
@@ -68,7 +68,7 @@ class Topology:
         is_news = known.members != listing.members
         return is_news and self.reports[number].members[0] not in listing.members
 
-    def hear(self, number: int, report: Report) -> None:
+    def receive(self, number: int, report: Report) -> None:
         """Take in a group's report."""
         if number in self.reports and report.members:
             self.reports[number] = report

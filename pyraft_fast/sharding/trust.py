@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import NoAuth
 from pyraft_fast.security.certificates import NodeContexts, files_of
-from pyraft_fast.security.kept import Kept
+from pyraft_fast.security.kept import Reloadable
 from pyraft_fast.security.secrets import (
     CALLED,
     CALLING,
@@ -34,7 +34,7 @@ PURPOSE: Final = "groups"  # keeps these codes from being valid on the port for 
 ADVICE: Final = "give the nodes of all groups the same --cluster-secret-file"
 
 
-class Proof:
+class ProofState:
     """How far one incoming connection has got."""
 
     def __init__(self, nonce: bytes) -> None:
@@ -47,16 +47,16 @@ class Trust:
 
     def __init__(self, settings: Settings, warn: Callable[[str], None]) -> None:
         self._is_optional = settings.accept_unproven or not settings.has_secret
-        self._secret: Kept[Secret] | None = None
-        self._contexts: Kept[NodeContexts] | None = None
+        self._secret: Reloadable[Secret] | None = None
+        self._contexts: Reloadable[NodeContexts] | None = None
         if settings.has_secret:
-            self._secret = Kept(
+            self._secret = Reloadable(
                 "secret for other groups",
                 lambda: read_secret(settings.cluster_secret, settings.cluster_secret_file),
                 Secret.check_successor, lambda: [settings.cluster_secret_file], warn,
             )  # fmt: skip
         if settings.tls_port == settings.port:
-            self._contexts = Kept(
+            self._contexts = Reloadable(
                 "certificate for other groups", lambda: NodeContexts(settings),
                 NodeContexts.check_successor, lambda: files_of(settings), warn,
             )  # fmt: skip
@@ -78,11 +78,11 @@ class Trust:
         if key_of(secret.accepted, code, CALLED, nonces, PURPOSE) is None:
             raise NoAuth(f"the called node has another secret; {ADVICE}")
 
-    def challenge(self, proof: Proof) -> bytes:
+    def challenge(self, proof: ProofState) -> bytes:
         """Answer HELLO."""
         return b"" if self._secret is None else proof.nonces[1]
 
-    def verify(self, proof: Proof | None, code: str) -> bytes:
+    def verify(self, proof: ProofState | None, code: str) -> bytes:
         """Answer PROVE. Raises NoAuth."""
         if proof is not None and self._secret is not None:
             key = key_of(self._secret.get().accepted, raw(code), CALLING, proof.nonces, PURPOSE)
@@ -91,7 +91,7 @@ class Trust:
                 return code_of(key, CALLED, proof.nonces, PURPOSE)
         raise NoAuth(f"the secrets differ; {ADVICE}")
 
-    def check(self, proof: Proof | None, is_admin: bool) -> None:
+    def check(self, proof: ProofState | None, is_admin: bool) -> None:
         """Raise NoAuth unless a connection may make calls."""
         if not ((proof is not None and proof.holds) or (self._is_optional and is_admin)):
             raise NoAuth(f"RAFT.LINK is for nodes of this cluster; {ADVICE}")

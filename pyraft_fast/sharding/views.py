@@ -9,14 +9,14 @@ from pyraft_fast.protocol.replies import Map, Verbatim
 from pyraft_fast.sharding.agent import Agent
 from pyraft_fast.sharding.gossip import member_id
 from pyraft_fast.sharding.slots import Slots
-from pyraft_fast.sharding.state import Member, Move
+from pyraft_fast.sharding.state import GroupMember, Move
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.worker.admin.info import split_addr
 
 SHOWN_MOVES: Final = 5  # finished ones on the status page
 
 
-def _is_up(report: Report, member: Member) -> bool:
+def _is_up(report: Report, member: GroupMember) -> bool:
     return report.is_serving and member.id not in report.down
 
 
@@ -24,7 +24,7 @@ def _flat(slots: Slots) -> list[int]:
     return [end for ends in slots.ranges for end in ends]
 
 
-class View:
+class TopologyView:
     """One node's view at one moment. Raises ClusterDown until its group has joined."""
 
     def __init__(self, agent: Agent) -> None:
@@ -53,7 +53,7 @@ class View:
     def shards(self) -> list[Map]:
         """CLUSTER SHARDS."""
 
-        def node(report: Report, member: Member) -> Map:
+        def node(report: Report, member: GroupMember) -> Map:
             host, port = split_addr(member.address)
             return Map({
                 "id": member.id, "port": port, "ip": host, "endpoint": host,
@@ -138,8 +138,8 @@ class View:
             for number, report, slots in self._groups
         ]  # fmt: skip
 
-    def facts(self) -> dict[str, Any]:
-        """The facts for metrics and the status page."""
+    def figures(self) -> dict[str, Any]:
+        """The figures for metrics and the status page."""
         groups = [
             {"group": number, "slots": len(slots), "up": report.is_serving}
             | {"leader": report.members[0].address, "here": number == self._state.number}

@@ -95,7 +95,7 @@ class Disk(Protocol):
         """List the names in `folder`, in any order."""
         ...
 
-    def room(self, folder: str) -> int:
+    def free_bytes(self, folder: str) -> int:
         """Return the free bytes in `folder`, or ENDLESS_BYTES if that is unknown."""
         ...
 
@@ -147,7 +147,7 @@ class OsDisk:
     def listdir(self, folder: str) -> list[str]:
         return os.listdir(folder)
 
-    def room(self, folder: str) -> int:
+    def free_bytes(self, folder: str) -> int:
         found = os.statvfs(folder)
         return found.f_bavail * found.f_frsize if found.f_blocks else ENDLESS_BYTES
 

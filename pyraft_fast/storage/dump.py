@@ -21,7 +21,13 @@ from pyraft_fast.core.membership import Membership
 from pyraft_fast.errors import DamagedFile, RaftException, StorageError
 from pyraft_fast.storage import legacy, names, snapshot
 from pyraft_fast.storage.disk import OS_DISK, Disk, failed, read_exactly
-from pyraft_fast.storage.groups import Broken, Group, claims_beyond, decode_head, parse_group
+from pyraft_fast.storage.groups import (
+    BrokenGroup,
+    WriteGroup,
+    claims_beyond,
+    decode_head,
+    parse_group,
+)
 
 _SHOWN_CHARACTERS = 200
 _HEAD_BYTES = 4096
@@ -72,7 +78,7 @@ def _log_lines(path: str, disk: Disk) -> Iterator[str]:
     if len(data) != head.size_bytes:
         yield f"DAMAGED: the file has {len(data)} bytes"
     while (group := parse_group(data, head, offset)) is not None:
-        if isinstance(group, Broken):
+        if isinstance(group, BrokenGroup):
             claim = claims_beyond(data, head, offset)
             torn = group.blank and claim is None
             yield (
@@ -86,7 +92,7 @@ def _log_lines(path: str, disk: Disk) -> Iterator[str]:
     yield f"{offset:>10} end, {head.size_bytes - offset} bytes free"
 
 
-def _group_lines(data: bytes, group: Group) -> Iterator[str]:
+def _group_lines(data: bytes, group: WriteGroup) -> Iterator[str]:
     state = group.state
     yield (
         f"{group.offset:>10} state term={state.term} vote={state.vote!r} commit={state.commit} "
@@ -95,7 +101,7 @@ def _group_lines(data: bytes, group: Group) -> Iterator[str]:
     for offset, found in group.records:
         yield (
             f"{offset:>10} {_NAMES.get(found.kind, found.kind)} index={found.index} "
-            f"term={found.term} time={found.time_ms} from={found.origin}/{found.start}/"
+            f"term={found.term} time={found.time_ms} from={found.incarnation}/{found.start}/"
             f"{found.batch} count={found.count} bytes={found.length}"
         )
         record = data[offset : offset + found.length]
@@ -126,8 +132,8 @@ def _snapshot_lines(path: str, disk: Disk) -> Iterator[str]:
             f"time {meta.time_ms}, {meta.keys} keys"
         )
         yield f"membership {_membership(meta.membership)}"
-        for origin, (start, batch) in sorted(meta.sessions.items()):
-            yield f"session {origin}: start {start}, last batch {batch}"
+        for incarnation, (start, batch) in sorted(meta.sessions.items()):
+            yield f"session {incarnation}: start {start}, last batch {batch}"
         count = 0
         for item in snapshot.read_items(path, disk):
             deadline = "" if item.deadline_ms is None else f" until {abs(item.deadline_ms)}"

@@ -63,7 +63,7 @@ _STATE_BYTES_MAX = 1024  # a STATE record with room for a list of blank sectors
 _STATE_MARK = bytes((KIND_STATE, VERSION, 0, 0))  # the last four bytes of a STATE header
 
 
-class HardState(NamedTuple):
+class StoredHardState(NamedTuple):
     """The Raft state that must survive a crash. `vote` is "" if the node has not voted."""
 
     term: int
@@ -71,7 +71,7 @@ class HardState(NamedTuple):
     commit: int
 
 
-class State(Protocol):
+class HardStateView(Protocol):
     """A read-only view of a hard state. `vote` is "" if the node has not voted."""
 
     @property
@@ -82,7 +82,7 @@ class State(Protocol):
     def commit(self) -> int: ...
 
 
-class Identity(NamedTuple):
+class LogIdentity(NamedTuple):
     """The cluster and node that a log belongs to."""
 
     cluster: int
@@ -93,25 +93,25 @@ class Identity(NamedTuple):
 class Head(NamedTuple):
     """The first record of a segment. `last_term` is the term of entry `first_index - 1`."""
 
-    identity: Identity
+    identity: LogIdentity
     sequence: int
     first_index: int
     last_term: int
     size_bytes: int
 
 
-class Group(NamedTuple):
+class WriteGroup(NamedTuple):
     """An intact group: its location, the content of its STATE record, and its records' offsets."""
 
     offset: int
     end: int
-    state: HardState
+    state: StoredHardState
     start: int
     durable_offset: int
     records: list[tuple[int, Header]]
 
 
-class Broken(NamedTuple):
+class BrokenGroup(NamedTuple):
     """There are data at `offset`, but no intact group.
 
     `blank` is true if a part that cannot be zero is all zeros, which indicates an interrupted
@@ -126,7 +126,7 @@ class Broken(NamedTuple):
 class _State(NamedTuple):
     """A STATE record, decoded; `end` is where its group ends."""
 
-    state: HardState
+    state: StoredHardState
     start: int
     durable_offset: int
     end: int
@@ -176,7 +176,9 @@ def decode_head(data: bytes) -> tuple[Head, int]:
             raise StorageError("it is not a log of this program")
         if values["version"] != VERSION:
             raise NewerFile(f"its format {values['version']} is not known to this program")
-        identity = Identity(int(values["cluster"]), str(values["nid"]), int(values["incarnation"]))
+        identity = LogIdentity(
+            int(values["cluster"]), str(values["nid"]), int(values["incarnation"])
+        )
         head = Head(
             identity,
             int(values["sequence"]),
@@ -192,7 +194,7 @@ def decode_head(data: bytes) -> tuple[Head, int]:
 def encode_group(
     head: Head,
     offset: int,
-    state: State,
+    state: HardStateView,
     start: int,
     durable_offset: int,
     records: Sequence[bytes],
@@ -214,28 +216,30 @@ def encode_group(
     )
 
 
-def parse_group(data: bytes, head: Head, offset: int) -> Group | Broken | None:
+def parse_group(data: bytes, head: Head, offset: int) -> WriteGroup | BrokenGroup | None:
     """Parse the group at `offset` of a whole segment. Returns None if only zeros remain."""
     if len(data) - offset < HEADER_SIZE:
-        return None if not any(data[offset:]) else Broken(offset, "no room for a record", False)
+        return (
+            None if not any(data[offset:]) else BrokenGroup(offset, "no room for a record", False)
+        )
     if not any(data[offset : offset + HEADER_SIZE]):
         if data.count(0, offset) == len(data) - offset:
             return None
-        return Broken(offset, "a zeroed header is followed by data", True)
+        return BrokenGroup(offset, "a zeroed header is followed by data", True)
     state = _parse_state(data, head, offset)
-    if isinstance(state, Broken):
+    if isinstance(state, BrokenGroup):
         return state
     begin = offset + padded(header(data, offset).length)
     end = state.end
     if end > len(data):
-        return Broken(offset, "the group is longer than the file", False)
+        return BrokenGroup(offset, "the group is longer than the file", False)
     records = list(_walk(data, begin, end - ALIGN_BYTES))
     count = header(data, offset).count
     behind = records[-1][0] + padded(records[-1][1].length) if records else begin
     if len(records) == count and behind + ALIGN_BYTES == end and data[behind:end] == TRAILER:
-        return Group(offset, end, state.state, state.start, state.durable_offset, records)
+        return WriteGroup(offset, end, state.state, state.start, state.durable_offset, records)
     reason = f"record {len(records) + 1} of {count} in the group is incomplete or corrupt"
-    return Broken(offset, reason, _has_blank_part(data, begin, end, state.blanks))
+    return BrokenGroup(offset, reason, _has_blank_part(data, begin, end, state.blanks))
 
 
 def claims_beyond(data: bytes, head: Head, offset: int) -> int | None:
@@ -251,7 +255,7 @@ def claims_beyond(data: bytes, head: Head, offset: int) -> int | None:
     return None
 
 
-def _parse_state(data: bytes, head: Head, offset: int) -> _State | Broken:
+def _parse_state(data: bytes, head: Head, offset: int) -> _State | BrokenGroup:
     """Parse the STATE record at `offset`, checking that it is intact and belongs there."""
     found = header(data, offset)
     if not verify(data, offset):
@@ -259,18 +263,18 @@ def _parse_state(data: bytes, head: Head, offset: int) -> _State | Broken:
         if found.length == found.time_ms and HEADER_SIZE < found.length <= _STATE_BYTES_MAX:
             end = offset + found.length
         blank = _has_blank_part(data, offset, end, [])
-        return Broken(offset, "the group's state record is incomplete or corrupt", blank)
-    place = (found.kind, found.origin, found.start, found.batch)
+        return BrokenGroup(offset, "the group's state record is incomplete or corrupt", blank)
+    place = (found.kind, found.incarnation, found.start, found.batch)
     if place != (KIND_STATE, head.identity.incarnation, head.sequence, offset):
-        return Broken(offset, "a record belongs elsewhere", False)
+        return BrokenGroup(offset, "a record belongs elsewhere", False)
     try:
         values: Any = unpackb(data[offset + HEADER_SIZE : offset + found.length])
         term, vote, commit, durable_offset, start, body_bytes, blanks, _ = values
         end = offset + padded(found.length) + body_bytes
         pairs = list(zip(blanks[::2], blanks[1::2], strict=True))
-        return _State(HardState(term, vote, commit), start, durable_offset, end, pairs)
+        return _State(StoredHardState(term, vote, commit), start, durable_offset, end, pairs)
     except (ProtocolError, TypeError, ValueError) as error:
-        return Broken(offset, f"a state record is malformed ({error})", False)
+        return BrokenGroup(offset, f"a state record is malformed ({error})", False)
 
 
 def _walk(data: bytes, offset: int, end: int) -> Iterator[tuple[int, Header]]:

@@ -23,7 +23,7 @@ CHECK_BYTES: Final = 4
 RECORD_BYTES: Final = BODY.size + CHECK_BYTES
 
 
-class Record(NamedTuple):
+class OutcomeRecord(NamedTuple):
     """The two digests of an entry's outcome. Entries between `since` and `index` had none."""
 
     since: int
@@ -45,7 +45,7 @@ class OutcomeFiles:
         self._end = 0  # of the last whole record
         self._is_new = False  # the files' names are not durable yet
 
-    def read(self) -> Iterator[Record]:
+    def read(self) -> Iterator[OutcomeRecord]:
         """Yield the intact records, oldest first."""
         for path in (self._previous, self.path):
             try:
@@ -59,7 +59,7 @@ class OutcomeFiles:
             for at in range(0, len(data) - RECORD_BYTES + 1, RECORD_BYTES):
                 fields = BODY.unpack_from(data, at)
                 if self.encode(*fields) == data[at : at + RECORD_BYTES]:
-                    yield Record(*fields)
+                    yield OutcomeRecord(*fields)
 
     def encode(self, since: int, index: int, term: int, machines: int, keys: int) -> bytes:
         """The bytes of a record."""

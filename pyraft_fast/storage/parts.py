@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._entry import Steps, unpackb
+from pyraft_fast._entry import StepDecoder, unpackb
 
 STEP_BYTES: Final = 256 * 1024  # longer encoded values are decoded in steps
 STEP_ELEMENTS: Final = 4096
@@ -28,7 +28,7 @@ class Item(NamedTuple):
 
 def in_steps(packed: Any) -> Generator[None, None, Any]:
     """Decode a value, yielding after every STEP_ELEMENTS elements. Raises ProtocolError."""
-    steps = Steps(packed)
+    steps = StepDecoder(packed)
     while steps.step(STEP_ELEMENTS):
         yield
     return steps.value
@@ -39,7 +39,7 @@ def hashable(key: Any) -> Any:
     return tuple(map(hashable, key)) if type(key) is list else key
 
 
-class Joiner:
+class PartJoiner:
     """Joins parts in the order in which they appear in a snapshot's chunks."""
 
     __slots__ = ("_code", "_deadline_ms", "_key", "_parts", "_value")

@@ -28,24 +28,24 @@ from pyraft_fast.errors import DamagedFile, NewerFile, StorageError, broken
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import Disk, failed, read_exactly, too_new
 from pyraft_fast.storage.groups import (
-    Broken,
-    Group,
-    HardState,
+    BrokenGroup,
     Head,
-    Identity,
+    LogIdentity,
+    StoredHardState,
+    WriteGroup,
     claims_beyond,
     decode_head,
     parse_group,
 )
 
 __all__ = [
-    "HardState",
-    "Identity",
+    "LogIdentity",
     "LogOnDisk",
     "Positions",
-    "Recovered",
+    "RecoveredLog",
     "Segment",
-    "Torn",
+    "StoredHardState",
+    "TornTail",
     "damaged",
     "find_segments",
     "is_blank",
@@ -57,7 +57,7 @@ _HEAD_BYTES_MAX = 4096
 _OFFSET_BITS = 40
 
 
-class Recovered(NamedTuple):
+class RecoveredLog(NamedTuple):
     """The content of a log when it was opened.
 
     fresh        the log was just created
@@ -71,8 +71,8 @@ class Recovered(NamedTuple):
     """
 
     fresh: bool
-    identity: Identity
-    state: HardState
+    identity: LogIdentity
+    state: StoredHardState
     first: int
     last: int
     last_term: int
@@ -91,7 +91,7 @@ class Segment(NamedTuple):
     begin: int
 
 
-class Torn(NamedTuple):
+class TornTail(NamedTuple):
     """From `offset` on, the last segment holds the remains of writes interrupted by a crash."""
 
     path: str
@@ -172,14 +172,14 @@ class LogOnDisk(NamedTuple):
 
     segments: list[Segment]
     positions: Positions
-    state: HardState
+    state: StoredHardState
     last_term: int
     reset: tuple[int, int] | None
     configs: list[Entry]
     start: int
     end: int
     durable: int
-    torn: Torn | None
+    torn: TornTail | None
 
 
 def damaged(path: str, offset: int, reason: str) -> DamagedFile:
@@ -302,7 +302,7 @@ class _Replay:
 
     def __init__(self, oldest: Head) -> None:
         self.positions = Positions(oldest.first_index)
-        self.state = HardState(0, "", 0)
+        self.state = StoredHardState(0, "", 0)
         self.last_term = oldest.last_term
         self._is_bare = True  # no record yet, so only the headers tell where the log starts
         self.reset: tuple[int, int] | None = None
@@ -310,7 +310,7 @@ class _Replay:
         self.start = 0
         self.end = 0
         self.durable = 0
-        self.torn: Torn | None = None
+        self.torn: TornTail | None = None
 
     def segment(self, data: bytes, segment: Segment, *, last: bool) -> None:
         """Go through the groups of one segment."""
@@ -320,7 +320,7 @@ class _Replay:
             self.positions.restart(segment.head.first_index)
             self.last_term = segment.head.last_term
         while (group := parse_group(data, segment.head, self.end)) is not None:
-            if isinstance(group, Broken):
+            if isinstance(group, BrokenGroup):
                 self.torn = self._judge(data, segment, group, last)
                 break
             self._group(data, segment, group)
@@ -330,7 +330,7 @@ class _Replay:
         if self.end == segment.begin:
             raise damaged(segment.path, segment.begin, "its first group is missing")
 
-    def _judge(self, data: bytes, segment: Segment, broken: Broken, last: bool) -> Torn:
+    def _judge(self, data: bytes, segment: Segment, broken: BrokenGroup, last: bool) -> TornTail:
         """Return Torn if an interrupted write explains a bad group, or raise DamagedFile."""
         if not last:
             reason = f"{broken.reason}, and the log continues in a newer file"
@@ -341,10 +341,10 @@ class _Replay:
         elif not broken.blank:
             reason = f"{broken.reason}, which an interrupted write cannot explain"
         else:
-            return Torn(segment.path, broken.offset, broken.reason)
+            return TornTail(segment.path, broken.offset, broken.reason)
         raise damaged(segment.path, broken.offset, reason)
 
-    def _group(self, data: bytes, segment: Segment, group: Group) -> None:
+    def _group(self, data: bytes, segment: Segment, group: WriteGroup) -> None:
         for offset, found in group.records:
             if found.kind == KIND_RESET:
                 self.positions.restart(found.index + 1)

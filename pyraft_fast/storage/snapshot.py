@@ -29,8 +29,8 @@ from pyraft_fast._entry import (
     KIND_END,
     KIND_META,
     SNAPSHOT_ITEM_BYTES_MAX,
+    ChunkItems,
     Chunks,
-    Items,
     crc32c,
     header,
     seal,
@@ -49,7 +49,7 @@ from pyraft_fast.serialization import convert, packb, unpackb
 from pyraft_fast.storage import names
 from pyraft_fast.storage.disk import OS_DISK, Disk, failed, read_exactly, too_new, write_all
 from pyraft_fast.storage.parts import Item as Item
-from pyraft_fast.storage.parts import Joiner
+from pyraft_fast.storage.parts import PartJoiner
 
 MAGIC = "pyraft-fast snapshot"
 VERSION = 1
@@ -81,7 +81,7 @@ class Meta(NamedTuple):
 
 
 @runtime_checkable
-class Keyed(Protocol):
+class KeyedItems(Protocol):
     """Items given as two dicts, so that strings are encoded without a Python call or a write.
 
     The entries of `data` come first, each with its deadline and the (type code, plain value) from
@@ -98,7 +98,7 @@ class Keyed(Protocol):
         """The items that follow those of `data`."""
 
 
-class Found(NamedTuple):
+class VerifiedSnapshot(NamedTuple):
     """A snapshot that has been fully verified."""
 
     path: str
@@ -112,7 +112,7 @@ def snapshot_path(folder: str, nid: str, epoch_seconds: int, index: int) -> str:
 
 # Writing
 
-_Items: TypeAlias = Iterable[tuple[Any, int, Any, int | None]] | Keyed
+_Items: TypeAlias = Iterable[tuple[Any, int, Any, int | None]] | KeyedItems
 
 
 def write_snapshot(
@@ -120,13 +120,13 @@ def write_snapshot(
     meta: Meta,
     items: _Items,
     disk: Disk = OS_DISK,
-    look: Callable[[], None] | None = None,
+    check_abort: Callable[[], None] | None = None,
 ) -> int:
     """Write a snapshot durably to `path`, and return its size in bytes.
 
     This is safe in a forked child: it uses no threads or logging. It needs memory for one record,
     one element and the references within one value. The temporary file is in the same folder, and
-    is removed on failure. `look` is called before each record, so that the caller can abort.
+    is removed on failure. `check_abort` is called before each record, so that the caller can abort.
 
     Raises SnapshotError with the key that cannot be encoded, or StorageError on a disk error.
     """
@@ -136,7 +136,7 @@ def write_snapshot(
     except OSError as error:
         raise failed("make", temporary, error) from error
     try:
-        size = _write_records(disk, fd, meta, items, look)
+        size = _write_records(disk, fd, meta, items, check_abort)
         disk.fdatasync(fd)
         disk.close(fd)
         fd = -1
@@ -154,14 +154,14 @@ def write_snapshot(
 
 
 def _write_records(
-    disk: Disk, fd: int, meta: Meta, items: _Items, look: Callable[[], None] | None
+    disk: Disk, fd: int, meta: Meta, items: _Items, check_abort: Callable[[], None] | None
 ) -> int:
     offset = synced = 0
     checksum = 0
     count = 0
     for kind, number, payload in _payloads(meta, items):
-        if look is not None:
-            look()
+        if check_abort is not None:
+            check_abort()
         record = seal(kind, meta.index, meta.term, meta.time_ms, 0, 0, 0, number, payload)
         write_all(disk, fd, record, offset)
         offset += len(record)
@@ -179,7 +179,7 @@ def _write_records(
 def _payloads(meta: Meta, items: _Items) -> Iterator[tuple[int, int, bytes]]:
     """(kind, item count, payload) of every record but END."""
     yield KIND_META, 0, _encode_meta(meta)
-    if isinstance(items, Keyed):
+    if isinstance(items, KeyedItems):
         parts = (items.data, items.deadlines, items.freeze)
         rest = items.rest()
         chunks = Chunks(rest, SNAPSHOT_CHUNK_BYTES, *parts, item_bytes_max=SNAPSHOT_ITEM_BYTES_MAX)
@@ -192,7 +192,9 @@ def _payloads(meta: Meta, items: _Items) -> Iterator[tuple[int, int, bytes]]:
 
 
 def _encode_meta(meta: Meta) -> bytes:
-    sessions = [[origin, start, batch] for origin, (start, batch) in sorted(meta.sessions.items())]
+    sessions = [
+        [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
+    ]
     version = VERSION_AGREED if meta.agreement else VERSION
     values = meta._asdict() | {"magic": MAGIC, "version": version, "sessions": sessions}
     if not meta.agreement:
@@ -229,11 +231,11 @@ def items_in_steps(
 
     Strings with the type code `text_code` and no deadline are yielded in bulk, as dicts.
     """
-    joiner = Joiner()
+    joiner = PartJoiner()
     try:
         for record in _checked_records(path, disk):
             if header(record).kind == KIND_CHUNK:
-                yield from joiner.items(Items(record[HEADER_SIZE:], text_code))
+                yield from joiner.items(ChunkItems(record[HEADER_SIZE:], text_code))
         joiner.end()
     except (ProtocolError, TypeError, ValueError) as error:
         raise _damaged(path, 0, f"a chunk is malformed ({error})") from error
@@ -250,7 +252,9 @@ def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
     return meta
 
 
-def newest_valid(folder: str, nid: str, disk: Disk = OS_DISK) -> tuple[Found | None, list[str]]:
+def newest_valid(
+    folder: str, nid: str, disk: Disk = OS_DISK
+) -> tuple[VerifiedSnapshot | None, list[str]]:
     """Return the newest intact snapshot or None, and a message for each damaged one.
 
     Raises StorageError if the folder or a file is unreadable, or has a newer format.
@@ -264,7 +268,7 @@ def newest_valid(folder: str, nid: str, disk: Disk = OS_DISK) -> tuple[Found | N
             complaints.append(str(error))
             continue
         if meta.index == name.index:
-            return Found(path, meta), complaints
+            return VerifiedSnapshot(path, meta), complaints
         complaints.append(f"{path}: its header has index {meta.index}")
     return None, complaints
 
@@ -351,13 +355,13 @@ class PartialSnapshot:
             exists = any(other.name == name for other in known)
             self._fd = disk.open(self._path, writable=True) if exists else disk.create(self._path)
             self._offset = disk.size(self._fd)
-            room_bytes = disk.room(folder)
+            free_bytes = disk.free_bytes(folder)
         except OSError as error:
             raise failed("receive", self._path, error) from error
-        if room_bytes < total_bytes - self._offset:  # do not use up the log's space
+        if free_bytes < total_bytes - self._offset:  # do not use up the log's space
             self.close()
             raise StorageError(
-                f"it has {total_bytes} bytes, and {room_bytes} are free in {folder}: make room "
+                f"it has {total_bytes} bytes, and {free_bytes} are free in {folder}: make room "
                 "there, or give the folder a larger disk",
                 errno.ENOSPC,
             )
@@ -504,7 +508,7 @@ def _decode_meta(path: str, record: bytes) -> Meta:
             raise StorageError("it is not a snapshot of this program")
         if values["version"] not in (VERSION, VERSION_AGREED):
             raise NewerFile(f"its format {values['version']} is not known to this program")
-        sessions = {origin: (start, batch) for origin, start, batch in values["sessions"]}
+        sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
         values = {**Meta._field_defaults, **values, "sessions": sessions}
         return convert([values[name] for name in Meta._fields], Meta, "a field")
     except NewerFile as error:

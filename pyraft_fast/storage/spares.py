@@ -22,7 +22,7 @@ BLOCK_BYTES = 4096
 UNABLE = (errno.EINVAL, errno.EOPNOTSUPP)  # direct I/O is not supported
 STEP_BYTES = 1 << 20  # between syncs; larger steps delay the syncs of all logs on the disk
 CACHED_STEP_BYTES = 1 << 17  # the same, when writing through the page cache
-ROOM_SHARE = 16  # a file takes at most 1/16 of the free space
+FREE_SHARE = 16  # a file takes at most 1/16 of the free space
 SHORTEST_BYTES = 1 << 18  # but is never shrunk below this size
 
 
@@ -103,12 +103,12 @@ class Spares:
 
     def usual(self, size_bytes: int) -> int:
         """Reduce `size_bytes` to suit the free disk space. Raises StorageError."""
-        room_bytes = self._room()
-        return min(size_bytes, _whole_blocks(max(room_bytes // ROOM_SHARE, SHORTEST_BYTES)))
+        free_bytes = self._free_bytes()
+        return min(size_bytes, _whole_blocks(max(free_bytes // FREE_SHARE, SHORTEST_BYTES)))
 
-    def _room(self) -> int:
+    def _free_bytes(self) -> int:
         try:
-            return self._disk.room(self._folder)
+            return self._disk.free_bytes(self._folder)
         except OSError as error:
             raise failed("check the free space in", self._folder, error) from error
 
@@ -164,7 +164,7 @@ class Spares:
     def _make(
         self, size_bytes: int, step_bytes: int, leave_bytes: int, uncached: bool = False
     ) -> Spare:
-        if self._room() < size_bytes + leave_bytes:
+        if self._free_bytes() < size_bytes + leave_bytes:
             reason = os.strerror(errno.ENOSPC)
             text = f"cannot make a file of {size_bytes} bytes in {self._folder}: {reason}"
             raise StorageError(text, errno.ENOSPC)

@@ -25,7 +25,7 @@ from pyraft_fast.link.native import start_apart
 from pyraft_fast.machines.answer import Answer
 from pyraft_fast.machines.calls import Calls
 from pyraft_fast.tasks.lease import Lease
-from pyraft_fast.tasks.runs import LoopRun, Run, Task, ThreadRun, check_task, is_coroutine
+from pyraft_fast.tasks.runs import LoopRun, Task, TaskRun, ThreadRun, check_task, is_coroutine
 
 logger = logging.getLogger(__name__)
 
@@ -34,11 +34,11 @@ RENEW_SECONDS: Final = 1.5  # between two renewals
 HELD_SECONDS: Final = 4.0  # from requesting the last renewal until tasks are cancelled
 PATIENCE_SECONDS: Final = 1.0  # how long a claim waits before it is sent again
 AGAIN_SECONDS: Final = 0.2  # after a claim that failed
-SAID_SECONDS: Final = 10.0  # how long claims may fail before we log a warning
+WARN_SECONDS: Final = 10.0  # how long claims may fail before we log a warning
 
 
-class Leading(Protocol):
-    """What the keeper needs from its node."""
+class SupervisorHost(Protocol):
+    """What the supervisor needs from its node."""
 
     @property
     def nid(self) -> str:
@@ -58,11 +58,11 @@ def clock() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-class Keeper:
+class TaskSupervisor:
     """Manages one node's leader tasks, if it has any. Thread-safe."""
 
     def __init__(
-        self, node: Leading, submit: Callable[[list[Any]], Future], tasks: Sequence[Task]
+        self, node: SupervisorHost, submit: Callable[[list[Any]], Future], tasks: Sequence[Task]
     ) -> None:
         for task in tasks:
             check_task(task)
@@ -76,7 +76,7 @@ class Keeper:
         self.loop: asyncio.AbstractEventLoop | None = None  # the program's, if it has one
         self._own_loop: asyncio.AbstractEventLoop | None = None
         self._failing_since: float | None = None  # when claims began to fail
-        self._is_said = False
+        self._has_warned = False
 
     def __bool__(self) -> bool:
         return bool(self._tasks)
@@ -92,7 +92,7 @@ class Keeper:
         )
         self._thread.start()
 
-    def look(self) -> None:
+    def wake(self) -> None:
         """Wake the thread, because the node's role may have changed."""
         self._news.set()
 
@@ -136,9 +136,9 @@ class Keeper:
         """Warn once if claims keep failing. A few failures are normal right after a start."""
         now = clock()
         if self._failing_since is None:
-            self._failing_since, self._is_said = now, False
-        if not self._is_said and now >= self._failing_since + SAID_SECONDS:
-            self._is_said = True
+            self._failing_since, self._has_warned = now, False
+        if not self._has_warned and now >= self._failing_since + WARN_SECONDS:
+            self._has_warned = True
             logger.warning("leader tasks cannot start yet: %s", error)
 
     def _give_back(self, token: int, until: float) -> None:
@@ -169,7 +169,7 @@ class Keeper:
         node = self._node
         return not self._is_ending and node.state == "l" and node.term == term
 
-    def _begin(self, task: Task, token: int) -> Run:
+    def _begin(self, task: Task, token: int) -> TaskRun:
         given = self._node, token
         if not is_coroutine(task):
             return ThreadRun(task, given, self._news.set)
@@ -193,7 +193,7 @@ class Keeper:
         threading.Thread(target=run, name=name, daemon=True).start()
         return loop
 
-    def _keep(self, token: int, asked: float, term: int, runs: Sequence[Run]) -> float:
+    def _keep(self, token: int, asked: float, term: int, runs: Sequence[TaskRun]) -> float:
         """Renew the lease while tasks may run. Returns when its last renewal was requested."""
         renewal: Answer[bool] | None = None
         sent = asked
@@ -225,7 +225,7 @@ class Keeper:
             logger.info("could not renew the lease for leader tasks: %s", error)
             return None
 
-    def _end(self, runs: Sequence[Run], until: float) -> None:
+    def _end(self, runs: Sequence[TaskRun], until: float) -> None:
         """Cancel all tasks and wait for them. Another node may start its own at `until`."""
         for run in runs:
             run.cancel()

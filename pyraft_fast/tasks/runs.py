@@ -23,7 +23,7 @@ PAUSE_SECONDS_MAX: Final = 30.0
 Task = Callable[..., Any]
 
 
-class Run(Protocol):
+class TaskRun(Protocol):
     """A task that was started."""
 
     title: str
@@ -77,16 +77,16 @@ def _log_failure(title: str, seconds: float) -> None:
 
 
 class LoopRun:
-    """A coroutine function in an event loop. `told` is called when it has ended."""
+    """A coroutine function in an event loop. `on_done` is called when it has ended."""
 
     def __init__(
         self, task: Task, given: tuple[Any, ...], loop: asyncio.AbstractEventLoop,
-        told: Callable[[], None],
+        on_done: Callable[[], None],
     ) -> None:  # fmt: skip
         self.title = title_of(task)
         self._call: Callable[[], Awaitable[object]] = partial(task, *given)
         self._loop = loop
-        self._told = told
+        self._on_done = on_done
         self._running: asyncio.Task[None] | None = None
         self._is_done = False
         self._in_loop(self._begin)
@@ -116,7 +116,7 @@ class LoopRun:
         if not running.cancelled():
             running.exception()  # mark it as retrieved: sys.exit() already ended the loop
         self._is_done = True
-        self._told()
+        self._on_done()
 
     async def _run(self) -> None:
         for seconds in pauses():
@@ -131,11 +131,11 @@ class LoopRun:
 class ThreadRun:
     """A function in its own thread, which watches an event to know when to stop."""
 
-    def __init__(self, task: Task, given: tuple[Any, ...], told: Callable[[], None]) -> None:
+    def __init__(self, task: Task, given: tuple[Any, ...], on_done: Callable[[], None]) -> None:
         self.title = title_of(task)
         self._ending = threading.Event()
         self._call: Callable[[], object] = partial(task, *given, self._ending)
-        self._told = told
+        self._on_done = on_done
         self.has_ended = False
         threading.Thread(target=self._run, name=f"task {self.title}", daemon=True).start()
 
@@ -155,4 +155,4 @@ class ThreadRun:
                     return
         finally:
             self.has_ended = True
-            self._told()
+            self._on_done()

@@ -16,7 +16,7 @@ NAME: Final = "pyraft-fast checking"
 CLUSTER: Final = pytest.StashKey[Cluster]()
 
 
-class Checking:
+class ClusterHooks:
     """pytest hooks, registered when the first test asks for a cluster."""
 
     @pytest.hookimpl(wrapper=True)
@@ -49,7 +49,7 @@ def differences(cluster: Cluster) -> str:
 def watch(plugins: pytest.PytestPluginManager, item: pytest.Item) -> Iterator[Cluster]:
     """Provide a cluster whose nodes are compared after the test."""
     if not plugins.has_plugin(NAME):
-        plugins.register(Checking(), NAME)
+        plugins.register(ClusterHooks(), NAME)
     with contextlib.suppress(NotRun):
         elsewhere()  # let it start up while the test runs
     cluster = item.stash[CLUSTER] = Cluster()

@@ -32,13 +32,13 @@ from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing.elsewhere import NotRun, elsewhere
-from pyraft_fast.testing.entries import Entries, Saved
+from pyraft_fast.testing.entries import Checkpoint, RecordedEntries
 from pyraft_fast.testing.history import History
 from pyraft_fast.testing.importing import stop_script
 from pyraft_fast.testing.nodes import become, handlers_of, stand_in
-from pyraft_fast.testing.programs import NotFound, Program
+from pyraft_fast.testing.programs import NotFound, ProgramCode
 from pyraft_fast.testing.replay import play
-from pyraft_fast.testing.replica import Replica
+from pyraft_fast.testing.replica import InProcessReplica
 from pyraft_fast.testing.replies import Reply
 from pyraft_fast.testing.report import Differs, text_of
 from pyraft_fast.testing.timeline import Timeline
@@ -81,11 +81,11 @@ class Cluster:
         self._test_thread = self.thread
         self._timeline = Timeline()
         self._history = History()
-        self._program = Program(self._is_used)
-        self._entries = Entries()
+        self._program = ProgramCode(self._is_used)
+        self._entries = RecordedEntries()
         self._term = 0
         self._folder: tempfile.TemporaryDirectory[str] | None = None
-        self._snapshot = Saved()  # the newest
+        self._snapshot = Checkpoint()  # the newest
         self._starts = 1
         self._held: dict[RaftNode, int] = {}  # nodes that the test has, which outlive restarts
         self._restores: list[Callable[[], None]] = []  # of the nodes that were replaced
@@ -107,8 +107,8 @@ class Cluster:
             self.thread = threading.get_ident()
             yield
 
-    def _make(self, number: int, done: int = 0) -> Replica:
-        return Replica(
+    def _make(self, number: int, done: int = 0) -> InProcessReplica:
+        return InProcessReplica(
             number, self._program, self, self._timeline, self._history, f"on node {number}", done,
             self._starts,
         )  # fmt: skip
@@ -159,7 +159,7 @@ class Cluster:
         return answer
 
     @property
-    def handlers(self) -> Program:
+    def handlers(self) -> ProgramCode:
         """The handler table of all nodes: `cluster.handlers["cas"] = [do_cas, "we", 3, 3]`."""
         return self._program
 
@@ -233,7 +233,7 @@ class Cluster:
             order = self._replicas[at + 1 :] + self._replicas[: at + 1]
             self._lead(next((one for one in order if not one.is_cut), self._leader))
 
-    def _lead(self, leader: Replica) -> None:
+    def _lead(self, leader: InProcessReplica) -> None:
         self._leader = leader
         self._term += 1
         self._assign_roles()
@@ -274,7 +274,7 @@ class Cluster:
                     self._now(one).is_cut = False
                 self._reach()
 
-    def _replica(self, number: int) -> Replica:
+    def _replica(self, number: int) -> InProcessReplica:
         if not 1 <= number <= len(self._replicas):
             raise ValueError(f"there is no node {number}, but 1 to {len(self._replicas)}")
         return self._replicas[number - 1]
@@ -316,13 +316,13 @@ class Cluster:
             names = {kind.machine_name: kind for kind in machines}
             known = [names.pop(one.machine_name, one) for one in self._program.machines]
             base = self._write_snapshot()._replace(done=0)
-            self._entries = Entries(base, self._leader.applier.index)
+            self._entries = RecordedEntries(base, self._leader.applier.index)
             self._history, self._snapshot = History(), base
-            self._program = Program(self._is_used, {**self._program}, [*known, *names.values()])
+            self._program = ProgramCode(self._is_used, {**self._program}, [*known, *names.values()])
             self._restart([])
             self._migrate()
 
-    def _restart(self, snapshots: Sequence[Saved]) -> None:
+    def _restart(self, snapshots: Sequence[Checkpoint]) -> None:
         """Restart each node from its snapshot, or from the start of the log if it has none."""
         self._starts += 1
         for place, old in enumerate(self._replicas):
@@ -337,15 +337,15 @@ class Cluster:
             become(node, self._replica(number).node)
         self._lead(self._now(self._leader))
 
-    def _write_snapshot(self) -> Saved:
+    def _write_snapshot(self) -> Checkpoint:
         if self._folder is None:
             self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-test-")
         path = os.path.join(self._folder.name, str(self._entries.last))
         if not os.path.exists(path):
             self._leader.write(path)
-        return Saved(path, len(self._history.done))
+        return Checkpoint(path, len(self._history.done))
 
-    # The `replica.Log` protocol
+    # The `replica.ReplicaLog` protocol
 
     def append(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
         """Append a batch to the log, if there is a majority."""
@@ -354,11 +354,11 @@ class Cluster:
             self._timeline.call_soon(self._deliver)
 
     def _write(self, kind: int, *what: Any) -> None:
-        """Append an entry; see `Entries.add`."""
+        """Append an entry; see `RecordedEntries.add`."""
         self._timeline.seconds += ENTRY_SECONDS
         self._entries.add(kind, self._term, _ms(self._timeline.seconds), *what)
 
-    def ask_index(self, replica: Replica, context: int) -> None:
+    def ask_index(self, replica: InProcessReplica, context: int) -> None:
         """Give a replica the commit index for a round of reads."""
         if self._has_majority and not replica.is_cut:
             index, now_ms = self._entries.last, _ms(self._timeline.seconds)
@@ -380,7 +380,7 @@ class Cluster:
         """Whether the caller is in the thread that created the cluster."""
         return self._test_thread == threading.get_ident()
 
-    def run(self, replica: Replica, action: Callable[[Replica], object]) -> None:
+    def run(self, replica: InProcessReplica, action: Callable[[InProcessReplica], object]) -> None:
         """Run an action on a replica, and then all that follows from it at the current time."""
         with self._working():
             action(self._now(replica))
@@ -391,7 +391,7 @@ class Cluster:
         with self._working():
             self._settle()
 
-    def _now(self, replica: Replica) -> Replica:
+    def _now(self, replica: InProcessReplica) -> InProcessReplica:
         """The replica that has replaced this one after restarts, or else itself."""
         return self._replicas[replica.number - 1]
 
@@ -408,7 +408,7 @@ class Cluster:
             self._lead(chosen)
         return True
 
-    def checkpoint(self, replica: Replica, filename: str | None) -> str:
+    def checkpoint(self, replica: InProcessReplica, filename: str | None) -> str:
         """Write a snapshot, and return the path of it or of its copy."""
         path = self._write_snapshot().path
         self._now(replica).snapshot_index = self._leader.applier.index
@@ -489,18 +489,18 @@ class Cluster:
     def _replay(self) -> None:
         """Run the log from its beginning on a new node, here and in another process."""
         twin = None
-        with self._telling():
+        with self._warning():
             places = self._program.places()
             twin = elsewhere()
             twin.begin(places, self._entries)
         play(self._program, self._entries, self._history, "on a new node")
         if twin is not None:
-            with self._telling():
+            with self._warning():
                 for number, done in enumerate(twin.done()):
                     self._history.compare(number, "in another process", done)
 
     @contextlib.contextmanager
-    def _telling(self) -> Iterator[None]:
+    def _warning(self) -> Iterator[None]:
         """Turn a failure to compare into a warning."""
         try:
             yield

@@ -20,8 +20,8 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.replay.showing import Held
 from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.storage.parts import hashable
-from pyraft_fast.testing.entries import Entries
-from pyraft_fast.testing.history import Done
+from pyraft_fast.testing.entries import RecordedEntries
+from pyraft_fast.testing.history import CommandResult
 from pyraft_fast.testing.programs import Places
 from pyraft_fast.testing.twin import END, FAILED, blocks, parts_of
 
@@ -33,7 +33,7 @@ class NotRun(RaftException):
     """The log could not be run in another process; the message says why."""
 
 
-class Elsewhere:
+class TwinProcess:
     """A handle on the twin process. Not thread-safe."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class Elsewhere:
         os.close(theirs)
         os.close(answers)
 
-    def begin(self, places: Places, entries: Entries) -> None:
+    def begin(self, places: Places, entries: RecordedEntries) -> None:
         """Send the twin a log to replay; `done` fetches the results. Raises NotRun."""
         try:
             self._line.send_bytes(packb([sys.path, *places, entries.base]))
@@ -61,12 +61,12 @@ class Elsewhere:
         except OSError:
             raise self._ended() from None
 
-    def done(self) -> Iterator[Done]:
+    def done(self) -> Iterator[CommandResult]:
         """What each command did in the twin. Raises NotRun."""
         for part in parts_of(iter(self._receive, END)):
             name, answer, held, added = unpackb(part)
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
-            yield Done(name, answer, found, [hashable(key) for key in added])
+            yield CommandResult(name, answer, found, [hashable(key) for key in added])
 
     def _receive(self) -> bytes:
         try:
@@ -104,15 +104,15 @@ def other_zone() -> str:
     return f"TWIN{-ahead:+d}"
 
 
-_running: list[Elsewhere] = []
+_running: list[TwinProcess] = []
 
 
-def elsewhere() -> Elsewhere:
+def elsewhere() -> TwinProcess:
     """Return the twin, starting it if necessary. Raises NotRun inside a twin."""
     if IN_TWIN in os.environ:  # or each twin would import the program and start another
         raise NotRun("the twin process does not start a twin of its own")
     if not _running or _running[0].pid != os.getpid() or _running[0].is_closed:
-        _running[:] = [Elsewhere()]
+        _running[:] = [TwinProcess()]
     return _running[0]
 
 

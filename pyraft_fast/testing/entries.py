@@ -10,17 +10,17 @@ from pyraft_fast.errors import ConfigError
 LOG_BYTES_MAX: Final = 1 << 30
 
 
-class Saved(NamedTuple):
+class Checkpoint(NamedTuple):
     """A snapshot, and how many commands of the history are in it."""
 
     path: str = ""  # empty for the start of the log
     done: int = 0
 
 
-class Entries:
+class RecordedEntries:
     """The entries that follow the snapshot `base`, which ends at index `behind`."""
 
-    def __init__(self, base: Saved = Saved(), behind: int = 0) -> None:  # noqa: B008 - a constant
+    def __init__(self, base: Checkpoint = Checkpoint(), behind: int = 0) -> None:  # noqa: B008
         self.base = base
         self.records: list[bytes] = []
         self._behind = behind

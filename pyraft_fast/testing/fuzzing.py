@@ -15,7 +15,7 @@ from pyraft_fast.machines.answer import Answer
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import Method, Parameter, shape_of
 from pyraft_fast.testing.cluster import Cluster
-from pyraft_fast.testing.steps import Command, Event, Step, test_of
+from pyraft_fast.testing.steps import ClusterEvent, CommandStep, Step, test_of
 from pyraft_fast.testing.values import Own, Strategy, values_of
 
 EXAMPLES: Final = 100
@@ -24,7 +24,8 @@ WRITES_FOR_ONE: Final = 3  # weight of each write, relative to a read or an even
 PARTS: Final = 3  # lists that are joined into one sequence
 MORE_MAX: Final = 3  # values for `*args`
 EVENTS: Final = (
-    Event("change_leader"), Event("restart"), Event("pass_time", (1,)), Event("pass_time", (3600,)),
+    ClusterEvent("change_leader"), ClusterEvent("restart"), ClusterEvent("pass_time", (1,)),
+    ClusterEvent("pass_time", (3600,)),
 )  # fmt: skip
 ANSWERS: Final = (LookupError, ValueError)  # allowed exceptions: clients get them as errors
 
@@ -60,7 +61,7 @@ def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy
     if method.more is not None:
         more = st.lists(_arguments(method, method.more, own), max_size=MORE_MAX).map(tuple)
         args = st.one_of(args, st.tuples(st.tuples(*known), more).map(lambda both: sum(both, ())))
-    return args.map(lambda args: Command(kind, name, args))
+    return args.map(lambda args: CommandStep(kind, name, args))
 
 
 def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
@@ -110,7 +111,7 @@ def fuzz(
                 for step in steps:
                     done.append(step)
                     answer = _try(partial(step.run, cluster), raises)
-                    if isinstance(answer, Answer) and isinstance(step, Command):
+                    if isinstance(answer, Answer) and isinstance(step, CommandStep):
                         waiting.append(answer)
                         done[-1] = step._replace(is_waiting=True)
                     for one in [one for one in waiting if one.done()]:

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast.errors import HandlerError, RaftException
 from pyraft_fast.machines.guard import ImpureWrite, guarding
 from pyraft_fast.replay.showing import TEXT, Held, held_by, pack_value
-from pyraft_fast.replay.touching import Touching
+from pyraft_fast.replay.touching import KeyRecorder
 from pyraft_fast.replay.watching import Function
 from pyraft_fast.serialization import packb, unpackb
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
@@ -27,7 +27,7 @@ ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
 
 
-class Done(NamedTuple):
+class CommandResult(NamedTuple):
     """What one command did."""
 
     name: str
@@ -41,21 +41,21 @@ class Difference(NamedTuple):
 
     number: int
     where: str
-    before: Done
-    after: Done
+    before: CommandResult
+    after: CommandResult
 
 
 class History:
     """The commands of one cluster and their effects."""
 
     def __init__(self) -> None:
-        self.done: list[Done] = []
+        self.done: list[CommandResult] = []
         self.words: list[Any] = []  # the arguments of each command
         self.differences: list[Difference] = []
         self.refused: dict[str, None] = {}  # why nondeterministic writes were refused
         self.ended: BaseException | None = None  # an interruption, such as Ctrl-C
 
-    def take(self, number: int, where: str, words: Any, done: Done) -> None:
+    def take(self, number: int, where: str, words: Any, done: CommandResult) -> None:
         """Record the first run of a command, or compare a later one."""
         if number == len(self.done):
             self.done.append(done)
@@ -63,7 +63,7 @@ class History:
         else:
             self.compare(number, where, done)
 
-    def compare(self, number: int, where: str, done: Done) -> None:
+    def compare(self, number: int, where: str, done: CommandResult) -> None:
         """Compare a run of a command with its first run."""
         if self.done[number] != done:
             self.differences.append(Difference(number, where, self.done[number], done))
@@ -86,15 +86,15 @@ class Recorder:
         self.number = number  # of the next command
 
     def watch(self, row: Row) -> Function:
-        """Wrap a row so that its runs are recorded; see `replay.watching.Watcher`."""
-        if row.name == ONCE:  # the write that it carries is recorded
+        """Wrap a row so that its runs are recorded; see `replay.watching.CommandObserver`."""
+        if row.name == ONCE:  # the write that it wraps is recorded
             return row.perform
-        touching = Touching(self._store, row.offset)
+        touching = KeyRecorder(self._store, row.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
             touching.begin()
             answer = self._run(row, node, words)
-            done = Done(row.name, packed(answer), *self._look(touching))
+            done = CommandResult(row.name, packed(answer), *self._inspect(touching))
             self._history.take(self.number, self._where, [unpinned(words[0]), *words[1:]], done)
             self.number += 1
             return answer
@@ -115,7 +115,7 @@ class Recorder:
         except BaseException as error:
             return self._history.failure(row.name, error)
 
-    def _look(self, touching: Touching) -> tuple[dict[Any, Held], list[Any]]:
+    def _inspect(self, touching: KeyRecorder) -> tuple[dict[Any, Held], list[Any]]:
         keys = touching.keys()
         if keys is None:
             return {EVERYTHING: (b"", None)}, []

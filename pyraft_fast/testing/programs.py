@@ -25,7 +25,7 @@ from pyraft_fast.worker.worker import MergedWorker, Worker
 WRITES: Final = {"w", "e"}  # flags of a handler table
 
 
-class Place(NamedTuple):
+class Location(NamedTuple):
     """The location of a definition."""
 
     module: str
@@ -33,14 +33,14 @@ class Place(NamedTuple):
     name: str  # qualified name within the module
 
 
-Places: TypeAlias = "tuple[list[Place], list[tuple[str, Place, str, int, int]]]"
+Places: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
 
 
 class NotFound(RaftException):
     """Part of the program cannot be imported by another process."""
 
 
-def place_of(value: Any) -> Place:
+def place_of(value: Any) -> Location:
     """Where another process finds a class or function. Raises NotFound."""
     module = sys.modules.get(str(getattr(value, "__module__", "")))
     name = str(getattr(value, "__qualname__", ""))
@@ -51,7 +51,7 @@ def place_of(value: Any) -> Place:
         shown = getattr(value, "__qualname__", None) or repr(value)
         raise NotFound(f"{shown} is not defined at the top of a module")
     is_main = module.__name__ == "__main__"  # under that name, its main guard would run
-    return Place(MAIN if is_main else module.__name__, str(file), name)
+    return Location(MAIN if is_main else module.__name__, str(file), name)
 
 
 @cache
@@ -93,7 +93,7 @@ def check_machine(kind: type[Machine]) -> None:
         check(kind.migrate, f"{kind.machine_name}.migrate", kind)
 
 
-class Program(MutableMapping[str, Any]):
+class ProgramCode(MutableMapping[str, Any]):
     """The code that every replica runs. As a mapping, it holds the handlers that the test adds."""
 
     def __init__(
@@ -123,7 +123,7 @@ class Program(MutableMapping[str, Any]):
         return ((name, one) for name, one in self._entries.items() if name not in CALLBACKS)
 
     @classmethod
-    def found(cls, machines: Any, handlers: Any) -> Program:
+    def found(cls, machines: Any, handlers: Any) -> ProgramCode:
         """Rebuild the program in another process, from the result of `places`."""
         program = cls()
         for module, file, name in machines:

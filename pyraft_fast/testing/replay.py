@@ -5,17 +5,17 @@ from __future__ import annotations
 import threading
 from typing import cast
 
-from pyraft_fast.testing.entries import Entries
+from pyraft_fast.testing.entries import RecordedEntries
 from pyraft_fast.testing.history import History
-from pyraft_fast.testing.programs import Program
-from pyraft_fast.testing.replica import Log, Replica
+from pyraft_fast.testing.programs import ProgramCode
+from pyraft_fast.testing.replica import InProcessReplica, ReplicaLog
 from pyraft_fast.testing.timeline import Timeline
 
 NUMBER = 99  # a node id that no member has
 
 
 class NoCluster:
-    """The part of a `replica.Log` that a node needs if it only applies entries."""
+    """The part of a `replica.ReplicaLog` that a node needs if it only applies entries."""
 
     size = 1
 
@@ -23,9 +23,11 @@ class NoCluster:
         self.thread = threading.get_ident()
 
 
-def play(program: Program, entries: Entries, history: History, where: str) -> None:
+def play(program: ProgramCode, entries: RecordedEntries, history: History, where: str) -> None:
     """Replay the log and report each command's effect to the history."""
-    fresh = Replica(NUMBER, program, cast(Log, NoCluster()), Timeline(), history, where)
+    fresh = InProcessReplica(
+        NUMBER, program, cast(ReplicaLog, NoCluster()), Timeline(), history, where
+    )
     if entries.base.path:
         fresh.load(entries.base.path)
     for record in entries.records:

@@ -22,7 +22,7 @@ from pyraft_fast.errors import (
     StorageError,
 )
 from pyraft_fast.future import Future
-from pyraft_fast.replay.watching import Watch
+from pyraft_fast.replay.watching import Tracer
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection_commands import COMMANDS
 from pyraft_fast.serving.clients.front import Front
@@ -30,7 +30,7 @@ from pyraft_fast.serving.clients.waiting import Waits
 from pyraft_fast.serving.process.engine import Engine
 from pyraft_fast.serving.process.facts import gather
 from pyraft_fast.serving.replica.apply import Applier
-from pyraft_fast.serving.replica.members import Member, Members
+from pyraft_fast.serving.replica.members import MemberInfo, Members
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
 from pyraft_fast.serving.replica.reader import Reader
@@ -43,13 +43,13 @@ from pyraft_fast.storage.disk import OsDisk
 from pyraft_fast.storage.snapshot import write_snapshot
 from pyraft_fast.testing.history import History, Recorder
 from pyraft_fast.testing.nodes import SimulatedNode
-from pyraft_fast.testing.programs import BuiltIn, Program
+from pyraft_fast.testing.programs import BuiltIn, ProgramCode
 from pyraft_fast.testing.replies import NextChange, Reply, Time
 from pyraft_fast.worker.commands.once import Once
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast.worker.data.copies import copied
 from pyraft_fast.worker.spec import SPECS, UNDESCRIBED, CommandSpec
-from pyraft_fast.worker.waiting import Look
+from pyraft_fast.worker.waiting import PendingRead
 from pyraft_fast.worker.worker import MergedWorker
 
 PORT: Final = 5010
@@ -58,7 +58,7 @@ CLUSTER: Final = 1
 Function = Callable[..., Any]
 
 
-class Log(Time, Protocol):
+class ReplicaLog(Time, Protocol):
     """What a replica needs from its cluster."""
 
     @property
@@ -68,7 +68,7 @@ class Log(Time, Protocol):
     def append(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
         """Put a batch into the log, if there is a majority."""
 
-    def ask_index(self, replica: Replica, context: int) -> None:
+    def ask_index(self, replica: InProcessReplica, context: int) -> None:
         """Release this round of reads once the replica has applied everything committed so far."""
 
     @property
@@ -78,20 +78,20 @@ class Log(Time, Protocol):
     def is_test_thread(self) -> bool:
         """Whether the caller is in the thread that created the cluster."""
 
-    def run(self, replica: Replica, action: Callable[[Replica], object]) -> None:
+    def run(self, replica: InProcessReplica, action: Callable[[InProcessReplica], object]) -> None:
         """Run an action on a replica, and then all that follows from it at the current time."""
 
     def transfer(self, nid: str) -> bool:
         """Make a node the leader, or the next one. Raises RaftException."""
 
-    def checkpoint(self, replica: Replica, filename: str | None) -> str:
+    def checkpoint(self, replica: InProcessReplica, filename: str | None) -> str:
         """Write a snapshot, and return the path of it or of its copy."""
 
 
 class SameProgram(Versions):
     """All replicas run the same program, so its handler table defines every command."""
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Do nothing, because other replicas cannot have other versions."""
 
     def dispatch(self, offset: int, name: str, function: Function) -> Function:
@@ -112,7 +112,7 @@ class SameProgramOnce(Once):
         return super()._limits_of(word) if str(word).lower() in SPECS else (0, UNLIMITED)
 
 
-class Reads(Rows):
+class ReportingRows(Rows):
     """Rows that report exceptions from read handlers in the same way as those from writes."""
 
     history: History
@@ -134,7 +134,7 @@ class Reads(Rows):
 class Seat(Engine):
     """Replaces a node's engine, and passes its commands to the replica."""
 
-    def __init__(self, replica: Replica, program: Program) -> None:
+    def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
         super().__init__(replica.node, replica.node.settings)
         self.program = program
         self._replica = replica
@@ -159,10 +159,12 @@ class Seat(Engine):
     def members(self) -> Members:
         """See `Engine`."""
         numbers = range(1, self.log.size + 1)
-        return Members(CLUSTER, tuple(Member(str(n), addr_of(n), n, "voter") for n in numbers), ())
+        return Members(
+            CLUSTER, tuple(MemberInfo(str(n), addr_of(n), n, "voter") for n in numbers), ()
+        )
 
-    def facts(self) -> dict[str, Any]:
-        """The node's facts, without those about clients, files and the consensus process."""
+    def info(self) -> dict[str, Any]:
+        """The node's INFO fields, without those about clients, files and the consensus process."""
         role, index, members = self._replica.role, self.applied_index, self.members.members
         return {
             **gather(self._host, self.settings, None),
@@ -193,13 +195,13 @@ class Seat(Engine):
             self.log.run(self._replica, lambda replica: replica.call(call))
         return reply
 
-    def read(self, name: str, function: Callable[[], Any]) -> Look:
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
         """See `Engine`."""
         if name == "changes" and not self._replica.role.serving and self.log.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
         reply = Reply(self.log, (name,))
 
-        def begin(replica: Replica) -> None:
+        def begin(replica: InProcessReplica) -> None:
             row = Row(name, lambda node, words: function(), 1, UNLIMITED, replica.rows.failures)
             row.read = True
             waiting = replica.waits.begin(row, [name], 0)
@@ -215,9 +217,9 @@ class Seat(Engine):
 
     def status(self) -> Future:
         """The main figures that consensus would report."""
-        facts = self.facts()
-        status = {name: facts[name] for name in STATUS}
-        return _answered({**status, "leader": facts["leader_nid"], "commit": facts["index"]})
+        info = self.info()
+        status = {name: info[name] for name in STATUS}
+        return _answered({**status, "leader": info["leader_nid"], "commit": info["index"]})
 
     def transfer(self, nid: str = "") -> Future:
         """See `Engine`."""
@@ -272,7 +274,7 @@ def addr_of(number: int) -> str:
 class SimulatedRetrier(Retrier):
     """Retries on the cluster's time."""
 
-    def __init__(self, replica: Replica) -> None:
+    def __init__(self, replica: InProcessReplica) -> None:
         super().__init__(replica.node, replica.loop)
         self._replica = replica
 
@@ -285,7 +287,7 @@ class SimulatedRetrier(Retrier):
         return asked[0]
 
 
-class Unsynced(OsDisk):
+class UnsyncedDisk(OsDisk):
     """A disk that skips syncing, because tests never lose power."""
 
     def fdatasync(self, fd: int) -> None:
@@ -295,7 +297,7 @@ class Unsynced(OsDisk):
         """See `Disk`."""
 
 
-class Replica:
+class InProcessReplica:
     """One node. `number` is its id, and `where` names it in messages.
 
     It starts after the first `done` commands of the history. Without `start`, it accepts no
@@ -303,7 +305,8 @@ class Replica:
     """
 
     def __init__(
-        self, number: int, program: Program, log: Log, loop: Any, history: History, where: str,
+        self, number: int, program: ProgramCode, log: ReplicaLog, loop: Any, history: History,
+        where: str,
         done: int = 0, start: int = 0,
     ) -> None:  # fmt: skip
         self.number = number
@@ -318,13 +321,13 @@ class Replica:
         self._is_armed = False
         self.dirty: list[Origin] = []
         versions = SameProgram(node, loop, VersionOwner(), node.settings.folder)
-        self.rows = Reads(node, versions, COMMANDS)
+        self.rows = ReportingRows(node, versions, COMMANDS)
         self.rows.history = history
         self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self._arm)
         self.read_queue = ReadQueue(loop, self, self.dirty, node.settings.reads, self._arm)
         self.applier = Applier(
             node, self.rows, self.proposer, self.read_queue, self.dirty, lambda: None,
-            Watch(node.store, Recorder(node.store, history, where, done)),
+            Tracer(node.store, Recorder(node.store, history, where, done)),
         )  # fmt: skip
         self.applier.incarnation = number
         reader = Reader(node, self.proposer, self.read_queue, self.rows.stopwatch)
@@ -332,7 +335,7 @@ class Replica:
         self.direct = None  # every read takes its turn
         self.shard = self  # it plays both parts for the engine
         self.waits = self.rows.waits = Waits(loop, self.front)
-        node.store.databases.once = SameProgramOnce(node.store, self.applier.carry)
+        node.store.databases.once = SameProgramOnce(node.store, self.applier.run_wrapped)
         node.engine = Seat(self, program)
         program.install(node)
         if start:
@@ -388,11 +391,11 @@ class Replica:
         """Apply the next log entry."""
         if header(record).index <= self.applier.index:
             return
-        self.waits.look()
+        self.waits.start_tracking()
         try:
             self.applier.record(record)
         finally:
-            hits = self.waits.look_away()
+            hits = self.waits.stop_tracking()
         self.waits.touched(hits)
 
     def settle(self) -> None:
@@ -421,7 +424,7 @@ class Replica:
     def write(self, path: str) -> None:
         """Write a snapshot of the current data."""
         store = self.node.store
-        write_snapshot(path, self.applier.meta(CLUSTER), store.dump_items(), Unsynced())
+        write_snapshot(path, self.applier.meta(CLUSTER), store.dump_items(), UnsyncedDisk())
 
     def load(self, path: str) -> None:
         """Begin from a snapshot."""

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.waiting import Waiter
-from pyraft_fast.worker.waiting import Look
+from pyraft_fast.worker.waiting import PendingRead
 
 
 class Time(Protocol):
@@ -25,7 +25,7 @@ class Time(Protocol):
         """Run whatever is due now."""
 
 
-class Reply(Look):
+class Reply(PendingRead):
     """The answer to a command or a read."""
 
     __slots__ = ("_time",)

@@ -14,7 +14,7 @@ from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.testing.cluster import Cluster
 
 
-class Command(NamedTuple):
+class CommandStep(NamedTuple):
     """A call of a machine's command. `is_waiting` marks one that blocked."""
 
     machine: type[Machine]
@@ -41,7 +41,7 @@ class Command(NamedTuple):
         return self.args[:count], dict(zip(method.keywords, self.args[count:], strict=False))
 
 
-class Event(NamedTuple):
+class ClusterEvent(NamedTuple):
     """A cluster event, such as a restart, named by its `Cluster` method."""
 
     name: str
@@ -55,7 +55,7 @@ class Event(NamedTuple):
         return f"cluster.{self.name}({', '.join(map(repr, self.args))})"
 
 
-Step = Command | Event
+Step = CommandStep | ClusterEvent
 
 
 def code_of(value: Any) -> str:

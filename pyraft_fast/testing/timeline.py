@@ -11,7 +11,7 @@ from typing import Any
 Function = Callable[..., object]
 
 
-class Handle:
+class TimelineHandle:
     """A scheduled callback."""
 
     __slots__ = ("args", "function", "is_cancelled")
@@ -31,8 +31,8 @@ class Timeline:
 
     def __init__(self) -> None:
         self.seconds = 0.0  # since the beginning
-        self._ready: deque[Handle] = deque()
-        self._timers: list[tuple[float, int, Handle]] = []
+        self._ready: deque[TimelineHandle] = deque()
+        self._timers: list[tuple[float, int, TimelineHandle]] = []
         self._count = itertools.count()
 
     # As in asyncio.AbstractEventLoop
@@ -41,21 +41,21 @@ class Timeline:
         """The clock of the timers."""
         return self.seconds
 
-    def call_soon(self, function: Function, *args: Any) -> Handle:
+    def call_soon(self, function: Function, *args: Any) -> TimelineHandle:
         """Call a function in the next turn."""
-        handle = Handle(function, args)
+        handle = TimelineHandle(function, args)
         self._ready.append(handle)
         return handle
 
     call_soon_threadsafe = call_soon
 
-    def call_later(self, delay: float, function: Function, *args: Any) -> Handle:
+    def call_later(self, delay: float, function: Function, *args: Any) -> TimelineHandle:
         """Call a function after `delay` seconds."""
         return self.call_at(self.seconds + delay, function, *args)
 
-    def call_at(self, when: float, function: Function, *args: Any) -> Handle:
+    def call_at(self, when: float, function: Function, *args: Any) -> TimelineHandle:
         """Call a function at the given time."""
-        handle = Handle(function, args)
+        handle = TimelineHandle(function, args)
         heapq.heappush(self._timers, (when, next(self._count), handle))
         return handle
 

@@ -65,16 +65,16 @@ def shift_clock() -> None:
 
 def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
     """Run one log; returns what its commands did."""
-    from pyraft_fast.testing.entries import Entries, Saved
+    from pyraft_fast.testing.entries import Checkpoint, RecordedEntries
     from pyraft_fast.testing.history import History
-    from pyraft_fast.testing.programs import Program
+    from pyraft_fast.testing.programs import ProgramCode
     from pyraft_fast.testing.replay import play
 
     path, machines, handlers, base = request
     sys.path[:] = path
     environment = type(os.environ)
-    program = Program.found(machines, handlers)
-    history, entries = History(), Entries(Saved(*base))
+    program = ProgramCode.found(machines, handlers)
+    history, entries = History(), RecordedEntries(Checkpoint(*base))
     entries.records = records
     os.environ.__class__ = OtherEnvironment
     try:

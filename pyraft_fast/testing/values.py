@@ -107,13 +107,13 @@ def _built(kind: Any, own: Own) -> Strategy:
 
 def _limited(kind: Any, plain: Any, own: Own) -> Strategy:
     """Values that satisfy the constraints in `msgspec.Meta`."""
-    said = [one for one in get_args(kind)[1:] if isinstance(one, msgspec.Meta)]
+    metas = [one for one in get_args(kind)[1:] if isinstance(one, msgspec.Meta)]
     found = values_of(plain, own)
-    if plain is int and said:
-        least = [one.ge for one in said if one.ge is not None]
-        least += [one.gt + 1 for one in said if one.gt is not None]
-        most = [one.le for one in said if one.le is not None]
-        most += [one.lt - 1 for one in said if one.lt is not None]
+    if plain is int and metas:
+        least = [one.ge for one in metas if one.ge is not None]
+        least += [one.gt + 1 for one in metas if one.gt is not None]
+        most = [one.le for one in metas if one.le is not None]
+        most += [one.lt - 1 for one in metas if one.lt is not None]
         found |= st.integers(*(limit if limit is None else int(limit) for limit in (
             max(least, default=None), min(most, default=None)
         )))  # fmt: skip

@@ -25,23 +25,23 @@ class Sample(NamedTuple):
     times: dict[str, dict[int, int]]  # counts by the upper bound of their bucket, in ns
 
 
-class History:
+class SampleHistory:
     """Samples of one node."""
 
     def __init__(self) -> None:
         self._samples: deque[Sample] = deque(maxlen=SAMPLES_MAX)
 
-    def take(self, facts: Mapping[str, Any]) -> None:
+    def take(self, info: Mapping[str, Any]) -> None:
         """Record the current totals."""
-        syncs = {1000 << power: count for power, count in enumerate(facts["syncs"]) if count}
+        syncs = {1000 << power: count for power, count in enumerate(info["syncs"]) if count}
         self._samples.append(
             Sample(
-                facts["time"], facts["commands_total"], facts["written_total"],
-                facts["input_bytes"], facts["output_bytes"],
-                {name: tally.calls for name, tally in facts["tallies"].items() if tally.calls},
+                info["time"], info["commands_total"], info["written_total"],
+                info["input_bytes"], info["output_bytes"],
+                {name: stats.calls for name, stats in info["command_stats"].items() if stats.calls},
                 {
-                    "write": _counts(facts["commits"].ends()),
-                    "read": _counts(facts["rounds"].ends()),
+                    "write": _counts(info["commits"].ends()),
+                    "read": _counts(info["rounds"].ends()),
                     "sync": syncs,
                 },
             )

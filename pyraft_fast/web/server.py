@@ -1,8 +1,8 @@
 """A node's HTTP server, which runs in its own thread with its own event loop.
 
-It asks the serving loop for facts at most ten times a second, which costs that loop a fraction of a
-millisecond. While the loop is busy, the last facts are shown with their age. Requests are limited
-in size, number and time, and only GET is served.
+It asks the serving loop for figures at most ten times a second, which costs that loop a fraction of
+a millisecond. While the loop is busy, the last figures are shown with their age. Requests are
+limited in size, number and time, and only GET is served.
 
 If other machines can reach the port, the page and the metrics need a user who may call `INFO`.
 Probes are open to everybody and answer with a single line. The state of a machine is stored data,
@@ -37,12 +37,12 @@ from pyraft_fast.limits import (
     HTTP_HEADER_BYTES_MAX,
     HTTP_REQUESTS_MAX,
 )
-from pyraft_fast.web.history import SAMPLE_SECONDS, History
+from pyraft_fast.web.history import SAMPLE_SECONDS, SampleHistory
 from pyraft_fast.web.metrics import expose
 from pyraft_fast.web.view import status_of
 
 ANSWER_SECONDS: Final = 1.0  # how long to wait for the serving loop
-FRESH_SECONDS: Final = 0.1  # requests share facts up to this age
+FRESH_SECONDS: Final = 0.1  # requests share figures up to this age
 END_SECONDS: Final = 1.0  # for requests in progress when the node stops
 BUSY: Final = "the node is busy: a handler has run for more than a second"
 PROXIED: Final = (hdrs.FORWARDED, hdrs.X_FORWARDED_FOR, "X-Real-IP")
@@ -64,17 +64,17 @@ PAGE: Final = {
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-class Login(NamedTuple):
+class Credentials(NamedTuple):
     """Who a request claims to come from."""
 
     login: str
     password: str
 
 
-ANYBODY: Final = Login("default", "")
+ANYBODY: Final = Credentials("default", "")
 
 
-class Node(Protocol):
+class WebHost(Protocol):
     """What the server needs from its node."""
 
     @property
@@ -86,10 +86,10 @@ class Node(Protocol):
         """Whether the node has started far enough to check a password."""
 
     def observe(self) -> Future:
-        """Return a future of the facts of `serving.process.observing`."""
+        """Return a future of the figures of `serving.process.observing`."""
 
-    def may_look(self, name: str, password: str) -> bool:
-        """Whether this user may see the facts."""
+    def may_view(self, name: str, password: str) -> bool:
+        """Whether this user may see the figures."""
 
     def submit(self, words: Sequence[Any]) -> Future:
         """Run a command with all permissions."""
@@ -98,16 +98,16 @@ class Node(Protocol):
 class Web:
     """Serves one node on `listener` from `start` to `stop`."""
 
-    def __init__(self, node: Node, listener: socket.socket) -> None:
+    def __init__(self, node: WebHost, listener: socket.socket) -> None:
         self._node = node
         self._listener = listener
         self._is_private = is_loopback(str(listener.getsockname()[0]))
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._run, name="pyraft-http", daemon=True)
         self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
-        self._history = History()
-        self._facts: dict[str, Any] = {}
-        self._taken = float("-inf")  # when the facts arrived
+        self._history = SampleHistory()
+        self._info: dict[str, Any] = {}
+        self._taken = float("-inf")  # when the figures arrived
         self._asking: asyncio.Task[None] | None = None
         self._next = 0.0  # when another request may be answered
         self._pages = {
@@ -131,7 +131,7 @@ class Web:
         self._thread.join(2 * END_SECONDS)
 
     def forked(self) -> None:
-        """Close the port in a forked child; see `forks.Forked`."""
+        """Close the port in a forked child; see `forks.ForkCleanup`."""
         self._listener.close()
 
     def _run(self) -> None:
@@ -215,7 +215,7 @@ class Web:
         if not self._node.knows_users:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
         given = _login_of(request)
-        if not self._node.may_look(given.login, given.password):
+        if not self._node.may_view(given.login, given.password):
             raise _log_in("Log in as a user who may call INFO")
 
     async def _check_reader(self, request: web.Request, words: list[str]) -> None:
@@ -228,9 +228,9 @@ class Web:
         if not self._node.knows_users:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
         is_local = self._is_private and not any(name in request.headers for name in PROXIED)
-        if (has_tls or not is_local) and self._node.may_look(given.login, ""):
+        if (has_tls or not is_local) and self._node.may_view(given.login, ""):
             raise _log_in("Log in as a user who has a password")
-        if self._node.may_look(given.login, given.password):
+        if self._node.may_view(given.login, given.password):
             verdict = await _answer(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
             if not isinstance(verdict, Exception) and verdict == "OK":
                 return
@@ -244,26 +244,26 @@ class Web:
         return _probe("" if self._node.running else "the node has stopped")
 
     async def _readyz(self, request: web.Request) -> web.Response:
-        return _probe(await self._look(lambda facts: facts["unready"]))
+        return _probe(await self._why_not(lambda info: info["unready"]))
 
     async def _leader(self, request: web.Request) -> web.Response:
-        return _probe(await self._look(_why_not_leader))
+        return _probe(await self._why_not(_why_not_leader))
 
-    async def _look(self, why_not: Callable[[dict[str, Any]], str]) -> str:
+    async def _why_not(self, why_not: Callable[[dict[str, Any]], str]) -> str:
         """Return why a probe fails, or an empty string if it passes."""
-        facts = await self._known()
-        if not facts:
+        info = await self._known()
+        if not info:
             return "the node is starting"
-        return BUSY if facts["age"] > ANSWER_SECONDS else why_not(facts)
+        return BUSY if info["age"] > ANSWER_SECONDS else why_not(info)
 
     async def _metrics(self, request: web.Request) -> web.Response:
-        facts = await self._needed()
-        body, content_type = expose(facts, request.headers.get(hdrs.ACCEPT, ""))
+        info = await self._needed()
+        body, content_type = expose(info, request.headers.get(hdrs.ACCEPT, ""))
         return web.Response(body=body, headers={hdrs.CONTENT_TYPE: content_type})
 
     async def _status(self, request: web.Request) -> web.Response:
-        facts = await self._needed()
-        text = json.dumps(status_of(facts, self._history), separators=(",", ":"))
+        info = await self._needed()
+        text = json.dumps(status_of(info, self._history), separators=(",", ":"))
         return web.Response(text=text, content_type="application/json")
 
     async def _state(self, request: web.Request) -> web.Response:
@@ -278,33 +278,33 @@ class Web:
             return web.Response(status=status, text=f"{printable(str(state))}\n")
         return web.Response(text=state, content_type="application/json")
 
-    # Facts
+    # Figures
 
     async def _needed(self) -> dict[str, Any]:
-        facts = await self._known()
-        if not facts:
+        info = await self._known()
+        if not info:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
-        return facts
+        return info
 
     async def _known(self) -> dict[str, Any]:
-        """Return current facts, or the last known ones with their age."""
+        """Return current figures, or the last known ones with their age."""
         if time.monotonic() - self._taken > FRESH_SECONDS:
             if self._asking is None or self._asking.done():
                 self._asking = self._loop.create_task(self._ask())
             await asyncio.wait([self._asking], timeout=ANSWER_SECONDS)
         age = time.monotonic() - self._taken
-        return {**self._facts, "age": 0.0 if age <= FRESH_SECONDS else age} if self._facts else {}
+        return {**self._info, "age": 0.0 if age <= FRESH_SECONDS else age} if self._info else {}
 
     async def _ask(self) -> None:
-        facts = await _answer(self._node.observe())
-        if isinstance(facts, dict):
-            self._facts, self._taken = facts, time.monotonic()
+        info = await _answer(self._node.observe())
+        if isinstance(info, dict):
+            self._info, self._taken = info, time.monotonic()
 
     async def _sample(self) -> None:
         while True:
-            facts = await self._known()
-            if facts and facts["age"] <= ANSWER_SECONDS:
-                self._history.take(facts)
+            info = await self._known()
+            if info and info["age"] <= ANSWER_SECONDS:
+                self._history.take(info)
             await asyncio.sleep(SAMPLE_SECONDS)
 
 
@@ -313,23 +313,23 @@ async def _answer(future: Future) -> Any:
     loop = asyncio.get_running_loop()
     done = asyncio.Event()
 
-    def tell(_: Future) -> None:
+    def on_done(_: Future) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has closed
             loop.call_soon_threadsafe(done.set)
 
-    future.add_done_callback(tell)
+    future.add_done_callback(on_done)
     await done.wait()
     return future.value
 
 
-def _login_of(request: web.Request) -> Login:
+def _login_of(request: web.Request) -> Credentials:
     """The user name and password of HTTP Basic authentication, or else the default user's."""
     scheme, _, encoded = request.headers.get(hdrs.AUTHORIZATION, "").partition(" ")
     try:
         name, colon, password = base64.b64decode(encoded, validate=True).decode().partition(":")
     except ValueError:
         return ANYBODY
-    return Login(name, password) if colon and scheme.lower() == "basic" else ANYBODY
+    return Credentials(name, password) if colon and scheme.lower() == "basic" else ANYBODY
 
 
 def _log_in(reason: str) -> web.HTTPUnauthorized:
@@ -341,10 +341,10 @@ def _probe(why_not: str) -> web.Response:
     return web.Response(status=503 if why_not else 200, text=f"{printable(why_not) or 'ok'}\n")
 
 
-def _why_not_leader(facts: dict[str, Any]) -> str:
-    if facts["role"] == "leader":
-        return str(facts["unready"])
-    return f"this node is {facts['role']}; the leader is {facts['leader_nid'] or 'unknown'}"
+def _why_not_leader(info: dict[str, Any]) -> str:
+    if info["role"] == "leader":
+        return str(info["unready"])
+    return f"this node is {info['role']}; the leader is {info['leader_nid'] or 'unknown'}"
 
 
 def _is_own_name(host: str) -> bool:

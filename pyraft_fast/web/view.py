@@ -6,69 +6,69 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pyraft_fast.version import VERSION
-from pyraft_fast.web.history import History
+from pyraft_fast.web.history import SampleHistory
 
 DAY_SECONDS: Final = 86_400
 EXPIRY_WARNING_DAYS: Final = 14
 DOWN_MS: Final = 5000  # of silence, as in INFO
 
 
-def status_of(facts: Mapping[str, Any], history: History) -> dict[str, Any]:
+def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, Any]:
     """Return the object that `page/status.js` displays."""
     return {
         "node": {
-            "id": facts["nid"],
-            "address": facts["addr"],
+            "id": info["nid"],
+            "address": info["addr"],
             "version": VERSION,
-            "role": facts["role"],
-            "term": facts["term"],
-            "leader": facts["leader_nid"],
-            "unready": facts["unready"],
-            "age": round(facts["age"], 1),
-            "uptime": facts["uptime_seconds"],
-            "fsync": facts["fsync"],
-            "reads": facts["reads"],
+            "role": info["role"],
+            "term": info["term"],
+            "leader": info["leader_nid"],
+            "unready": info["unready"],
+            "age": round(info["age"], 1),
+            "uptime": info["uptime_seconds"],
+            "fsync": info["fsync"],
+            "reads": info["reads"],
         },
-        "members": [_member(one, facts) for one in facts["members"]],
-        "groups": facts.get("groups", []),
-        "moves": facts.get("moves", []),
-        "machines": facts.get("machines", []),
-        "services": facts.get("services", {}),
-        "voters": len(facts["voters"]),
+        "members": [_member(one, info) for one in info["members"]],
+        "groups": info.get("groups", []),
+        "moves": info.get("moves", []),
+        "machines": info.get("machines", []),
+        "services": info.get("services", {}),
+        "voters": len(info["voters"]),
         "log": {
-            "committed": facts["commit_index"],
-            "applied": facts["index"],
-            "behind": max(0, facts["commit_index"] - facts["index"]),
+            "committed": info["commit_index"],
+            "applied": info["index"],
+            "behind": max(0, info["commit_index"] - info["index"]),
         },
-        "clients": {"now": facts["connected_clients"], "most": facts["clients_max"]},
-        "keys": sum(keys for keys, _ in facts["databases"].values()),
+        "clients": {"now": info["connected_clients"], "most": info["clients_max"]},
+        "keys": sum(keys for keys, _ in info["databases"].values()),
         "rates": history.rates(),
         "times": history.times_ms(),
         "busiest": history.busiest(),
-        "memory": {name: used.memory_bytes for name, used in facts["processes"].items()},
-        "disk": {"size": facts.get("disk_bytes", 0), "free": facts.get("disk_free_bytes", 0)},
+        "memory": {name: used.memory_bytes for name, used in info["processes"].items()},
+        "disk": {"size": info.get("disk_bytes", 0), "free": info.get("disk_free_bytes", 0)},
         "snapshot": {
-            "index": facts["snapshot_index"],
-            "bytes": facts["snapshot_bytes"],
-            "seconds": round(facts["snapshot_took_seconds"], 2),
-            "written": facts["last_save_seconds"],
-            "writing": facts["saving"],
-            "ok": facts["last_save_ok"],
+            "index": info["snapshot_index"],
+            "bytes": info["snapshot_bytes"],
+            "seconds": round(info["snapshot_took_seconds"], 2),
+            "written": info["last_save_seconds"],
+            "writing": info["saving"],
+            "ok": info["last_save_ok"],
         },
-        "warnings": _warnings(facts),
-        "events": [[round(when, 1), text] for when, text in reversed(facts["recent"])],
-        "time": facts["time"],
+        "warnings": _warnings(info),
+        "events": [[round(when, 1), text] for when, text in reversed(info["recent"])],
+        "time": info["time"],
     }
 
 
-def _member(member: Mapping[str, Any], facts: Mapping[str, Any]) -> dict[str, Any]:
+def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, Any]:
     nid = member["nid"]
     role = "follower" if member["role"] == "voter" else member["role"]
-    shown = {"id": nid, "address": member["addr"], "here": nid == facts["nid"]}
-    if nid == facts["nid"]:
-        shown["role"] = facts["role"]
+    shown = {"id": nid, "address": member["addr"], "here": nid == info["nid"]}
+    if nid == info["nid"]:
+        shown["role"] = info["role"]
         return shown
-    shown["role"] = "leader" if nid == facts["leader_nid"] else role
+    shown["role"] = "leader" if nid == info["leader_nid"] else role
     if _is_down(member):
         shown["role"] = "down"
     shown["silent"] = member.get("contact_ms", -1)
@@ -81,30 +81,30 @@ def _is_down(member: Mapping[str, Any]) -> bool:
     return not member.get("up", True) or member.get("contact_ms", 0) > DOWN_MS
 
 
-def _warnings(facts: Mapping[str, Any]) -> list[str]:
+def _warnings(info: Mapping[str, Any]) -> list[str]:
     """List the problems that need an operator's attention."""
     found = []
-    size, free = facts.get("disk_bytes", 0), facts.get("disk_free_bytes", 0)
+    size, free = info.get("disk_bytes", 0), info.get("disk_free_bytes", 0)
     if size and free < size / 10:
         found.append("The disk is nearly full.")
-    if abs(facts["clock_off_ms"]) > 1000:
-        found.append(f"This machine's clock is off by {facts['clock_off_ms'] / 1000:.1f} s.")
-    if not facts["last_save_ok"]:
+    if abs(info["clock_off_ms"]) > 1000:
+        found.append(f"This machine's clock is off by {info['clock_off_ms'] / 1000:.1f} s.")
+    if not info["last_save_ok"]:
         found.append("The last snapshot could not be written; the log says why.")
-    if facts["digests_differing"]:
-        found.append(f"Data differ on {', '.join(facts['digests_differing'])}.")
-    down = [one["nid"] for one in facts["members"] if _is_down(one)]
-    if lost := set(down).intersection(facts["voters"]):
-        voters = len(facts["voters"])
+    if info["digests_differing"]:
+        found.append(f"Data differ on {', '.join(info['digests_differing'])}.")
+    down = [one["nid"] for one in info["members"] if _is_down(one)]
+    if lost := set(down).intersection(info["voters"]):
+        voters = len(info["voters"])
         found.append(f"Only {voters - len(lost)} of {voters} voters can be reached.")
-    if 0 < 0.9 * facts["maxmemory"] < facts["used_memory"] and not facts["evicts"]:
+    if 0 < 0.9 * info["maxmemory"] < info["used_memory"] and not info["evicts"]:
         found.append("Memory use is close to maxmemory, where writes are refused.")
-    silent = (one["group"] for one in facts.get("groups", ()) if not one["up"])
+    silent = (one["group"] for one in info.get("groups", ()) if not one["up"])
     found += [f"Group {number} has no leader or cannot be reached." for number in silent]
-    for one in facts["credentials"]:
+    for one in info["credentials"]:
         if one["problem"]:
             found.append(f"The {one['name']} could not be reloaded; the log says why.")
-        days = (one.get("expires", float("inf")) - facts["time"]) / DAY_SECONDS
+        days = (one.get("expires", float("inf")) - info["time"]) / DAY_SECONDS
         if days < EXPIRY_WARNING_DAYS:
             when = f"expires in {days:.1f} days" if days > 0 else "has expired"
             found.append(f"The {one['name']} {when}.")

@@ -24,7 +24,7 @@ from pyraft_fast.worker.admin import (
     raft_control,
     sentinel,
 )
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.commands import eviction, once, publishing
 from pyraft_fast.worker.spec import ADMIN, Commands
 from pyraft_fast.worker.words import Words, alone, integer  # noqa: F401  # released names
@@ -39,7 +39,7 @@ PONG: Final = Status("PONG")
     "PING [message]", "1.0.0", "Returns PONG or the message.", most=1, group="connection",
     fast=True, before_joining=True, harmless=True, at_once=True,
 )  # fmt: skip
-def do_ping(node: Node, words: Words) -> Any:
+def do_ping(node: AdminHost, words: Words) -> Any:
     return words[1] if len(words) > 1 else PONG
 
 
@@ -47,14 +47,14 @@ def do_ping(node: Node, words: Words) -> Any:
     "ECHO message", "1.0.0", "Returns the message.", group="connection", fast=True, harmless=True,
     at_once=True,
 )  # fmt: skip
-def do_echo(node: Node, words: Words) -> Any:
+def do_echo(node: AdminHost, words: Words) -> Any:
     return words[1]
 
 
 @COMMANDS.local(
     "TIME", "2.6.0", "Returns this node's time.", fast=True, acl="", harmless=True, inline=True
 )
-def do_time(node: Node, words: Words) -> list[str]:
+def do_time(node: AdminHost, words: Words) -> list[str]:
     # This node's own clock, for people and health checks: no log entry ever sees it.
     seconds, nanoseconds = divmod(time.time_ns(), 1_000_000_000)
     return [str(seconds), str(nanoseconds // 1000)]
@@ -68,19 +68,19 @@ def do_time(node: Node, words: Words) -> list[str]:
     "READONLY", "3.0.0", "Accepted; every node answers reads.", group="cluster", fast=True,
     acl="connection", at_once=True,
 )  # fmt: skip
-def do_ok(node: Node, words: Words) -> bool:
+def do_ok(node: AdminHost, words: Words) -> bool:
     return True
 
 
 @COMMANDS.local("DEBUG subcommand ...", "1.0.0", "Refused.", acl=ADMIN)
-def do_debug(node: Node, words: Words) -> Any:
+def do_debug(node: AdminHost, words: Words) -> Any:
     raise CommandError("DEBUG command not allowed")
 
 
 @COMMANDS.local(
     "LOLWUT [VERSION version]", "5.0.0", "Shows the version.", fast=True, acl="read", inline=True
 )
-def do_lolwut(node: Node, words: Words) -> Verbatim:
+def do_lolwut(node: AdminHost, words: Words) -> Verbatim:
     return Verbatim(f"One log, many nodes.\npyraft-fast ver. {VERSION}\n")
 
 

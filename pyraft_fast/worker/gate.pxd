@@ -15,7 +15,7 @@ cdef class Signature:
     cdef public bint is_internal
     cdef public object refusal
     cdef public object grows
-    cdef public object carried
+    cdef public object unwrap
     cdef public object prepare
     cdef public object prepare_if
     cdef public Route route
@@ -25,7 +25,7 @@ cdef class Caller:
     cdef public double wait_seconds
     cdef public bint is_nested
     cdef public bint is_client
-    cdef public bint is_guest
+    cdef public bint is_worker_client
     cdef public bint is_authenticated
     cdef public bint is_restricted
     cdef public bint is_queueing

@@ -36,15 +36,15 @@ class Signature:
         self.is_internal = False  # only the program may call it
         self.refusal: RaftException | None = None  # for example, some nodes lack the command
         self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
-        # Finds the command that this one carries. It may raise RaftException.
-        self.carried: Callable[[Words], tuple[Signature | None, Words]] | None = None
+        # Finds the command that this one wraps. It may raise RaftException.
+        self.unwrap: Callable[[Words], tuple[Signature | None, Words]] | None = None
         # Checks the arguments of a write before the log, and completes them in place. It may raise.
         self.prepare: Callable[[list[Any]], None] | None = None
         self.prepare_if: Callable[[Words], Any] | None = None  # which calls need that, if not all
         self.route: Route | None = None  # with several groups, the quick test of its slot
 
     def follow(self, spec: CommandSpec) -> None:
-        """Take on the facts of a spec."""
+        """Copy the fields of a spec."""
         self.spec = spec
         self.least, self.most = spec.least + 1, sys.maxsize if spec.most == ANY else spec.most + 1
         self.write, self.read = spec.kind == WRITE, spec.kind == READ
@@ -60,13 +60,14 @@ def signature_of(spec: CommandSpec) -> Signature:
 
 
 class Caller:
-    """The facts about a sender that the gate checks. The defaults describe the program itself."""
+    """The properties of a sender that the gate checks. The defaults describe the program itself."""
 
     def __init__(self, wait_seconds: float = 0.0, is_nested: bool = False) -> None:
         self.wait_seconds = wait_seconds  # for data that are loading
         self.is_nested = is_nested  # a script or handler, whose own command is already running
         self.is_client = False
-        self.is_guest = False  # a client of an additional worker, which calls from its own thread
+        # A client of an additional worker, which calls from its own thread.
+        self.is_worker_client = False
         self.is_authenticated = True
         self.is_restricted = False  # then `denial` is asked
         self.is_queueing = False  # between MULTI and EXEC
@@ -94,7 +95,7 @@ class Startup(Protocol):
         """The error for all other commands, and how many seconds they wait before they get it."""
 
 
-class Routing(Protocol):
+class RoutingRules(Protocol):
     """The rules of a cluster with several groups; see `sharding.router`."""
 
     def admit(self, caller: Caller, command: Signature, words: Words) -> Any: ...
@@ -111,7 +112,7 @@ class Gate:
         """Begin with no obstacle, as a node does at each start."""
         self.clock = clock
         self.startup: Startup | None = None
-        self.router: Routing | None = None
+        self.router: RoutingRules | None = None
         # The router fills these two, so that frequent commands need not ask it again.
         self.keyless: set[str] = set()  # commands that any group runs, except in a script
         self.script_routes: dict[str, Route] = {}  # these serve only the running script's slot
@@ -140,9 +141,9 @@ class Gate:
             return command.refusal
         if command.is_internal and caller.is_client:
             return NoPerm(f"'{command.name}' is internal: only the node's own program may call it")
-        if command.carried is not None:
+        if command.unwrap is not None:
             try:
-                command, inner = command.carried(words)
+                command, inner = command.unwrap(words)
             except RaftException as error:
                 return error
             verdict = self.admit(caller, command, inner)
@@ -225,7 +226,7 @@ class Gate:
         return WAIT if now < caller.deadline else error
 
     def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:
-        if not (caller.is_client or caller.is_guest):
+        if not (caller.is_client or caller.is_worker_client):
             return False
         if self.clock() >= self.paused_until or self.closed is not None:
             if caller.is_client:
@@ -241,9 +242,9 @@ def _prepare(command: Any, words: Any) -> RaftException | None:
     except RaftException as error:
         return error
     except Exception as error:  # of the program's validator or default factory
-        told = HandlerError(f"handler {command.name!r} failed: {type(error).__name__}: {error}")
-        told.__cause__ = error
-        return told
+        failure = HandlerError(f"handler {command.name!r} failed: {type(error).__name__}: {error}")
+        failure.__cause__ = error
+        return failure
     return None
 
 

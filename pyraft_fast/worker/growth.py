@@ -48,7 +48,7 @@ def of_verbs(*verbs: str) -> Handler:
     return grows
 
 
-def of_carried(at: int) -> Handler:
+def of_wrapped(at: int) -> Handler:
     """For a command that wraps the built-in command starting at word `at`."""
 
     def grows(context: Context, words: Words) -> bool:

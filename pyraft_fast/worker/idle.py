@@ -26,11 +26,11 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
     several times for one command.
     """
 
-    def say(handler: HandlerT) -> HandlerT:
+    def decorate(handler: HandlerT) -> HandlerT:
         mark(handler, idle=answer)
         return handler
 
-    return say
+    return decorate
 
 
 def missing(reply: Callable[[], Any]) -> Handler:

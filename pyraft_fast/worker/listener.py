@@ -121,12 +121,12 @@ class Listener:
             thread.join(None if until is None else max(0.0, until - time.monotonic()))
 
 
-class Guest(Caller):
+class WorkerCaller(Caller):
     """The user and protocol state of one connection."""
 
     def __init__(self, pio: Any, users: Users) -> None:
         super().__init__(LEADERLESS_SECONDS_MAX)
-        self.is_guest = self.is_restricted = True
+        self.is_worker_client = self.is_restricted = True
         self._pio = pio
         self._users = users
         self._name = DEFAULT
@@ -188,7 +188,7 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
             if not users.are_current.wait(_READ_SECONDS):
                 pio.write(Loading("the node has not caught up with its cluster; try again soon"))
                 continue
-            caller = caller or Guest(pio, users)
+            caller = caller or WorkerCaller(pio, users)
             reply = _answer(worker, node, caller, spec, words)
             if not (isinstance(reply, dict) and any(name in reply for name in _CONTROL)):
                 pio.write(reply)
@@ -203,7 +203,9 @@ def serve(worker: Any, node: Any, sock: socket.socket) -> None:
         pio.close()
 
 
-def _answer(worker: Any, node: Any, caller: Guest, spec: CommandSpec | None, words: Any) -> Any:
+def _answer(
+    worker: Any, node: Any, caller: WorkerCaller, spec: CommandSpec | None, words: Any
+) -> Any:
     """The reply to one command, errors included."""
     if (spec is None or not spec.fits(len(words) - 1)) and is_http(words):
         return {"quit_after_send": http_error()}

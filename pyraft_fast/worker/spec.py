@@ -56,7 +56,7 @@ class Source(IntEnum):
     MACHINE = _digest.MACHINE
 
 
-class Stated(NamedTuple):
+class DeclaredVersion(NamedTuple):
     """The version of a handler, and the functions of earlier ones."""
 
     number: int
@@ -121,10 +121,10 @@ class CommandSpec:
     # How it runs
     prepare: Callable[[list[Any]], None] | None = None  # see `gate.Signature`
     idle: Handler | None = None  # answers calls that change nothing; see `idle`
-    idle_if: Callable[[Words], bool] | None = None  # which calls may be idle, if not all
+    idle_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
     idle_least: int = 0  # calls with fewer words never are; cheaper to test than `idle_if`
     weigh: Callable[[Any, Words], int] | None = None  # estimates the reply's size; see `weights`
-    weigh_least: int = 2  # calls with fewer words are not weighed
+    weigh_least: int = 2  # calls with fewer words are not estimated
     may_wait: bool = False  # it may answer with `Wait`; see `waiting`
     waits_if: Callable[[Words], bool] | None = None  # which calls may, if not all
     give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
@@ -149,7 +149,7 @@ class CommandSpec:
     alias_of: str = ""  # the built-in command that it is another name for
     is_wrapper: bool = False  # `functools.wraps` a built-in handler, and is bound like one
     machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
-    stated: Stated | None = None  # see `versions`
+    stated: DeclaredVersion | None = None  # see `versions`
     codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
     applied: Handler | None = None  # runs in its place in the log, and checks what it stores
 
@@ -256,7 +256,7 @@ class CommandSpec:
 
 SPECS: Final[dict[str, CommandSpec]] = {}  # the built-in commands of all imported modules
 UNDESCRIBED: Final = CommandSpec()
-# The facts that decorators attach to each handler. Compiled functions take no attributes.
+# The fields that decorators attach to each handler. Compiled functions take no attributes.
 _DECLARED: Final[WeakKeyDictionary[Callable[..., Any], CommandSpec]] = WeakKeyDictionary()
 # These are true of a name, so a handler that replaces a built-in command inherits them.
 _INHERITED: Final = (
@@ -281,12 +281,12 @@ def not_in_groups(words: Words) -> str:
     return f"{str(words[0]).upper()} is not allowed in cluster mode"
 
 
-def mark(function: Callable[..., Any], **facts: Any) -> None:
+def mark(function: Callable[..., Any], **fields: Any) -> None:
     """Set fields of the spec that a handler will get in a table. Wrappers do not inherit them.
 
     Raises TypeError if it is unhashable or does not support weak references.
     """
-    _DECLARED[function] = replace(_DECLARED.get(function, UNDESCRIBED), **facts)
+    _DECLARED[function] = replace(_DECLARED.get(function, UNDESCRIBED), **fields)
 
 
 def declared(function: Callable[..., Any]) -> CommandSpec:
@@ -306,27 +306,30 @@ def spec_for(
     summary" or just a summary.
     """
     ours, own = SPECS.get(name), declared(function)
-    facts: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "name": name, "function": function, "kind": kind, "least": least, "most": most,
     }  # fmt: skip
     if ours is not None and ours.function is function:
         is_same = (ours.kind, ours.least, ours.most or ANY) == (kind, least, most)
-        return ours if is_same else replace(ours, **facts)
+        return ours if is_same else replace(ours, **fields)
     if own.name:
-        return replace(own, alias_of=own.name, level=1, events=None, subcommands={}, **facts)
+        return replace(own, alias_of=own.name, level=1, events=None, subcommands={}, **fields)
     if ours is not None:
-        facts |= {one: getattr(ours, one) for one in _INHERITED}
-        facts["acl"] = " ".join(ours._subjects())
+        fields |= {one: getattr(ours, one) for one in _INHERITED}
+        fields["acl"] = " ".join(ours._subjects())
     else:
         words = [f"argument{at}" for at in range(1, min(least, 8) + 1)]
-        facts["syntax"] = " ".join(words if most == least else [*words, "[argument ...]"])
-        facts["summary"], facts["acl"] = "A handler of this program.", "" if kind == LOCAL else kind
-    facts |= _documented(name, function)
+        fields["syntax"] = " ".join(words if most == least else [*words, "[argument ...]"])
+        fields["summary"], fields["acl"] = (
+            "A handler of this program.",
+            "" if kind == LOCAL else kind,
+        )
+    fields |= _documented(name, function)
     if not own.machine and declared(inspect.unwrap(function)).name:
-        facts |= {"source": Source.BUILT_IN, "is_wrapper": True}
-    if ours is None and not own.machine and facts.get("keys", NO_KEYS) == NO_KEYS:
-        facts["has_any_key"] = True
-    return replace(own, **facts)
+        fields |= {"source": Source.BUILT_IN, "is_wrapper": True}
+    if ours is None and not own.machine and fields.get("keys", NO_KEYS) == NO_KEYS:
+        fields["has_any_key"] = True
+    return replace(own, **fields)
 
 
 def _documented(name: str, function: Callable[..., Any]) -> dict[str, Any]:
@@ -340,27 +343,27 @@ def _documented(name: str, function: Callable[..., Any]) -> dict[str, Any]:
 
 
 def sub(
-    syntax: str, summary: str, function: Callable[..., Any] = unbound, **facts: Any
+    syntax: str, summary: str, function: Callable[..., Any] = unbound, **fields: Any
 ) -> tuple[str, str, dict[str, Any]]:
     """Describe a subcommand, for the `subcommands` of a decorator."""
-    return syntax, summary, {"function": function, **facts}
+    return syntax, summary, {"function": function, **fields}
 
 
-def _parsed(syntax: str, summary: str, facts: dict[str, Any], parent: str = "") -> CommandSpec:
+def _parsed(syntax: str, summary: str, fields: dict[str, Any], parent: str = "") -> CommandSpec:
     name, _, rest = syntax.partition(" ")
     arguments = syntax if parent else rest  # a subcommand's name is its parent's first argument
     name = f"{parent}|{name}".lower() if parent else name.lower()
     least, most = limits_of(arguments)
-    facts = {"most": most, "keys": keys_of(arguments), "source": Source.BUILT_IN, **facts}
+    fields = {"most": most, "keys": keys_of(arguments), "source": Source.BUILT_IN, **fields}
     passed_on = ("kind", "group", "since", "access", "inline", "harmless", "leaderless")
-    shared = {one: facts[one] for one in passed_on if one in facts}
-    shared["acl"] = facts.get("acl") or None
+    shared = {one: fields[one] for one in passed_on if one in fields}
+    shared["acl"] = fields.get("acl") or None
     subcommands = {
         one.partition(" ")[0].lower(): _parsed(one, text, shared | more, name)
-        for one, text, more in facts.pop("subcommands", ())
+        for one, text, more in fields.pop("subcommands", ())
     }
     return CommandSpec(
-        name=name, least=least, syntax=rest, summary=summary, subcommands=subcommands, **facts
+        name=name, least=least, syntax=rest, summary=summary, subcommands=subcommands, **fields
     )
 
 
@@ -376,32 +379,32 @@ class Commands(dict[str, CommandSpec]):
         return {name: spec.entry for name, spec in self.items()}
 
     def read(
-        self, syntax: str, since: str, summary: str, **facts: Any
+        self, syntax: str, since: str, summary: str, **fields: Any
     ) -> Callable[[HandlerT], HandlerT]:
-        return self._add(READ, syntax, since, summary, facts)
+        return self._add(READ, syntax, since, summary, fields)
 
     def write(
-        self, syntax: str, since: str, summary: str, **facts: Any
+        self, syntax: str, since: str, summary: str, **fields: Any
     ) -> Callable[[HandlerT], HandlerT]:
-        return self._add(WRITE, syntax, since, summary, facts)
+        return self._add(WRITE, syntax, since, summary, fields)
 
     def local(
-        self, syntax: str, since: str, summary: str, **facts: Any
+        self, syntax: str, since: str, summary: str, **fields: Any
     ) -> Callable[[HandlerT], HandlerT]:
-        return self._add(LOCAL, syntax, since, summary, facts)
+        return self._add(LOCAL, syntax, since, summary, fields)
 
     def connection(
-        self, syntax: str, since: str, summary: str, **facts: Any
+        self, syntax: str, since: str, summary: str, **fields: Any
     ) -> Callable[[HandlerT], HandlerT]:
-        return self._add(CONNECTION, syntax, since, summary, facts)
+        return self._add(CONNECTION, syntax, since, summary, fields)
 
     def _add(
-        self, kind: str, syntax: str, since: str, summary: str, facts: dict[str, Any]
+        self, kind: str, syntax: str, since: str, summary: str, fields: dict[str, Any]
     ) -> Callable[[HandlerT], HandlerT]:
-        facts = {"kind": kind, "group": self._group, "since": since, **facts}
+        fields = {"kind": kind, "group": self._group, "since": since, **fields}
 
         def add(handler: HandlerT) -> HandlerT:
-            spec = _parsed(syntax, summary, {"function": handler, **facts})
+            spec = _parsed(syntax, summary, {"function": handler, **fields})
             self[spec.name] = SPECS[spec.name] = _DECLARED[handler] = spec
             return handler
 

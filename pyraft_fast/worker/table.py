@@ -48,7 +48,7 @@ def spec_of(name: str, entry: Any) -> CommandSpec:
     return spec_for(name, function, kind, least, most if most > 0 else ANY)
 
 
-class Entry(list[Any]):
+class HandlerEntry(list[Any]):
     """A table entry that tells its table when a user changes it in place."""
 
     __slots__ = ("_changed",)
@@ -135,7 +135,7 @@ class HandlerDict(dict[str, Any]):
         _check_name(name)
         check_entry(name, entry)
         if name not in CALLBACKS:
-            entry = Entry(entry, self._changed)
+            entry = HandlerEntry(entry, self._changed)
         super().__setitem__(name, entry)
         self._changed()
 

@@ -16,14 +16,14 @@ from pyraft_fast.worker.data.agreement import Agreement, Meaning
 MIGRATE: Final = "migrate"  # begins the name of each log entry that changes the machines' catalog
 
 
-class Offer(NamedTuple):
+class MachineOffer(NamedTuple):
     """One class of a machine, as a node announces it."""
 
     code: int  # stands for its schema and migration
     is_usable: bool  # it fits the stored state
 
 
-Note: TypeAlias = Mapping[str, Mapping[int, Offer]]  # by machine and version
+NodeOffers: TypeAlias = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
 
 
 class NoPins(CommandError):
@@ -33,22 +33,22 @@ class NoPins(CommandError):
 def early_pin(agreement: Agreement, called: str) -> RaftException:
     """The error for a pinned write below level 3, where older nodes would not run it."""
     name, _, wanted = called.partition("@")
-    said = agreement.commands.get(name)
-    if isinstance(said, Meaning) and said.version < int(wanted):
+    used = agreement.commands.get(name)
+    if isinstance(used, Meaning) and used.version < int(wanted):
         return TryAgain(
-            f"'{name}' of version {wanted} was not executed: the cluster has version {said.version}"
+            f"'{name}' of version {wanted} was not executed: the cluster has version {used.version}"
         )
     return NoPins(f"unknown command '{called}': call '{name}' until the cluster's upgrade is final")
 
 
-class Cluster(Protocol):
+class MigrationHost(Protocol):
     """What migrations need from the serving side."""
 
     host: Any
     loop: asyncio.AbstractEventLoop
     folder: str
 
-    def machine_notes(self) -> Mapping[str, Note]:
+    def machine_offers(self) -> Mapping[str, NodeOffers]:
         """The machines of each node that counts; none for a node that has not spoken yet."""
 
     def meanings(self, machine: str, version: int) -> dict[str, Any]:
@@ -70,10 +70,10 @@ class Cluster(Protocol):
 class MachineVersions:
     """What the serving side needs from a node's machines. This base class has none."""
 
-    def attach(self, cluster: Cluster) -> None:
+    def attach(self, cluster: MigrationHost) -> None:
         """The node starts serving."""
 
-    def examine(self) -> Note:
+    def examine(self) -> NodeOffers:
         """Compare the program with the stored state, and return what to announce."""
         return {}
 

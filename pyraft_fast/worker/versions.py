@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
-from pyraft_fast.worker.spec import Stated, mark
+from pyraft_fast.worker.spec import DeclaredVersion, mark
 
 Own = Callable[[Any, Any], Any]  # a user's handler
 HandlerT = TypeVar("HandlerT", bound=Own)
@@ -40,8 +40,8 @@ def version(
                 f"{old!r}: {function!r}"
             )
 
-    def say(handler: HandlerT) -> HandlerT:
-        mark(handler, stated=Stated(number, functions))
+    def decorate(handler: HandlerT) -> HandlerT:
+        mark(handler, stated=DeclaredVersion(number, functions))
         return handler
 
-    return say
+    return decorate

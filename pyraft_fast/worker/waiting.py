@@ -68,12 +68,12 @@ class Wait:
         self.room = room or (elements if takes else anything)
         self.share = share
         self.words = words
-        # Before the command runs again, `revise(words, look)` may change its words or raise its
-        # answer. `look(key)` is the key's value now. None as a result means "keep waiting".
+        # Before the command runs again, `revise(words, peek)` may change its words or raise its
+        # answer. `peek(key)` is the key's value now. None as a result means "keep waiting".
         self.revise: Callable[[Any, Callable[[Any], Any]], Any] | None = None
 
 
-class Look(Future):
+class PendingRead(Future):
     """The future of an in-process read that may return `Wait` and run again.
 
     Call `leave` when the answer is no longer wanted.
@@ -124,11 +124,11 @@ def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
     If the caller has gone by then, `give_back(words, answer)` returns the writes that put it back.
     """
 
-    def say(handler: HandlerT) -> HandlerT:
+    def decorate(handler: HandlerT) -> HandlerT:
         mark(handler, may_wait=True, give_back=give_back)
         return handler
 
-    return say
+    return decorate
 
 
 def waits(function: Callable[..., Any]) -> bool:

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from pyraft_fast._glob import Glob
 from pyraft_fast.errors import CommandError
-from pyraft_fast.limits import GLOB_LOOKS_MAX
+from pyraft_fast.limits import GLOB_STEPS_MAX
 
 INT64_MAX: Final = 2**63 - 1
 SURE: Final = 1 << 61  # up to here mypyc compares numbers quickly
@@ -185,7 +185,7 @@ def glob(pattern: str) -> Callable[[Any], bool]:
     """
     if pattern == "*":
         return lambda word: True
-    fits = Glob(raw(pattern), GLOB_LOOKS_MAX).fits
+    fits = Glob(raw(pattern), GLOB_STEPS_MAX).fits
     return lambda word: fits(word if isinstance(word, str) else str(word))
 
 

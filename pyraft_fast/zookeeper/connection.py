@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from pyraft_fast.errors import OutOfMemory, RaftException, WrongPass
 from pyraft_fast.zookeeper import wire
-from pyraft_fast.zookeeper.mirror import Mirror
+from pyraft_fast.zookeeper.mirror import TreeMirror
 from pyraft_fast.zookeeper.reads import READS
 from pyraft_fast.zookeeper.tree import Session, Tree
-from pyraft_fast.zookeeper.wire import INT, Code, Malformed, Op, Reader, Refused
+from pyraft_fast.zookeeper.wire import INT, Code, FieldReader, Malformed, Op, Refused
 from pyraft_fast.zookeeper.znodes import IDENTITY_CHARS_MAX, identity_of
 
 if TYPE_CHECKING:
@@ -46,14 +46,14 @@ OUTPUT_BYTES_MAX: Final = 64 * 1024 * 1024  # of notifications that a client doe
 TO_READ, TO_WRITE = "zookeeper.last_zxid", "zookeeper.execute"
 
 
-class Host(Protocol):
+class ConnectionHost(Protocol):
     """What a connection needs from its server."""
 
     node: Node
     tree: type[Tree]
-    mirror: Mirror
-    connections: set[Connection]
-    holders: dict[int, Connection]  # by session
+    mirror: TreeMirror
+    connections: set[ZkConnection]
+    holders: dict[int, ZkConnection]  # by session
 
     async def sync(self) -> None: ...
     def new_session_id(self) -> int: ...
@@ -61,12 +61,12 @@ class Host(Protocol):
     def warn(self, text: str) -> None: ...
 
 
-class Connection(asyncio.Protocol):
+class ZkConnection(asyncio.Protocol):
     """Serves one client."""
 
     _transport: asyncio.Transport
 
-    def __init__(self, server: Host) -> None:
+    def __init__(self, server: ConnectionHost) -> None:
         self._server = server
         self._mirror = server.mirror
         self._input = bytearray()
@@ -79,7 +79,7 @@ class Connection(asyncio.Protocol):
         self._session: Session | None = None  # as of the handshake; its epoch is 0 if it is new
         self.session_id = 0
         self.epoch = 0  # once this connection holds the session
-        self.is_heard = False  # since the server last reported the session as alive
+        self.is_active = False  # since the server last reported the session as alive
 
     # The socket
 
@@ -95,7 +95,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._input += data
-        self.is_heard = True
+        self.is_active = True
         self._process()
 
     def pause_writing(self) -> None:
@@ -170,7 +170,7 @@ class Connection(asyncio.Protocol):
         error = task.exception()
         if error is not None:
             self._fail(error)
-        self.is_heard |= bool(self._input)  # it cannot send while we do not read
+        self.is_active |= bool(self._input)  # it cannot send while we do not read
         self._process()
 
     def _fail(self, error: BaseException) -> None:
@@ -201,7 +201,7 @@ class Connection(asyncio.Protocol):
             return False
         del self._input[: INT.size + len(body)]
         if self._session is None:
-            self._start(self._handshake(Reader(body)))
+            self._start(self._handshake(FieldReader(body)))
             return True
         xid, op = wire.REQUEST_HEADER.unpack_from(body)
         try:
@@ -211,7 +211,7 @@ class Connection(asyncio.Protocol):
         return True
 
     def _dispatch(self, xid: int, op: int, body: bytes) -> None:
-        request = Reader(body, wire.REQUEST_HEADER.size)
+        request = FieldReader(body, wire.REQUEST_HEADER.size)
         if op in READS:
             self._require(TO_READ)
             self._reply(xid, Code.OK, READS[op](self._mirror, self, request))
@@ -278,7 +278,7 @@ class Connection(asyncio.Protocol):
         if not self.epoch and self._may(TO_READ):
             await self._hold_session()
 
-    async def _authenticate(self, xid: int, request: Reader) -> None:
+    async def _authenticate(self, xid: int, request: FieldReader) -> None:
         """Credentials are an identity for ACLs, and may also be those of a user of the node."""
         _, scheme, credentials = request.number(), request.text(), request.text()
         identity = identity_of(credentials)
@@ -294,7 +294,7 @@ class Connection(asyncio.Protocol):
 
     # The session
 
-    async def _handshake(self, request: Reader) -> None:
+    async def _handshake(self, request: FieldReader) -> None:
         """Clients send credentials only after the reply, so it may promise a session.
 
         Nothing is logged until the client has logged in. Strangers cannot use up the sessions.

@@ -13,11 +13,11 @@ from typing import Any
 
 from pyraft_fast.machines.following import Change
 from pyraft_fast.zookeeper.tree import Session, events_in
-from pyraft_fast.zookeeper.watches import Watches
+from pyraft_fast.zookeeper.watches import ZkWatches
 from pyraft_fast.zookeeper.znodes import Znode, split
 
 
-class Mirror:
+class TreeMirror:
     """Has the fields of `Tree`, as of the end of some command.
 
     It calls `on_gap` when it has missed changes, and `on_session` with the id of a changed session.
@@ -34,7 +34,7 @@ class Mirror:
         self.children: dict[str, set[str]] = {}  # names, by the parent's path
         self.containers: set[str] = set()  # those that are abandoned
         self.touched: set[int] = set()  # sessions with a sign of life; the reaper empties it
-        self.watches = Watches()
+        self.watches = ZkWatches()
         self._waiting: list[tuple[int, asyncio.Future[None]]] = []
 
     async def follow(self, changes: AsyncIterable[Change]) -> None:

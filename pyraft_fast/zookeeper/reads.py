@@ -9,16 +9,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from pyraft_fast.zookeeper.mirror import Mirror
-from pyraft_fast.zookeeper.watches import Kind, Watcher
+from pyraft_fast.zookeeper.mirror import TreeMirror
+from pyraft_fast.zookeeper.watches import Watcher, WatchKind
 from pyraft_fast.zookeeper.wire import (
     BOOL,
     INT,
     LONG,
     Code,
     Event,
+    FieldReader,
     Op,
-    Reader,
     Refused,
     notification_frame,
     pack_acl,
@@ -28,35 +28,37 @@ from pyraft_fast.zookeeper.wire import (
 from pyraft_fast.zookeeper.znodes import ADMIN, OPEN, READ, require
 
 ANY_KIND: Final = 3
-MODES: Final = {0: Kind.PERSISTENT, 1: Kind.RECURSIVE}  # of addWatch
+MODES: Final = {0: WatchKind.PERSISTENT, 1: WatchKind.RECURSIVE}  # of addWatch
 
 
-def _exists(mirror: Mirror, client: Watcher, request: Reader) -> bytes:
+def _exists(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
     path = request.text()
     if request.number(BOOL):
-        mirror.watches.add(client, Kind.DATA, path)  # a missing znode is watched too
+        mirror.watches.add(client, WatchKind.DATA, path)  # a missing znode is watched too
     if path not in mirror.znodes:
         raise Refused(Code.NO_NODE)
     return mirror.znodes[path].stat()
 
 
-def _get_data(mirror: Mirror, client: Watcher, request: Reader) -> bytes:
+def _get_data(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
     path, watch = request.text(), request.number(BOOL)
     znode = require(mirror.znodes.get(path), READ, client.identities)
     if watch:
-        mirror.watches.add(client, Kind.DATA, path)
+        mirror.watches.add(client, WatchKind.DATA, path)
     return pack_buffer(mirror.data.get(path)) + znode.stat()
 
 
-def _get_children(mirror: Mirror, client: Watcher, request: Reader, with_stat: bool) -> bytes:
+def _get_children(
+    mirror: TreeMirror, client: Watcher, request: FieldReader, with_stat: bool
+) -> bytes:
     path, watch = request.text(), request.number(BOOL)
     znode = require(mirror.znodes.get(path), READ, client.identities)
     if watch:
-        mirror.watches.add(client, Kind.CHILDREN, path)
+        mirror.watches.add(client, WatchKind.CHILDREN, path)
     return pack_texts(mirror.children.get(path, ())) + (znode.stat() if with_stat else b"")
 
 
-def _get_acl(mirror: Mirror, client: Watcher, request: Reader) -> bytes:
+def _get_acl(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
     znode = require(mirror.znodes.get(request.text()), READ | ADMIN, client.identities)
     acl = list(znode.acl or OPEN)
     if not znode.allows(ADMIN, client.identities):  # hide the hashes of passwords
@@ -66,7 +68,7 @@ def _get_acl(mirror: Mirror, client: Watcher, request: Reader) -> bytes:
     return pack_acl(acl) + znode.stat()
 
 
-def _add_watch(mirror: Mirror, client: Watcher, request: Reader) -> bytes:
+def _add_watch(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
     path, mode = request.text(), request.number()
     if mode not in MODES:
         raise Refused(Code.BAD_ARGUMENTS)
@@ -74,9 +76,9 @@ def _add_watch(mirror: Mirror, client: Watcher, request: Reader) -> bytes:
     return INT.pack(Code.OK)
 
 
-def _find_watches(mirror: Mirror, client: Watcher, request: Reader, remove: bool) -> bytes:
+def _find_watches(mirror: TreeMirror, client: Watcher, request: FieldReader, remove: bool) -> bytes:
     path, wanted = request.text(), request.number()
-    kinds = [kind for kind in Kind if wanted in (kind, ANY_KIND)]
+    kinds = [kind for kind in WatchKind if wanted in (kind, ANY_KIND)]
     found = [kind for kind in kinds if mirror.watches.has(client, kind, path)]
     if not found:
         raise Refused(Code.NO_WATCHER)
@@ -86,11 +88,13 @@ def _find_watches(mirror: Mirror, client: Watcher, request: Reader, remove: bool
     return b""
 
 
-def _set_watches(mirror: Mirror, client: Watcher, request: Reader, with_persistent: bool) -> bytes:
+def _set_watches(
+    mirror: TreeMirror, client: Watcher, request: FieldReader, with_persistent: bool
+) -> bytes:
     """A client has reconnected. Its watches fire at once if it has missed their change."""
     seen = request.number(LONG)
 
-    def restore(kind: Kind, path: str, missed: Event | None) -> None:
+    def restore(kind: WatchKind, path: str, missed: Event | None) -> None:
         if missed is None:
             mirror.watches.add(client, kind, path)
         else:
@@ -99,20 +103,20 @@ def _set_watches(mirror: Mirror, client: Watcher, request: Reader, with_persiste
     for path in request.texts():
         znode = mirror.znodes.get(path)
         changed = Event.DATA_CHANGED if znode and znode.mzxid > seen else None
-        restore(Kind.DATA, path, changed if znode else Event.DELETED)
+        restore(WatchKind.DATA, path, changed if znode else Event.DELETED)
     for path in request.texts():
-        restore(Kind.DATA, path, Event.CREATED if path in mirror.znodes else None)
+        restore(WatchKind.DATA, path, Event.CREATED if path in mirror.znodes else None)
     for path in request.texts():
         znode = mirror.znodes.get(path)
         changed = Event.CHILDREN_CHANGED if znode and znode.pzxid > seen else None
-        restore(Kind.CHILDREN, path, changed if znode else Event.DELETED)
+        restore(WatchKind.CHILDREN, path, changed if znode else Event.DELETED)
     for kind in MODES.values() if with_persistent else ():
         for path in request.texts():
             restore(kind, path, None)
     return b""
 
 
-READS: Final[dict[int, Callable[[Mirror, Watcher, Reader], bytes]]] = {
+READS: Final[dict[int, Callable[[TreeMirror, Watcher, FieldReader], bytes]]] = {
     Op.EXISTS: _exists,
     Op.GET_DATA: _get_data,
     Op.GET_CHILDREN: partial(_get_children, with_stat=False),

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from pyraft_fast.errors import Unavailable
-from pyraft_fast.zookeeper.mirror import Mirror
+from pyraft_fast.zookeeper.mirror import TreeMirror
 from pyraft_fast.zookeeper.tree import NoSession, Tree
 
 TICK_MS: Final = 250
@@ -22,7 +22,7 @@ CONTAINER_TICKS: Final = 40  # between two sweeps; until then, a container can g
 AT_ONCE: Final = 100  # commands, so that their changes fit into the feed
 
 
-async def reap(tree: type[Tree], mirror: Mirror, sync: Callable[[], Awaitable[None]]) -> None:
+async def reap(tree: type[Tree], mirror: TreeMirror, sync: Callable[[], Awaitable[None]]) -> None:
     """Run until cancelled. `sync` brings the mirror up to date, or raises Unavailable."""
     silent_ms: dict[int, int] = {}
 

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast import __version__
 from pyraft_fast.errors import RaftException, StartError
-from pyraft_fast.zookeeper.connection import LOGIN_SECONDS, Connection
-from pyraft_fast.zookeeper.mirror import Mirror
+from pyraft_fast.zookeeper.connection import LOGIN_SECONDS, ZkConnection
+from pyraft_fast.zookeeper.mirror import TreeMirror
 from pyraft_fast.zookeeper.reaper import reap
 from pyraft_fast.zookeeper.tree import Tree
 
@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 VERSION: Final = f"3.8.0-pyraft-fast-{__version__}"  # clients choose features by the first part
 FILES_FREE: Final = 80  # descriptors that are left to the node itself
 BACKLOG: Final = 511
-CHECK_SECONDS: Final = 0.1  # between two looks at the leader
+CHECK_SECONDS: Final = 0.1  # between two checks of the leader
 LEADERLESS_CHECKS: Final = 5  # in a row before clients are dropped; an election takes fewer
 REPORT_SECONDS: Final = 0.5  # the pings of this time share one write
 WARN_SECONDS: Final = 10.0  # between two warnings about clients
@@ -46,9 +46,9 @@ class Server:
 
     def __init__(self, port: int) -> None:
         self._port = port
-        self.mirror = Mirror(self._drop_clients, self._session_changed)
-        self.connections: set[Connection] = set()
-        self.holders: dict[int, Connection] = {}
+        self.mirror = TreeMirror(self._drop_clients, self._session_changed)
+        self.connections: set[ZkConnection] = set()
+        self.holders: dict[int, ZkConnection] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._handshakes = 0  # of TLS, under way
         self._session_id = 0
@@ -135,7 +135,7 @@ class Server:
             self.node.check_peer(client)
             context = self.node.tls_context()
             await self._loop.connect_accepted_socket(
-                lambda: Connection(self), client, ssl=context,
+                lambda: ZkConnection(self), client, ssl=context,
                 ssl_handshake_timeout=None if context is None else LOGIN_SECONDS,
             )  # fmt: skip
         except (RaftException, OSError) as error:
@@ -148,13 +148,13 @@ class Server:
         """Tell the leader whose clients are alive."""
         while True:
             await asyncio.sleep(REPORT_SECONDS)
-            heard = [id for id, holder in self.holders.items() if holder.is_heard]
+            active = [id for id, holder in self.holders.items() if holder.is_active]
             for connection in list(self.connections):
-                connection.is_heard = False
+                connection.is_active = False
                 connection.review()
             try:
-                if heard:
-                    await self.tree.touch(heard)
+                if active:
+                    await self.tree.touch(active)
             except RaftException as error:  # the clients must not believe that they are safe
                 self.warn(f"closed all ZooKeeper connections: {error}")
                 self._drop_clients()

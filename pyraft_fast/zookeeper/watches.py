@@ -13,7 +13,7 @@ WATCHES_MAX: Final = 1_000_000  # on a node
 CONNECTION_WATCHES_MAX: Final = 100_000
 
 
-class Kind(IntEnum):
+class WatchKind(IntEnum):
     """The kinds of watches, numbered as in removeWatches."""
 
     CHILDREN = 1
@@ -23,10 +23,10 @@ class Kind(IntEnum):
 
 
 ONE_SHOTS: Final = {
-    Event.CREATED: (Kind.DATA,),
-    Event.DELETED: (Kind.DATA, Kind.CHILDREN),
-    Event.DATA_CHANGED: (Kind.DATA,),
-    Event.CHILDREN_CHANGED: (Kind.CHILDREN,),
+    Event.CREATED: (WatchKind.DATA,),
+    Event.DELETED: (WatchKind.DATA, WatchKind.CHILDREN),
+    Event.DATA_CHANGED: (WatchKind.DATA,),
+    Event.CHILDREN_CHANGED: (WatchKind.CHILDREN,),
 }
 
 
@@ -39,19 +39,19 @@ class Watcher(Protocol):
         """Send a notification."""
 
 
-class Watches:
+class ZkWatches:
     """The watches of one node's clients."""
 
     def __init__(self) -> None:
         self.count = 0
-        self._watchers: dict[tuple[Kind, str], set[Watcher]] = {}
-        self._watched: dict[Watcher, set[tuple[Kind, str]]] = {}
+        self._watchers: dict[tuple[WatchKind, str], set[Watcher]] = {}
+        self._watched: dict[Watcher, set[tuple[WatchKind, str]]] = {}
 
-    def has(self, watcher: Watcher, kind: Kind, path: str) -> bool:
+    def has(self, watcher: Watcher, kind: WatchKind, path: str) -> bool:
         """Whether a watch is set."""
         return watcher in self._watchers.get((kind, path), ())
 
-    def add(self, watcher: Watcher, kind: Kind, path: str) -> None:
+    def add(self, watcher: Watcher, kind: WatchKind, path: str) -> None:
         """Set a watch. Raises Refused past a limit."""
         if self.has(watcher, kind, path):
             return
@@ -64,7 +64,7 @@ class Watches:
         self._watchers.setdefault((kind, path), set()).add(watcher)
         self.count += 1
 
-    def remove(self, watcher: Watcher, kind: Kind, path: str) -> None:
+    def remove(self, watcher: Watcher, kind: WatchKind, path: str) -> None:
         """Remove a watch that is set."""
         self._watched[watcher].remove((kind, path))
         self._watchers[kind, path].remove(watcher)
@@ -95,9 +95,9 @@ class Watches:
                 watcher.notify(frame)
 
     def _persistent(self, event: Event, path: str) -> Iterator[Watcher]:
-        yield from self._watchers.get((Kind.PERSISTENT, path), ())
+        yield from self._watchers.get((WatchKind.PERSISTENT, path), ())
         while event != Event.CHILDREN_CHANGED:  # recursive watchers hear of the child itself
-            yield from self._watchers.get((Kind.RECURSIVE, path), ())
+            yield from self._watchers.get((WatchKind.RECURSIVE, path), ())
             if path == "/":
                 break
             path, _ = split(path)

@@ -116,7 +116,7 @@ class Write(NamedTuple):
     number: int
 
 
-class Reader:
+class FieldReader:
     """Takes the fields of a frame's body from left to right."""
 
     __slots__ = ("_at", "_body")
@@ -170,7 +170,7 @@ def parse_write(body: bytes) -> tuple[int, list[Write]]:
 
     Raises Refused for a multi that contains other requests than `MULTI_PARTS`.
     """
-    reader = Reader(body)
+    reader = FieldReader(body)
     _, op = reader.fields(REQUEST_HEADER)
     if op != Op.MULTI:
         return op, [_parse_part(op, reader)]
@@ -184,7 +184,7 @@ def parse_write(body: bytes) -> tuple[int, list[Write]]:
         parts.append(_parse_part(part, reader))
 
 
-def _parse_part(op: int, reader: Reader) -> Write:
+def _parse_part(op: int, reader: FieldReader) -> Write:
     is_create = op in CREATES
     path = reader.text()
     data = reader.buffer() if is_create or op == Op.SET_DATA else None

@@ -45,12 +45,12 @@ class Scene:
         self.proxy = proxy
         self.way = way
         self.made: list[Any] = []
-        facts = node.engine.facts
+        info = node.engine.info
 
         def seen() -> dict[str, Any]:
-            return {**facts(), "members": [{"nid": "1", "addr": proxy.addr}]}
+            return {**info(), "members": [{"nid": "1", "addr": proxy.addr}]}
 
-        node.info_facts = seen  # type: ignore[method-assign]
+        node.info_fields = seen  # type: ignore[method-assign]
 
     def client(self, **options: Any) -> Any:
         self.made.append(WAYS[self.way](self.proxy.addr, **options))
@@ -73,10 +73,10 @@ def scene(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Scene]:
 
 def test_answers_that_are_lost_change_nothing(scene: Scene) -> None:
     """Each thread sees its own writes once, in order, though every fourth answer is lost."""
-    dice, lost = random.Random(3), []
+    rng, lost = random.Random(3), []
 
     def loses(answer: bytes) -> bool:
-        if answer.startswith(b"%") or dice.random() > 0.25:  # greetings always get through
+        if answer.startswith(b"%") or rng.random() > 0.25:  # greetings always get through
             return False
         lost.append(answer)
         return True

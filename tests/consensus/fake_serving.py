@@ -52,14 +52,14 @@ class FakeServing:
         self.snapshots_loaded: list[int] = []
         self.logs: list[str] = []
         self.warnings: list[str] = []
-        self.roles: list[pipe.RoleFact] = []
+        self.roles: list[pipe.RoleStatus] = []
         self._new_process()
 
     def _new_process(self) -> None:
         self.ready: pipe.Ready | None = None
-        self.role = pipe.RoleFact("joining", 0, "", "", False)
+        self.role = pipe.RoleStatus("joining", 0, "", "", False)
         self.fatal: pipe.Fatal | None = None
-        self.done: dict[int, pipe.Done] = {}
+        self.done: dict[int, pipe.RequestResult] = {}
         self.pending: dict[int, pipe.Propose] = {}
         self.next_batch = 1
         self.is_taking = True
@@ -84,7 +84,7 @@ class FakeServing:
         assert self.child is not None
         self.child.close()
         self.child = None
-        self.role = pipe.RoleFact("joining", 0, "", "", False)
+        self.role = pipe.RoleStatus("joining", 0, "", "", False)
 
     def close(self) -> None:
         if self.child is not None:
@@ -124,7 +124,7 @@ class FakeServing:
         return number
 
     def read(self, context: int, by_lease: bool = False) -> None:
-        self.send(pipe.Read(context, by_lease))
+        self.send(pipe.ReadRequest(context, by_lease))
 
     def request(self, kind: Callable[..., pipe.Message], *fields: Any) -> int:
         self._request_id += 1
@@ -164,20 +164,20 @@ class FakeServing:
             self.ready = message
             if message.snapshot_path and message.snapshot_index > self.applied:
                 self.load(message.snapshot_path)
-            self.send(pipe.Applied(self.applied))
-        elif isinstance(message, pipe.RoleFact):
+            self.send(pipe.AppliedIndex(self.applied))
+        elif isinstance(message, pipe.RoleStatus):
             self.role = message
             self.roles.append(message)
         elif isinstance(message, pipe.Resend):
             for number in sorted(self.pending):
                 self.send(self.pending[number])
-        elif isinstance(message, pipe.Done):
+        elif isinstance(message, pipe.RequestResult):
             self.done[message.request_id] = message
-        elif isinstance(message, pipe.Log):
+        elif isinstance(message, pipe.LogLine):
             self.logs.append(message.text)
             if message.level >= logging.WARNING:
                 self.warnings.append(message.text)
-        elif isinstance(message, pipe.SnapshotWanted):
+        elif isinstance(message, pipe.SnapshotRequest):
             self.snapshot()
         elif isinstance(message, pipe.Fatal):
             self.fatal = message
@@ -200,20 +200,20 @@ class FakeServing:
             self.failed_reads.add(head.batch)
         elif head.kind == _entry.KIND_SNAPSHOT:
             self.load(_entry.unpackb(record[_entry.HEADER_SIZE :])[0])
-            self.send(pipe.Applied(self.applied))
+            self.send(pipe.AppliedIndex(self.applied))
         else:
             assert head.index == self.applied + 1, (head, self.applied)
             self.applied, self.term = head.index, head.term
             if head.kind == _entry.KIND_CONFIG:
                 self.membership = record[_entry.HEADER_SIZE :]
-            elif self.sessions.judge(head.origin, head.start, head.batch) == FRESH:
+            elif self.sessions.judge(head.incarnation, head.start, head.batch) == FRESH:
                 self._apply(head, record)
 
     def _apply(self, head: Any, record: bytes) -> None:
         if head.kind == _entry.KIND_COMMANDS:
             self.data += [words for _, words in _entry.decode_record(record)]
         ready = self.ready
-        if ready and (head.origin, head.start) == (ready.incarnation, ready.start):
+        if ready and (head.incarnation, head.start) == (ready.incarnation, ready.start):
             self.pending.pop(head.batch, None)
 
     # Snapshots

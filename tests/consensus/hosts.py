@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable, Coroutine
 from pyraft_fast._wire import Frame, encode_frame
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import look_up
-from pyraft_fast.consensus.door import Door
+from pyraft_fast.consensus.door import Authenticator
 from pyraft_fast.consensus.frames import FrameType
-from pyraft_fast.consensus.identity import Hello, Identity, Life, Refusal, judge_hello
+from pyraft_fast.consensus.identity import Hello, Identity, Refusal, StartInfo, judge_hello
 from pyraft_fast.consensus.incoming import PeerServer
 from pyraft_fast.consensus.joining import Joiner
-from pyraft_fast.consensus.peers import PeerLinks, Target
+from pyraft_fast.consensus.peers import LinkTarget, PeerLinks
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.settings import Settings
 
@@ -45,7 +45,7 @@ class Host:
         incarnation = incarnation or ord(nid[-1])
         self._identity = Identity(cluster, nid, f"127.0.0.1:{self.port}", incarnation)
         self.removed: tuple[int, ...] = ()
-        self.door: Door | None = None
+        self.auth: Authenticator | None = None
         self.frames: list[tuple[str, int, object, bytes]] = []
         self.parts: list[Identity] = []
         self.up: list[str] = []
@@ -70,12 +70,12 @@ class Host:
         return self._identity
 
     @property
-    def target(self) -> Target:
-        return Target(self._identity.nid, self._identity.addr, self._identity.incarnation)
+    def target(self) -> LinkTarget:
+        return LinkTarget(self._identity.nid, self._identity.addr, self._identity.incarnation)
 
     @property
-    def life(self) -> Life:
-        return Life()
+    def start_info(self) -> StartInfo:
+        return StartInfo()
 
     def judge(self, hello: Hello) -> Refusal | None:
         return judge_hello(self._identity, hello, self.removed)

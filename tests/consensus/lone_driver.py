@@ -9,15 +9,15 @@ from types import SimpleNamespace
 from typing import cast
 from unittest.mock import MagicMock
 
-from pyraft_fast._slot import Slot
+from pyraft_fast._slot import Mailbox
 from pyraft_fast._system import now_ms
 from pyraft_fast.consensus import room
-from pyraft_fast.consensus.diskwork import Write
-from pyraft_fast.consensus.driver import Driver, Parts
+from pyraft_fast.consensus.diskwork import WriteJob
+from pyraft_fast.consensus.driver import Driver, DriverParts
 from pyraft_fast.consensus.forward import Proposal
 from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.core.membership import Membership
-from pyraft_fast.core.work import Config
+from pyraft_fast.core.work import RaftConfig
 from pyraft_fast.link.system import OS
 from tests.core.single import CONFIG, members, raft_of
 
@@ -31,18 +31,18 @@ class Bench:
         self,
         folder: Path,
         voters: int,
-        config: Config = CONFIG_SMALL,
+        config: RaftConfig = CONFIG_SMALL,
         membership: Membership | None = None,
     ) -> None:
-        self.writes: list[Write] = []
+        self.writes: list[WriteJob] = []
         self.roles: list[str] = []  # as reported
         self.serves: list[bool] = []  # reported with each role
         self.resends = 0
-        self.on_write: Callable[[Write], object] = lambda _: None
+        self.on_write: Callable[[WriteJob], object] = lambda _: None
         self.links = MagicMock()
         self.links.moved_bytes.return_value = self.links.queued_bytes.return_value = 0
         self.links.is_up.return_value = True
-        self.slot = Slot.create(4096)
+        self.mailbox = Mailbox.create(4096)
         self.fits = {room.TAIL_BYTES: 1000, room.TAIL_BYTES_MAX: 1000}  # entries per byte limit
         self.disk = SimpleNamespace(
             is_idle=False, submit=self._submit,
@@ -73,13 +73,13 @@ class Bench:
             pool=None,
             snapshot=None,
             folder=str(folder),
-            slot=self.slot,
+            mailbox=self.mailbox,
             system=OS,
         )
-        self.driver = Driver(host, serving, cast(Parts, parts))
+        self.driver = Driver(host, serving, cast(DriverParts, parts))
 
     def _submit(self, job: object) -> None:
-        if isinstance(job, Write):
+        if isinstance(job, WriteJob):
             self.writes.append(job)
             self.on_write(job)
 

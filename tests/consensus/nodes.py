@@ -31,7 +31,9 @@ def put(node: FakeServing, text: str, nodes: list[FakeServing]) -> None:
     until(lambda: all(["SET", text] in n.data for n in nodes if n.child), *nodes)
 
 
-def ask(node: FakeServing, nodes: list[FakeServing], kind: object, *fields: object) -> pipe.Done:
+def ask(
+    node: FakeServing, nodes: list[FakeServing], kind: object, *fields: object
+) -> pipe.RequestResult:
     request = node.request(kind, *fields)  # type: ignore[arg-type]
     until(lambda: request in node.done, *nodes)
     return node.done[request]

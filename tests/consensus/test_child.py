@@ -104,8 +104,8 @@ def test_a_full_ring_loses_nothing(make: Make) -> None:
     node.is_taking = False
     for number in range(40):
         node.propose(["SET", str(number), "x" * 10_000])
-    until(lambda: ask(node, [node], pipe.Status).value["commit"] >= 40, node)
-    assert ask(node, [node], pipe.Status).value["published"] < 40
+    until(lambda: ask(node, [node], pipe.StatusRequest).value["commit"] >= 40, node)
+    assert ask(node, [node], pipe.StatusRequest).value["published"] < 40
     node.is_taking = True
     until(lambda: len(node.data) == 40, node)
     assert [words[1] for words in node.data] == [str(number) for number in range(40)]
@@ -172,7 +172,7 @@ def test_the_consensus_process_ends_with_its_pipe_and_ignores_signals(one: FakeS
 
 def test_status_has_what_info_shows(one: FakeServing) -> None:
     put(one, "x", [one])
-    value = ask(one, [one], pipe.Status).value
+    value = ask(one, [one], pipe.StatusRequest).value
     assert value["role"] == "leader"
     assert value["voters"] == ["n1"]
     assert value["wal"]["fsyncs"] > 0
@@ -293,7 +293,10 @@ def test_the_others_elect_a_leader_when_it_is_killed_and_it_rejoins(make: Make) 
 
 def await_votes(nodes: list[FakeServing]) -> None:
     """Wait until all nodes may vote. A handover fails for an election timeout after their start."""
-    until(lambda: not any(ask(n, nodes, pipe.Status).value["vote_hold_ms"] for n in nodes), *nodes)
+    until(
+        lambda: not any(ask(n, nodes, pipe.StatusRequest).value["vote_hold_ms"] for n in nodes),
+        *nodes,
+    )
 
 
 def test_shutdown_of_the_leader_hands_over(make: Make) -> None:

@@ -15,20 +15,28 @@ from typing import ClassVar, cast
 import pytest
 
 from pyraft_fast._entry import KIND_COMMANDS, seal
-from pyraft_fast._pen import Pen
+from pyraft_fast._pen import WalWriter
 from pyraft_fast.consensus import diskwork
-from pyraft_fast.consensus.diskwork import ALWAYS, EVERYSEC, NEVER, After, Call, LogWriter, Write
+from pyraft_fast.consensus.diskwork import (
+    ALWAYS,
+    EVERYSEC,
+    NEVER,
+    AfterJob,
+    CallJob,
+    LogWriter,
+    WriteJob,
+)
 from pyraft_fast.consensus.system import OS, ConsensusSystem
 from pyraft_fast.consensus.wal import Piece, Wal
 from pyraft_fast.core.work import HardState
 from pyraft_fast.errors import StorageError
-from pyraft_fast.storage.groups import State
+from pyraft_fast.storage.groups import HardStateView
 
 
 class FakeWal:
     """Records its calls. Every sync blocks until `gate` is set.
 
-    It gives the pen nothing to write, so all work happens on the helper thread; see RealWal.
+    It gives the WAL writer nothing to write, so all work happens on the helper thread; see RealWal.
     """
 
     def __init__(self) -> None:
@@ -37,10 +45,10 @@ class FakeWal:
         self.gate.set()
         self.broken = False
 
-    def stage(self, state: State, records: Sequence[bytes], synced: bool) -> Piece | None:
+    def stage(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> Piece | None:
         return None
 
-    def append(self, state: State, records: Sequence[bytes]) -> None:
+    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
         if self.broken:
             raise StorageError("the disk is full")
         self.calls.append(("append", state.term, *records))
@@ -77,8 +85,8 @@ def run(
     return wal
 
 
-def write(first: int, *records: bytes, term: int = 1, done: Callable[[], None]) -> Write:
-    return Write(HardState(term, "n1", 0), records, first, done)
+def write(first: int, *records: bytes, term: int = 1, done: Callable[[], None]) -> WriteJob:
+    return WriteJob(HardState(term, "n1", 0), records, first, done)
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -121,8 +129,8 @@ def test_a_replaced_tail_is_written_apart_and_calls_stand_between(no_timers: Non
         await until(lambda: wal.calls)
         disk.submit(write(2, b"2", b"3", done=lambda: heard.append("b")))
         disk.submit(write(3, b"3'", term=2, done=lambda: heard.append("c")))
-        disk.submit(Call(lambda: wal.calls.append(("call",)), lambda: heard.append("d")))
-        disk.submit(After(lambda: heard.append("e")))
+        disk.submit(CallJob(lambda: wal.calls.append(("call",)), lambda: heard.append("d")))
+        disk.submit(AfterJob(lambda: heard.append("e")))
         disk.submit(write(4, b"4", term=2, done=lambda: heard.append("f")))
         wal.gate.set()
         await until(lambda: disk.is_idle)
@@ -160,7 +168,7 @@ def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
             await until(lambda: ("seal",) in wal.calls)
             assert disk.is_idle
             wal.calls.clear()
-        disk.submit(Call(lambda: None, lambda: heard.append("last")))
+        disk.submit(CallJob(lambda: None, lambda: heard.append("last")))
         await until(lambda: "last" in heard)
 
     wal = run(test)
@@ -190,7 +198,7 @@ def test_stop_carries_out_what_was_handed_over() -> None:
         wal.gate.clear()
         for index in (1, 2, 3):
             disk.submit(write(index, b"%d" % index, done=lambda: heard.append("done")))
-        disk.submit(Call(lambda: wal.calls.append(("close",)), lambda: heard.append("done")))
+        disk.submit(CallJob(lambda: wal.calls.append(("close",)), lambda: heard.append("done")))
         await until(lambda: wal.calls)
         threading.Timer(0.02, wal.gate.set).start()
         assert disk.stop(20)
@@ -219,7 +227,7 @@ def test_a_disk_that_hangs_does_not_hold_up_the_end() -> None:
     run(test)
 
 
-# Through the pen, into files
+# Through the WAL writer, into files
 
 
 def opened(folder: Path, segment_bytes: int = 1 << 16) -> Wal:
@@ -242,7 +250,7 @@ def test_groups_over_many_segments_are_found_again(tmp_path: Path, fsync: str) -
             term = 1 + index // 100
             records = [record(index, term, 1 + index * 7 % 2000)]
             done = partial(heard.append, index)
-            disk.submit(Write(HardState(term, "n1", index - 1), records, index, done))
+            disk.submit(WriteJob(HardState(term, "n1", index - 1), records, index, done))
             if index % 3 == 0:
                 await until(lambda: disk.is_idle)
         await until(lambda: disk.is_idle)
@@ -250,7 +258,7 @@ def test_groups_over_many_segments_are_found_again(tmp_path: Path, fsync: str) -
         stats = disk.stats()
         assert 0 < stats.fsyncs <= stats.groups <= 300
         assert (stats.fsyncs == stats.groups) == (fsync == ALWAYS)
-        disk.submit(Call(wal.close, lambda: None))
+        disk.submit(CallJob(wal.close, lambda: None))
         assert disk.stop(20)
 
     asyncio.run(main())
@@ -269,7 +277,7 @@ def test_the_wal_writer_replaces_a_tail(tmp_path: Path) -> None:
         for first, term in ((1, 1), (2, 1), (2, 2), (3, 2)):
             records = [record(first, term, 10), record(first + 1, term, 10)]
             done = partial(heard.append, (first, term))
-            disk.submit(Write(state._replace(term=term), records, first, done))
+            disk.submit(WriteJob(state._replace(term=term), records, first, done))
         await until(lambda: disk.is_idle)
         assert heard == [(1, 1), (2, 1), (2, 2), (3, 2)]
         assert [entry.term for entry in wal.read(1, 5, 10_000)] == [1, 2, 2, 2]
@@ -278,27 +286,27 @@ def test_the_wal_writer_replaces_a_tail(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-class TimedPen:
-    """A pen that reports a preset duration for its writes, and records which thread made them."""
+class TimedWalWriter:
+    """A WAL writer that reports a preset duration for its writes, and records their threads."""
 
     took_us = 0
     made: ClassVar[list[str]] = []
 
-    def __init__(self, bell: int, blank_behind: bool) -> None:
-        self._pen = Pen(bell, blank_behind)
-        self.stop, self.wait = self._pen.stop, self._pen.wait
+    def __init__(self, wakeup: int, blank_behind: bool) -> None:
+        self._wal_writer = WalWriter(wakeup, blank_behind)
+        self.stop, self.wait = self._wal_writer.stop, self._wal_writer.wait
         self.made.clear()
 
     def write(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
         self.made.append("pen")
-        self._pen.write(fd, data, offset, synced)
+        self._wal_writer.write(fd, data, offset, synced)
 
     def write_here(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
         self.made.append("loop")
-        self._pen.write_here(fd, data, offset, synced)
+        self._wal_writer.write_here(fd, data, offset, synced)
 
     def take(self) -> int:
-        self._pen.take()
+        self._wal_writer.take()
         return self.took_us
 
 
@@ -306,8 +314,8 @@ class TimedPen:
 def test_the_loop_writes_while_the_disk_is_quick(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fsync: str, no_timers: None
 ) -> None:
-    """The pen takes the first writes, large ones, and all writes for a while after a slow one."""
-    system = ConsensusSystem(make_pen=TimedPen)
+    """The WAL writer takes the first writes, large ones, and for a while all after a slow one."""
+    system = ConsensusSystem(make_wal_writer=TimedWalWriter)
     stall, large = diskwork.SLOW_US * 100, diskwork.QUICK_BYTES_MAX
     steps = [
         *[(0, True, 9, "pen")] * 6, (0, True, 9, "loop"), (stall, True, 9, "loop"),
@@ -324,17 +332,17 @@ def test_the_loop_writes_while_the_disk_is_quick(
         heard: list[object] = []
         disk = LogWriter(wal, fsync, heard.append, heard.append, system)
         for index, (took_us, may_wait, size, who) in enumerate(steps, start=1):
-            monkeypatch.setattr(TimedPen, "took_us", took_us)
-            job = Write(
+            monkeypatch.setattr(TimedWalWriter, "took_us", took_us)
+            job = WriteJob(
                 HardState(1, "n1", 0), [record(index, 1, size)], index,
                 partial(heard.append, index), may_wait,
             )  # fmt: skip
             disk.submit(job)
-            assert who in ("", TimedPen.made[-1]), index
-            assert (heard[-1:] == [index]) == (TimedPen.made[-1] == "loop")
+            assert who in ("", TimedWalWriter.made[-1]), index
+            assert (heard[-1:] == [index]) == (TimedWalWriter.made[-1] == "loop")
             await until(lambda: disk.is_idle and disk._group is None)
         assert heard == list(range(1, len(steps) + 1))
-        disk.submit(Call(wal.close, lambda: None))
+        disk.submit(CallJob(wal.close, lambda: None))
         assert disk.stop(20)
 
     asyncio.run(main())
@@ -354,7 +362,7 @@ def test_a_write_that_fails_ends_the_log(tmp_path: Path, by_loop: bool) -> None:
         os.close(wal._files[-1].fd)
         state = HardState(1, "n1", 0)
         for index in (1, 2):
-            disk.submit(Write(state, [record(index, 1, 9)], index, heard.clear, by_loop))
+            disk.submit(WriteJob(state, [record(index, 1, 9)], index, heard.clear, by_loop))
         await until(lambda: heard)
         assert len(heard) == 1
         assert isinstance(heard[0], StorageError)
@@ -376,7 +384,7 @@ def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_hear
         disk = LogWriter(wal, ALWAYS, heard.append, heard.append)
         state = HardState(1, "n1", 0)
         first = [record(index, 1, 10) for index in range(1, 10)]
-        disk.submit(Write(state, first, 1, lambda: None))
+        disk.submit(WriteJob(state, first, 1, lambda: None))
         await until(lambda: disk.is_idle)
 
         def full(*_: object) -> None:
@@ -385,11 +393,11 @@ def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_hear
         wal._rotate = full  # type: ignore[method-assign]
         new = state._replace(term=2)
         lost = [record(5, 2, 4000), record(6, 2, 4000)]  # need a new segment
-        disk.submit(Write(new, lost, 5, lambda: heard.append("done")))
-        disk.submit(Write(new, [record(7, 2, 10)], 7, lambda: heard.append("done")))
+        disk.submit(WriteJob(new, lost, 5, lambda: heard.append("done")))
+        disk.submit(WriteJob(new, [record(7, 2, 10)], 7, lambda: heard.append("done")))
         if is_heard:
             await until(lambda: heard)
-        disk.submit(Call(wal.close, lambda: None))
+        disk.submit(CallJob(wal.close, lambda: None))
         assert not disk.stop(20)
         assert "done" not in heard
 
@@ -405,7 +413,7 @@ class FullWal(FakeWal):
     is_alive = True
     is_full = True
 
-    def append(self, state: State, records: Sequence[bytes]) -> None:
+    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
         if self.is_full:
             raise StorageError("there is no room", errno.ENOSPC)
         super().append(state, records)

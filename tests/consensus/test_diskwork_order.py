@@ -18,8 +18,16 @@ from typing import Any, NamedTuple
 import pytest
 
 from pyraft_fast._entry import KIND_COMMANDS, seal
-from pyraft_fast._pen import Pen
-from pyraft_fast.consensus.diskwork import ALWAYS, EVERYSEC, NEVER, After, Call, LogWriter, Write
+from pyraft_fast._pen import WalWriter
+from pyraft_fast.consensus.diskwork import (
+    ALWAYS,
+    EVERYSEC,
+    NEVER,
+    AfterJob,
+    CallJob,
+    LogWriter,
+    WriteJob,
+)
 from pyraft_fast.consensus.system import ConsensusSystem
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.core.work import HardState
@@ -43,29 +51,29 @@ class Kept(NamedTuple):
         return self.base + len(self.entries)
 
 
-class FailingPen:
-    """A pen whose write number `fails_at` fails, whether or not it reached the file."""
+class FailingWalWriter:
+    """A WAL writer whose write number `fails_at` fails, whether or not it reached the file."""
 
     fails_at = 0
     arrives = True
 
-    def __init__(self, bell: int, blank_behind: bool) -> None:
-        self._pen = Pen(bell, blank_behind)
-        self.stop, self.wait = self._pen.stop, self._pen.wait
+    def __init__(self, wakeup: int, blank_behind: bool) -> None:
+        self._wal_writer = WalWriter(wakeup, blank_behind)
+        self.stop, self.wait = self._wal_writer.stop, self._wal_writer.wait
         self._count = 0
 
     def write(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
-        self._pen.write(fd, self._arriving(data), offset, synced)
+        self._wal_writer.write(fd, self._arriving(data), offset, synced)
 
     def write_here(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
-        self._pen.write_here(fd, self._arriving(data), offset, synced)
+        self._wal_writer.write_here(fd, self._arriving(data), offset, synced)
 
     def _arriving(self, data: bytes) -> bytes:
         self._count += 1
         return data if self._count != self.fails_at or self.arrives else b""
 
     def take(self) -> int:
-        took_us = self._pen.take()
+        took_us = self._wal_writer.take()
         if self._count == self.fails_at:
             raise OSError(errno.EIO, "the disk is gone")
         return took_us
@@ -74,18 +82,18 @@ class FailingPen:
 class Run:
     """One run of a log, from opening to stopping."""
 
-    def __init__(self, dice: Random, folder: Path) -> None:
-        self.dice = dice
+    def __init__(self, rng: Random, folder: Path) -> None:
+        self.rng = rng
         self.wal = Wal.open(
             str(folder), "n1", cluster=1, incarnation=5, segment_bytes=SEGMENT_BYTES
         )[0]  # fmt: skip
         self.errors: list[BaseException] = []
         self.disk = LogWriter(
             self.wal,
-            dice.choice((ALWAYS, ALWAYS, EVERYSEC, NEVER)),
+            rng.choice((ALWAYS, ALWAYS, EVERYSEC, NEVER)),
             self.errors.append,
             print,
-            ConsensusSystem(make_pen=FailingPen),
+            ConsensusSystem(make_wal_writer=FailingWalWriter),
         )
         self.steps = [Kept(HardState(0, "", 0), 0, 0, ())]  # the state after each job
         self.reported = 0
@@ -101,13 +109,13 @@ class Run:
 
     def write(self) -> None:
         """Append entries. Sometimes they start a newer term, and then they replace others."""
-        dice, kept = self.dice, self.steps[-1]
+        rng, kept = self.rng, self.steps[-1]
         state, entries = kept.state, kept.entries
-        if dice.random() < 0.2 or state.term == 0:
-            state = HardState(state.term + 1, dice.choice(("n1", "n2")), state.commit)
-            entries = entries[: dice.randint(state.commit - kept.base, len(entries))]
+        if rng.random() < 0.2 or state.term == 0:
+            state = HardState(state.term + 1, rng.choice(("n1", "n2")), state.commit)
+            entries = entries[: rng.randint(state.commit - kept.base, len(entries))]
         first = kept.base + len(entries) + 1
-        sizes = [dice.choice(SIZES) for _ in range(dice.randrange(4))]
+        sizes = [rng.choice(SIZES) for _ in range(rng.randrange(4))]
         if not sizes:  # the entries to be replaced stay for now
             entries = kept.entries
         records = [
@@ -116,36 +124,36 @@ class Run:
         ]
         entries += tuple((state.term, size) for size in sizes)
         after = Kept(state, kept.base, kept.may_go_to, entries)
-        commit = dice.randint(state.commit, after.last if dice.random() < 0.5 else state.commit)
-        waits = dice.random() < 0.5
+        commit = rng.randint(state.commit, after.last if rng.random() < 0.5 else state.commit)
+        waits = rng.random() < 0.5
         self.submit(
-            lambda done: Write(state, records, first, done, waits),
+            lambda done: WriteJob(state, records, first, done, waits),
             after._replace(state=state._replace(commit=commit)),
         )
 
     def compact(self) -> None:
         kept = self.steps[-1]
-        upto = self.dice.randint(kept.may_go_to, max(kept.may_go_to, kept.state.commit))
+        upto = self.rng.randint(kept.may_go_to, max(kept.may_go_to, kept.state.commit))
         self.submit(
-            lambda done: Call(partial(self.wal.compact, upto + 1), done),
+            lambda done: CallJob(partial(self.wal.compact, upto + 1), done),
             kept._replace(may_go_to=upto),
         )
 
     def reset(self) -> None:
         """Replace the log with a snapshot."""
         kept = self.steps[-1]
-        index = self.dice.randint(kept.state.commit + 1, kept.last + 9)
+        index = self.rng.randint(kept.state.commit + 1, kept.last + 9)
         term = max(kept.state.term, 1)
         state = HardState(term, kept.state.vote, index)
         self.submit(
-            lambda done: Call(partial(self.wal.reset, index, term, state), done),
+            lambda done: CallJob(partial(self.wal.reset, index, term, state), done),
             Kept(state, index, index, ()),
         )
 
     async def play(self) -> None:
-        dice = self.dice
+        rng = self.rng
         for _ in range(JOBS):
-            action = dice.random()
+            action = rng.random()
             if action < 0.8:
                 self.write()
             elif action < 0.9:
@@ -153,10 +161,10 @@ class Run:
             elif action < 0.93:
                 self.reset()
             else:
-                self.submit(After, self.steps[-1])
+                self.submit(AfterJob, self.steps[-1])
             if self.errors:
                 return
-            goal = len(self.steps) - 1 - dice.choice((0, 1, 4, 30, 30))
+            goal = len(self.steps) - 1 - rng.choice((0, 1, 4, 30, 30))
             while self.reported < goal and not self.errors:
                 await asyncio.sleep(0)
 
@@ -184,16 +192,16 @@ def check_found(folder: Path, run: Run, is_whole: bool) -> None:
 def test_submitted_writes_are_found_after_a_restart(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    dice = Random(seed)
-    fails = dice.random() < 0.4
-    monkeypatch.setattr(FailingPen, "fails_at", dice.randint(1, 20) if fails else 0)
-    monkeypatch.setattr(FailingPen, "arrives", dice.random() < 0.3)
+    rng = Random(seed)
+    fails = rng.random() < 0.4
+    monkeypatch.setattr(FailingWalWriter, "fails_at", rng.randint(1, 20) if fails else 0)
+    monkeypatch.setattr(FailingWalWriter, "arrives", rng.random() < 0.3)
 
     async def main() -> Run:
-        run = Run(dice, tmp_path)
+        run = Run(rng, tmp_path)
         await asyncio.wait_for(run.play(), 60)
-        if dice.random() < 0.5:
-            run.disk.submit(Call(run.wal.close, lambda: None))
+        if rng.random() < 0.5:
+            run.disk.submit(CallJob(run.wal.close, lambda: None))
         assert run.disk.stop(60) or fails
         return run
 

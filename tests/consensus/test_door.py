@@ -14,7 +14,7 @@ from pyraft_fast._wire import FrameReader, encode_frame
 from pyraft_fast.address import Address
 from pyraft_fast.consensus import incoming
 from pyraft_fast.consensus.dialing import Unreachable, ask
-from pyraft_fast.consensus.door import Who, make_door
+from pyraft_fast.consensus.door import Principal, make_authenticator
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Hello, Identity
 from pyraft_fast.errors import RaftException
@@ -27,12 +27,14 @@ SECRET = "a secret that only nodes know"
 OTHER = "another one, of another cluster"
 
 
-def with_door(nid: str, **given: Any) -> Host:
+def with_auth(nid: str, **given: Any) -> Host:
     """A node that was started with these settings."""
     host = Host(nid)
     settings = Settings(nid, host.identity.addr, **given)
-    who = Who(host.identity.cluster, nid)
-    host.door = make_door(settings, lambda: who, lambda level, text: host.lines.append(text))
+    who = Principal(host.identity.cluster, nid)
+    host.auth = make_authenticator(
+        settings, lambda: who, lambda level, text: host.lines.append(text)
+    )
     return host
 
 
@@ -58,7 +60,7 @@ def certificates(tmp_path: Path) -> Any:
 
 
 def test_a_peer_with_the_secret_gets_a_link_and_replies() -> None:
-    one, two = with_door("n1", cluster_secret=SECRET), with_door("n2", cluster_secret=SECRET)
+    one, two = with_auth("n1", cluster_secret=SECRET), with_auth("n2", cluster_secret=SECRET)
     two.answers = lambda op, args: {"op": op}
 
     async def test() -> None:
@@ -68,7 +70,7 @@ def test_a_peer_with_the_secret_gets_a_link_and_replies() -> None:
         assert two.frames == [("n1", FrameType.DIGESTS, {"to": "n2"}, b"abc")]
         assert two.server.unproven() == []
         at = Address("127.0.0.1", two.port)
-        assert await ask(at, "PROBE", {}, 5.0, one.door) == {"op": "PROBE"}
+        assert await ask(at, "PROBE", {}, 5.0, one.auth) == {"op": "PROBE"}
 
     run_with([one, two], test)
 
@@ -84,14 +86,14 @@ def test_a_peer_with_the_secret_gets_a_link_and_replies() -> None:
 def test_a_peer_without_the_secret_gets_only_the_reason_for_its_refusal(
     mine: dict[str, Any], theirs: dict[str, Any], said: str
 ) -> None:
-    one, two = with_door("n1", **mine), with_door("n2", **theirs)
+    one, two = with_auth("n1", **mine), with_auth("n2", **theirs)
     two.answers = lambda op, args: {"secret": "members"}
 
     async def test() -> None:
         one.links.follow([two.target])
         await until(lambda: any(said in line for line in one.lines))
         with pytest.raises(RaftException, match=said):
-            await ask(Address("127.0.0.1", two.port), "PROBE", {}, 5.0, one.door)
+            await ask(Address("127.0.0.1", two.port), "PROBE", {}, 5.0, one.auth)
         assert not one.up and not two.server.callers()
 
     run_with([one, two], test)
@@ -106,7 +108,7 @@ def frames_of(sock: socket.socket) -> list[Any]:
 
 
 def test_a_stranger_learns_nothing_of_the_node() -> None:
-    host = with_door("n1", cluster_secret=SECRET)
+    host = with_auth("n1", cluster_secret=SECRET)
     host.answers = lambda op, args: {"members": "all"}
     hello = Hello(Identity(5, "n2", "", 7), "n1", 0).header()
     first: list[tuple[FrameType, dict[str, Any]]] = [
@@ -134,7 +136,7 @@ def test_a_stranger_learns_nothing_of_the_node() -> None:
 
 def test_a_code_serves_one_connection_one_direction_and_one_node() -> None:
     """A code obtained from a node on another connection is refused, even by that node."""
-    host = with_door("n1", cluster_secret=SECRET)
+    host = with_auth("n1", cluster_secret=SECRET)
 
     def knock(side: str, to: str, is_fresh: bool) -> list[Any]:
         with socket.create_connection(("127.0.0.1", host.port + 1), 5) as sock:
@@ -161,7 +163,7 @@ def test_a_code_serves_one_connection_one_direction_and_one_node() -> None:
 
 def test_silent_strangers_do_not_keep_members_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(incoming, "CALLERS_MAX", 8)
-    one, two = with_door("n1", cluster_secret=SECRET), with_door("n2", cluster_secret=SECRET)
+    one, two = with_auth("n1", cluster_secret=SECRET), with_auth("n2", cluster_secret=SECRET)
 
     async def test() -> None:
         strangers = [socket.create_connection(("127.0.0.1", two.port + 1), 5) for _ in range(20)]
@@ -176,8 +178,8 @@ def test_silent_strangers_do_not_keep_members_out(monkeypatch: pytest.MonkeyPatc
 def test_links_carry_frames_and_requests_over_tls(
     certificates: Any, secret: dict[str, Any]
 ) -> None:
-    one = with_door("n1", **certificates("n1"), **secret)
-    two = with_door("n2", **certificates("n2"), **secret)
+    one = with_auth("n1", **certificates("n1"), **secret)
+    two = with_auth("n2", **certificates("n2"), **secret)
     two.answers = lambda op, args: args
     long = bytes(range(256)) * 40_000
 
@@ -189,7 +191,7 @@ def test_links_carry_frames_and_requests_over_tls(
         assert two.frames[0][3] == long
         assert two.server.unproven() == []
         at = Address("127.0.0.1", two.port)
-        assert await ask(at, "PROBE", {"x": "y" * 60_000}, 5.0, one.door) == {"x": "y" * 60_000}
+        assert await ask(at, "PROBE", {"x": "y" * 60_000}, 5.0, one.auth) == {"x": "y" * 60_000}
         one.links.close()
         await until(lambda: not two.server.callers())
 
@@ -199,8 +201,8 @@ def test_links_carry_frames_and_requests_over_tls(
 def test_a_certificate_of_another_authority_is_refused(certificates: Any, tmp_path: Path) -> None:
     (tmp_path / "b").mkdir()
     cert, key = Authority(tmp_path / "b").sign("n1")
-    one = with_door("n1", **{**certificates("n1"), "tls_cert_file": cert, "tls_key_file": key})
-    two, plain = with_door("n2", **certificates("n2")), with_door("n3")
+    one = with_auth("n1", **{**certificates("n1"), "tls_cert_file": cert, "tls_key_file": key})
+    two, plain = with_auth("n2", **certificates("n2")), with_auth("n3")
 
     async def test() -> None:
         one.links.follow([two.target])
@@ -208,7 +210,7 @@ def test_a_certificate_of_another_authority_is_refused(certificates: Any, tmp_pa
         await until(lambda: any("unknown ca" in line for line in one.lines))
         await until(lambda: any("asks for TLS between nodes" in line for line in plain.lines))
         with pytest.raises(Unreachable, match="cannot be contacted"):
-            await ask(Address("127.0.0.1", plain.port), "PROBE", {}, 5.0, two.door)
+            await ask(Address("127.0.0.1", plain.port), "PROBE", {}, 5.0, two.auth)
         assert not two.server.callers()
 
     run_with([one, two, plain], test)
@@ -221,9 +223,9 @@ def test_nodes_that_change_talk_to_all_others(certificates: Any, is_encrypted: b
     def given(nid: str) -> dict[str, Any]:
         return {"cluster_secret": SECRET, **(certificates(nid) if is_encrypted else {})}
 
-    before = with_door("n1")
-    changing = [with_door(nid, accept_unproven=True, **given(nid)) for nid in ("n2", "n3")]
-    after = with_door("n4", **given("n4"))
+    before = with_auth("n1")
+    changing = [with_auth(nid, accept_unproven=True, **given(nid)) for nid in ("n2", "n3")]
+    after = with_auth("n4", **given("n4"))
     pairs = [
         (before, changing[0]), (changing[0], before), (changing[0], changing[1]),
         (changing[1], after), (after, changing[0]),
@@ -244,7 +246,7 @@ def test_a_secret_is_changed_line_by_line(tmp_path: Path) -> None:
     hosts = []
     for number, lines in enumerate(steps, 1):
         (file := tmp_path / f"{number}").write_text("\n".join([*lines, ""]))
-        hosts.append(with_door(f"n{number}", cluster_secret_file=file))
+        hosts.append(with_auth(f"n{number}", cluster_secret_file=file))
 
     async def test() -> None:
         for one, other in pairwise(hosts):
@@ -257,7 +259,7 @@ def test_a_secret_is_changed_line_by_line(tmp_path: Path) -> None:
 def certified(nid: str, signer: Authority, purposes: list[str], **given: Any) -> Host:
     """A node that trusts ca.crt, with a certificate from `signer`."""
     cert, key = signer.sign(nid, purposes=purposes)
-    return with_door(
+    return with_auth(
         nid, tls_cluster=True, tls_cert_file=cert, tls_key_file=key,
         tls_ca_cert_file=signer.folder / "ca.crt", **given,
     )  # fmt: skip
@@ -289,14 +291,14 @@ def test_a_caller_without_a_client_certificate_is_still_checked(tmp_path: Path, 
     one = certified("n1", signer, SERVER_ONLY)
     two = certified("n2", authority, BOTH if case == "a web server" else SERVER_ONLY)
     two.answers = lambda op, args: {"op": op}
-    assert one.door is not None
-    contexts = one.door._tls_contexts()
+    assert one.auth is not None
+    contexts = one.auth._tls_contexts()
     contexts.client, contexts.is_server_only = authority.context(), case != "no certificate"
     contexts.client.check_hostname = False
 
     async def test() -> None:
         with pytest.raises(Unreachable):
-            await ask(Address("127.0.0.1", two.port), "PROBE", {}, 5.0, one.door)
+            await ask(Address("127.0.0.1", two.port), "PROBE", {}, 5.0, one.auth)
 
     run_with([one, two], test)
 
@@ -304,9 +306,9 @@ def test_a_caller_without_a_client_certificate_is_still_checked(tmp_path: Path, 
 def test_a_secret_with_a_byte_order_mark_still_meets_the_last_release(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    new = with_door("n1", cluster_secret="\ufeff" + SECRET)
+    new = with_auth("n1", cluster_secret="\ufeff" + SECRET)
     monkeypatch.setattr("pyraft_fast.security.secrets.trim", str.strip)
-    old = with_door("n2", cluster_secret="\ufeff" + SECRET)
+    old = with_auth("n2", cluster_secret="\ufeff" + SECRET)
 
     async def test() -> None:
         await until(link(new, old))

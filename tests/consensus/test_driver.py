@@ -34,20 +34,20 @@ from tests.core.single import (
 )
 
 
-def test_a_turn_takes_what_lies_in_the_slot(tmp_path: Path) -> None:
+def test_a_turn_takes_what_lies_in_the_mailbox(tmp_path: Path) -> None:
     async def main() -> None:
         bench = Bench(tmp_path, voters=1)
         await leading(bench)
         log = bench.driver.raft.log
         last = log.last
-        bench.slot.put(1, 5, 1, b"one")
-        bench.slot.add(1, b"two")
+        bench.mailbox.put(1, 5, 1, b"one")
+        bench.mailbox.add(1, b"two")
         bench.driver.wake()
         await bench.driver.changed()
         assert log.last == last + 1
         header = _entry.header(log.read(log.last, log.last + 1, 1000)[0].record)
         assert (header.start, header.batch, header.count) == (1, 5, 2)
-        assert bench.slot.add(1, b"three") == NOT_ADDED
+        assert bench.mailbox.add(1, b"three") == NOT_ADDED
         bench.driver.close()
 
     asyncio.run(main())

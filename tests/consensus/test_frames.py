@@ -12,8 +12,8 @@ from pyraft_fast import _entry
 from pyraft_fast._wire import FIRST_FRAME_BYTES_MAX, FrameReader, encode_frame, read_entries
 from pyraft_fast.consensus import frames
 from pyraft_fast.consensus.frames import FrameType
-from pyraft_fast.consensus.joining import Answer
-from pyraft_fast.consensus.snapshots import Offer
+from pyraft_fast.consensus.joining import ProbeReply
+from pyraft_fast.consensus.snapshots import SnapshotOffer
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.serialization import convert
 from tests.twins.wire_twin import PREFIX
@@ -145,12 +145,12 @@ HEADERS: list[tuple[Any, dict[str, Any]]] = [
     (frames.JoinArgs, {"cluster": 1, "nid": "2", "addr": "a:1", "incarnation": 2**32 - 1}),
     (frames.ChangeArgs, {"cluster": 1, "op": "add", "nid": "2", "addr": "", "incarnation": 0}),
     (frames.Forward, {"origin": 1, "start": 2**40 - 1, "batch": 2**48 - 1, "count": 1, "crc": 7}),
-    (frames.SnapshotWanted, {"index": 5}),
+    (frames.FetchHeader, {"index": 5}),
     (frames.SnapshotChunk, {"index": 5, "term": 1, "offset": 2**63 - 1, "crc": 7}),
     (frames.SnapshotAck, {"index": 5, "term": 1, "offset": 0, "state": "more"}),
-    (frames.Digests, {"note": b"note"}),
-    (Offer, {"index": 5, "term": 1, "time_ms": 9, "total_bytes": 10, "membership": b""}),
-    (Answer, {"nid": "1", "addr": "a:1", "incarnation": 3, "cluster": 0, "loads": False,
+    (frames.DigestsHeader, {"note": b"note"}),
+    (SnapshotOffer, {"index": 5, "term": 1, "time_ms": 9, "total_bytes": 10, "membership": b""}),
+    (ProbeReply, {"nid": "1", "addr": "a:1", "incarnation": 3, "cluster": 0, "loads": False,
               "removed": False, "listing": ("1", "2"), "leader_addr": ""}),
 ]  # fmt: skip
 WRONG: dict[type, list[object]] = {

@@ -17,18 +17,25 @@ from pyraft_fast.consensus.identity import (
     judge_hello,
     read_hello,
 )
-from pyraft_fast.consensus.joining import Answer, Found, Join, Wait, decide, listing_of
+from pyraft_fast.consensus.joining import (
+    Bootstrap,
+    Join,
+    ProbeDelay,
+    ProbeReply,
+    decide,
+    listing_of,
+)
 from pyraft_fast.errors import ProtocolError
 
 NODES = ("n1", "n2", "n3")
 
 
-def make_answer(nid: str, cluster: int = 0, **changes: object) -> Answer:
-    fresh = Answer(nid, f"{nid}:5000", ord(nid[-1]), cluster, False, False, (), "")
+def make_answer(nid: str, cluster: int = 0, **changes: object) -> ProbeReply:
+    fresh = ProbeReply(nid, f"{nid}:5000", ord(nid[-1]), cluster, False, False, (), "")
     return replace(fresh, **changes)
 
 
-def listed(me: str, **others: Answer | None) -> dict[str, Answer | None]:
+def listed(me: str, **others: ProbeReply | None) -> dict[str, ProbeReply | None]:
     return {f"{nid}:5000": answer for nid, answer in others.items() if nid != me}
 
 
@@ -36,7 +43,7 @@ def test_nobody_founds_while_one_is_silent() -> None:
     verdict = decide(
         make_answer("n1"), listed("n1", n2=make_answer("n2", listing=NODES), n3=None), {}
     )
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "n3:5000" in verdict.reason
 
 
@@ -45,23 +52,23 @@ def test_the_smallest_node_founds_when_all_are_fresh_and_agree() -> None:
     for me in NODES:
         answers = listed(me, **{nid: make_answer(nid, listing=NODES) for nid in NODES})
         verdict = decide(make_answer(me), answers, {})
-        if verdict == Found(3):
+        if verdict == Bootstrap(3):
             founders.append(me)
         else:
-            assert isinstance(verdict, Wait)
+            assert isinstance(verdict, ProbeDelay)
     assert founders == ["n1"]
 
 
 def test_different_lists_found_nothing() -> None:
     answers = listed("n1", n2=make_answer("n2", listing=("n1", "n2", "n9")))
     verdict = decide(make_answer("n1"), answers, {})
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "n9" in verdict.reason
 
 
 def test_an_incomplete_list_of_another_is_waited_for() -> None:
     verdict = decide(make_answer("n1"), listed("n1", n2=make_answer("n2")), {})
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "not complete" in verdict.reason
 
 
@@ -74,14 +81,14 @@ def test_any_member_of_a_cluster_means_joining_even_if_others_are_silent() -> No
 def test_two_clusters_on_one_list_are_refused() -> None:
     answers = listed("n1", n2=make_answer("n2", 98), n3=make_answer("n3", 99))
     verdict = decide(make_answer("n1"), answers, {})
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "different clusters" in verdict.reason
 
 
 def test_a_removed_member_is_no_way_in_and_no_founding_partner() -> None:
     removed = make_answer("n2", 98, removed=True, listing=("n1", "n2"))
     verdict = decide(make_answer("n1"), listed("n1", n2=removed), {})
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "removed" in verdict.reason
 
 
@@ -93,7 +100,7 @@ def test_the_node_with_a_snapshot_to_load_founds() -> None:
             me,
             **{n: make_answer(n, listing=NODES, loads=loads.get(n, False)) for n in NODES},
         )
-        if decide(make_answer(me, loads=loads.get(me, False)), answers, {}) == Found(3):
+        if decide(make_answer(me, loads=loads.get(me, False)), answers, {}) == Bootstrap(3):
             founders.append(me)
     assert founders == ["n3"]
 
@@ -101,37 +108,37 @@ def test_the_node_with_a_snapshot_to_load_founds() -> None:
 def test_a_given_id_must_be_the_one_that_answers() -> None:
     answers = listed("n1", n2=make_answer("n9", listing=("n1", "n9")))
     verdict = decide(make_answer("n1"), answers, {"n2:5000": "n2"})
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "is node n9" in verdict.reason
 
 
 def test_two_nodes_of_one_name_found_nothing() -> None:
     twin = make_answer("n1", incarnation=7, addr="other:5000", listing=("n1",))
     verdict = decide(make_answer("n1"), {"other:5000": twin}, {})
-    assert isinstance(verdict, Wait)
+    assert isinstance(verdict, ProbeDelay)
     assert "ids must differ" in verdict.reason
 
 
 def test_own_entry_in_the_list_counts_once() -> None:
     me = make_answer("n1")
-    answers: dict[str, Answer | None] = {
+    answers: dict[str, ProbeReply | None] = {
         "n1:5000": me,
         "n2:5000": make_answer("n2", listing=("n1", "n2")),
     }
     assert listing_of(me, answers) == ("n1", "n2")
-    assert decide(me, answers, {}) == Found(2)
+    assert decide(me, answers, {}) == Bootstrap(2)
 
 
 def test_an_empty_list_founds_nothing() -> None:
-    assert isinstance(decide(make_answer("n1"), {}, {}), Wait)
+    assert isinstance(decide(make_answer("n1"), {}, {}), ProbeDelay)
 
 
 @pytest.mark.parametrize("order", list(permutations(NODES)))
 def test_the_order_of_the_list_does_not_matter(order: tuple[str, ...]) -> None:
-    answers: dict[str, Answer | None] = {
+    answers: dict[str, ProbeReply | None] = {
         f"{nid}:5000": make_answer(nid, listing=NODES) for nid in order
     }
-    assert decide(make_answer("n1"), answers, {}) == Found(3)
+    assert decide(make_answer("n1"), answers, {}) == Bootstrap(3)
 
 
 ME = Identity(5, "n1", "h:1", 11)

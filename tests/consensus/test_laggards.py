@@ -41,7 +41,7 @@ def write(node: FakeServing, count: int, size: int, awaited: list[FakeServing]) 
 
 
 def status(node: FakeServing, nodes: list[FakeServing]) -> dict[str, object]:
-    return ask(node, nodes, pipe.Status).value
+    return ask(node, nodes, pipe.StatusRequest).value
 
 
 def snapshots_sent(nodes: list[FakeServing]) -> list[str]:

@@ -13,7 +13,7 @@ from pyraft_fast.consensus import announcing, outgoing, outlet
 from pyraft_fast.consensus.dialing import Unreachable, ask, look_up
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Hello, Identity
-from pyraft_fast.consensus.joining import Answer, Found, Join
+from pyraft_fast.consensus.joining import Bootstrap, Join, ProbeReply
 from pyraft_fast.errors import MembershipError, StartError, TryAgain
 from tests.consensus.hosts import (
     WAIT_SECONDS,
@@ -273,7 +273,7 @@ def test_three_fresh_nodes_agree_on_one_founder_and_the_others_join() -> None:
 
     async def found() -> None:
         joiner = make_joiner(hosts[0], hosts[1:])
-        assert await joiner.run() == Found(3)
+        assert await joiner.run() == Bootstrap(3)
         hosts[0].answers = lead
 
     async def join(host: Host) -> None:
@@ -299,7 +299,7 @@ def test_a_refused_joiner_stops_with_the_reason() -> None:
             if op == "JOIN":
                 raise MembershipError("node id n2 is taken by elsewhere:1")
             me = one.identity
-            return Answer(me.nid, me.addr, me.incarnation, 5, False, False, (), "").value()
+            return ProbeReply(me.nid, me.addr, me.incarnation, 5, False, False, (), "").value()
 
         one.answers = refuse
         with pytest.raises(StartError, match="taken by elsewhere"):
@@ -319,7 +319,7 @@ def test_a_name_with_addresses_of_both_families_stands_for_one_machine() -> None
     async def test() -> None:
         founder, other = make_joiner(one, [two], both), make_joiner(two, [one], both)
         waiting = asyncio.ensure_future(other.run())
-        assert await asyncio.wait_for(founder.run(), WAIT_SECONDS) == Found(2)
+        assert await asyncio.wait_for(founder.run(), WAIT_SECONDS) == Bootstrap(2)
         waiting.cancel()
 
     run_with([one, two], test)

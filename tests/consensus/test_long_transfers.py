@@ -28,7 +28,7 @@ class Scene:
         """Whether the next tick finds a sign of life of `nid`."""
         tick(self.raft)
         self.transfers.tick()
-        return self.raft.progress[nid].heard_tick == self.raft.ticks
+        return self.raft.progress[nid].contact_tick == self.raft.ticks
 
 
 def test_a_long_message_counts_as_long_as_it_moves() -> None:
@@ -61,6 +61,6 @@ def test_part_of_a_message_is_a_sign_of_life_of_that_very_node() -> None:
     scene = Scene()
     tick(scene.raft)
     scene.transfers.came(Identity(7, "3", "host3:1", 33))
-    assert scene.raft.progress["3"].heard_tick != scene.raft.ticks, "another life of it"
+    assert scene.raft.progress["3"].contact_tick != scene.raft.ticks, "another life of it"
     scene.transfers.came(Identity(7, "3", "host3:1", 3))
-    assert scene.raft.progress["3"].heard_tick == scene.raft.ticks
+    assert scene.raft.progress["3"].contact_tick == scene.raft.ticks

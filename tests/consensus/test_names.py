@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import Unreachable
-from pyraft_fast.consensus.joining import Answer, Found, Wait, decide
+from pyraft_fast.consensus.joining import Bootstrap, ProbeDelay, ProbeReply, decide
 from tests.consensus.hosts import WAIT_SECONDS, Host, make_joiner, run_with, until
 
 NAME = "pods:5010"
@@ -54,7 +54,7 @@ def test_a_replica_that_expects_no_others_founds_a_cluster_alone() -> None:
     host = Host("n1")
 
     async def test() -> None:
-        assert await asyncio.wait_for(Seeker(host, [host], 1).task, WAIT_SECONDS) == Found(1)
+        assert await asyncio.wait_for(Seeker(host, [host], 1).task, WAIT_SECONDS) == Bootstrap(1)
 
     run_with([host], test)
 
@@ -74,7 +74,7 @@ def test_replicas_that_appear_one_after_another_found_one_cluster() -> None:
         for seeker in seekers:
             seeker.seen = hosts
         assert await found_by(seekers) == ["n1"]
-        assert seekers[0].task.result() == Found(3)
+        assert seekers[0].task.result() == Bootstrap(3)
         end(seekers)
 
     run_with(hosts, test)
@@ -102,7 +102,7 @@ def test_more_replicas_than_expected_are_in_the_same_cluster() -> None:
     async def test() -> None:
         seekers = [Seeker(host, hosts, 3) for host in hosts]
         assert await found_by(seekers) == ["n1"]
-        assert seekers[0].task.result() == Found(4)
+        assert seekers[0].task.result() == Bootstrap(4)
         end(seekers)
 
     run_with(hosts, test)
@@ -120,28 +120,28 @@ def test_founding_waits_for_a_node_that_expects_more_members() -> None:
     run_with(hosts, test)
 
 
-def loader(nid: str, backup: str, loads: bool = True) -> Answer:
+def loader(nid: str, backup: str, loads: bool = True) -> ProbeReply:
     listing = ("n1", "n2", "n3")
-    return Answer(nid, f"{nid}:1", ord(nid[-1]), 0, loads, False, listing, "", backup)
+    return ProbeReply(nid, f"{nid}:1", ord(nid[-1]), 0, loads, False, listing, "", backup)
 
 
 @pytest.mark.parametrize(
     ("backups", "expected"),
     [
-        ({"n1": "a", "n2": "a", "n3": "a"}, Found(3)),
-        ({"n1": "a"}, Found(3)),
+        ({"n1": "a", "n2": "a", "n3": "a"}, Bootstrap(3)),
+        ({"n1": "a"}, Bootstrap(3)),
         ({"n2": "a", "n3": "a"}, "node n2 will found"),
         ({"n1": "a", "n3": "b"}, "different files were given with -l (node n1: a; node n3: b)"),
         ({"n2": "a", "n3": "b"}, "different files"),
     ],
 )
 def test_a_backup_is_loaded_once_and_two_are_refused(
-    backups: Mapping[str, str], expected: Found | str
+    backups: Mapping[str, str], expected: Bootstrap | str
 ) -> None:
     me, *others = (loader(n, backups.get(n, ""), n in backups) for n in ("n1", "n2", "n3"))
     verdict = decide(me, {other.addr: other for other in others}, {})
     if isinstance(expected, str):
-        assert isinstance(verdict, Wait)
+        assert isinstance(verdict, ProbeDelay)
         assert expected in verdict.reason
     else:
         assert verdict == expected

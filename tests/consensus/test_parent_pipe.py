@@ -5,10 +5,10 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast._slot import NOT_ADDED, Slot
+from pyraft_fast._slot import NOT_ADDED, Mailbox
 from pyraft_fast.consensus.forward import Proposal
 from pyraft_fast.consensus.parent import UNREAD_BYTES_MAX, ParentPipe
-from pyraft_fast.consensus.serving_side import Intake
+from pyraft_fast.consensus.serving_side import BatchIntake
 from pyraft_fast.link import pipe
 
 
@@ -18,22 +18,22 @@ def feed(parent: ParentPipe, message: pipe.Message) -> None:
     parent.buffer_updated(len(data))
 
 
-def test_no_batch_in_the_slot_passes_one_that_was_just_read_from_the_pipe() -> None:
-    """The serving side may fill the slot as soon as it learns that the pipe has been read."""
-    giver = Slot.create(64)
-    taker = Slot.attach(giver.fd)
+def test_no_batch_in_the_mailbox_passes_one_that_was_just_read_from_the_pipe() -> None:
+    """The serving side may fill the mailbox as soon as it learns that the pipe has been read."""
+    giver = Mailbox.create(64)
+    taker = Mailbox.attach(giver.fd)
     taken: list[Proposal] = []
-    intake = Intake(taker, 5, taken.append)
+    intake = BatchIntake(taker, 5, taken.append)
     served: Any = SimpleNamespace(propose=intake.propose)
     given = heard = 0
 
-    def hear(count: int) -> None:
+    def receive(count: int) -> None:
         nonlocal heard
         heard += count
         if heard == given:
             assert giver.put(1, 2, 1, b"small") != NOT_ADDED
 
-    parent = ParentPipe(lambda _: served, lambda: None, str, hear)
+    parent = ParentPipe(lambda _: served, lambda: None, str, receive)
     start, large = pipe.Start({}), pipe.Propose(1, 1, 1, b"large" * 100)
     given = len(pipe.encode(start)) + len(pipe.encode(large))
     feed(parent, start)

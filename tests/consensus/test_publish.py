@@ -11,7 +11,7 @@ from pyraft_fast import _entry
 from pyraft_fast.consensus.publish import CROWD_MIN, LAZY_BYTES_MAX, Publisher, SnapshotPlace
 from pyraft_fast.errors import InvariantError
 
-OWN = 9  # the origin of this node's clients
+OWN = 9  # this node's incarnation
 
 
 class FakeEntry(NamedTuple):
@@ -48,7 +48,7 @@ class FakeLog:
         first: int,
         last: int,
         snapshot_index: int = 0,
-        origin: int = OWN,
+        incarnation: int = OWN,
         size: int = 0,
         count: int = 0,
     ) -> None:
@@ -56,7 +56,7 @@ class FakeLog:
         self.place = SnapshotPlace("/path", snapshot_index, 1)
         self.entries = {
             i: FakeEntry(
-                i, _entry.seal(_entry.KIND_COMMANDS, i, 1, 0, origin, 0, 0, count, bytes(size))
+                i, _entry.seal(_entry.KIND_COMMANDS, i, 1, 0, incarnation, 0, 0, count, bytes(size))
             )
             for i in range(first, last + 1)
         }
@@ -157,7 +157,7 @@ def test_a_gap_nothing_fills_stops_the_process(wakes: list[int]) -> None:
 def test_entries_without_waiters_wake_the_serving_process_after_a_delay(wakes: list[int]) -> None:
     ring = FakeRing(99)
     publisher = make(ring, wakes)
-    log = FakeLog(1, 30, origin=OWN + 1)
+    log = FakeLog(1, 30, incarnation=OWN + 1)
     for commit in (3, 4, 20):
         publisher.pump(commit, log)
     assert (publisher.published, wakes, len(LATER)) == (20, [], 1)
@@ -173,7 +173,7 @@ def test_entries_without_waiters_wake_the_serving_process_after_a_delay(wakes: l
 @pytest.mark.parametrize("answer", [True, False])
 def test_an_awaited_entry_cancels_the_delayed_wakeup(wakes: list[int], answer: bool) -> None:
     publisher = make(FakeRing(99), wakes)
-    publisher.pump(3, FakeLog(1, 3, origin=OWN + 1))
+    publisher.pump(3, FakeLog(1, 3, incarnation=OWN + 1))
     assert wakes == []
     if answer:
         publisher.add_read(1, 3, 10)
@@ -185,11 +185,11 @@ def test_an_awaited_entry_cancels_the_delayed_wakeup(wakes: list[int], answer: b
 
 def test_entries_of_other_nodes_cause_a_wakeup_at_once_while_clients_wait(wakes: list[int]) -> None:
     publisher = make(FakeRing(99), wakes)
-    log = FakeLog(1, 3, origin=OWN + 1)
-    publisher.attends = True
+    log = FakeLog(1, 3, incarnation=OWN + 1)
+    publisher.has_waiters = True
     publisher.pump(2, log)
     assert wakes == [1]
-    publisher.attends = False
+    publisher.has_waiters = False
     publisher.pump(3, log)
     assert wakes == [1]
 
@@ -198,8 +198,8 @@ def test_large_entries_share_a_wakeup_after_the_first(
     wakes: list[int],
 ) -> None:
     publisher = make(FakeRing(99), wakes)
-    log = FakeLog(1, 9, origin=OWN + 1, count=CROWD_MIN)
-    publisher.attends = True
+    log = FakeLog(1, 9, incarnation=OWN + 1, count=CROWD_MIN)
+    publisher.has_waiters = True
     publisher.pump(1, log)
     assert wakes == [1]
     publisher.pump(2, log)
@@ -215,13 +215,13 @@ def test_large_entries_share_a_wakeup_after_the_first(
     assert wakes == [1, 1, 1]
     publisher.pump(5, log)
     assert wakes == [1, 1, 1, 1]
-    publisher.pump(6, FakeLog(6, 6, origin=OWN + 1, count=1))
+    publisher.pump(6, FakeLog(6, 6, incarnation=OWN + 1, count=1))
     assert wakes == [1, 1, 1, 1, 1]
 
 
 def test_many_bytes_without_waiters_cause_a_wakeup_at_once(wakes: list[int]) -> None:
     publisher = make(FakeRing(99), wakes)
-    log = FakeLog(1, 9, origin=OWN + 1, size=LAZY_BYTES_MAX // 3)
+    log = FakeLog(1, 9, incarnation=OWN + 1, size=LAZY_BYTES_MAX // 3)
     publisher.pump(2, log)
     assert wakes == []
     publisher.pump(3, log)
@@ -230,7 +230,7 @@ def test_many_bytes_without_waiters_cause_a_wakeup_at_once(wakes: list[int]) -> 
 
 def test_a_full_ring_wakes_at_once(wakes: list[int]) -> None:
     publisher = make(FakeRing(2), wakes)
-    publisher.pump(3, FakeLog(1, 9, origin=OWN + 1))
+    publisher.pump(3, FakeLog(1, 9, incarnation=OWN + 1))
     assert publisher.is_blocked
     assert wakes == [1]
 
@@ -238,7 +238,7 @@ def test_a_full_ring_wakes_at_once(wakes: list[int]) -> None:
 def test_entries_that_a_read_waits_for_wake_at_once(wakes: list[int]) -> None:
     """A read may get an index that this node does not yet know to be committed."""
     publisher = make(FakeRing(99), wakes)
-    log = FakeLog(1, 4, origin=OWN + 1)
+    log = FakeLog(1, 4, incarnation=OWN + 1)
     publisher.add_read(1, 3, 10)
     publisher.pump(1, log)
     assert wakes == [1]
@@ -251,7 +251,7 @@ def test_entries_that_a_read_waits_for_wake_at_once(wakes: list[int]) -> None:
 def test_every_entry_causes_a_wakeup_at_once_if_delays_are_disabled(wakes: list[int]) -> None:
     publisher = Publisher(FakeRing(99), lambda: wakes.append(1), None)
     publisher.begin(0, OWN)
-    publisher.pump(3, FakeLog(1, 3, origin=OWN + 1))
+    publisher.pump(3, FakeLog(1, 3, incarnation=OWN + 1))
     assert wakes == [1]
 
 

@@ -14,7 +14,7 @@ from pyraft_fast._entry import KIND_CONFIG, header
 from pyraft_fast.consensus import recovery, rescue
 from pyraft_fast.consensus.node import make_raft
 from pyraft_fast.consensus.wal import Wal
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast.core.work import HardState
 from pyraft_fast.errors import ConfigError, DamagedFile, StartError, StorageError
@@ -146,7 +146,7 @@ def test_a_recovered_node_leads_alone_and_others_can_replay_its_log(tmp_path: Pa
             raft.persisted(work.entries[-1].index, work.entries[-1].term)
     assert raft.is_leader
     assert raft.log.commit == LAST + 4
-    newcomer = RaftLog(found.wal, 1, 0)
+    newcomer = EntryLog(found.wal, 1, 0)
     newcomer.set_base_membership(Membership(NEW))
     for entry in found.wal.read(1, LAST + 4, 10**9):
         newcomer.append(entry)  # checks each membership against the previous one
@@ -168,7 +168,7 @@ def test_a_node_whose_name_another_took_takes_it_back() -> None:
 
 
 def make_survivor(membership: Membership) -> rescue.Survivor:
-    identity = rescue.Identity(OLD, NID, 5)
+    identity = rescue.LogIdentity(OLD, NID, 5)
     return rescue.Survivor("", identity, 1, 1, 1, 1, 1, 0, 0, 1, None, membership, [])
 
 

@@ -9,11 +9,11 @@ from pyraft_fast._entry import KIND_CONFIG
 from pyraft_fast.consensus import rescue
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config, HardState
+from pyraft_fast.core.work import HardState, RaftConfig
 from pyraft_fast.storage.snapshot import Meta, newest_valid, snapshot_path, write_snapshot
 from tests.consensus.survivor import HISTORY, LAST, ME, NEW, NID, OLD, SEGMENT, write_log
 from tests.core.single import Shelf
@@ -47,8 +47,8 @@ def recovered(folder: str) -> list[Entry]:
 
 def test_a_newcomer_that_catches_up_does_not_tell_its_leader_to_leave(tmp_path: Path) -> None:
     write_removal(str(tmp_path))
-    config = Config("4", 44)
-    raft = Raft(config, RaftLog(Shelf(), 1, 0), HardState(), Membership(NEW), random.Random(1))
+    config = RaftConfig("4", 44)
+    raft = Raft(config, EntryLog(Shelf(), 1, 0), HardState(), Membership(NEW), random.Random(1))
     term, place = 0, 0
     for entry in recovered(str(tmp_path)):
         append = Message(

@@ -53,7 +53,7 @@ def write_file(settings: Settings, index: int, term: int, time_ms: int) -> str:
     return path
 
 
-def recovered(settings: Settings) -> tuple[Raft, recovery.Recovered]:
+def recovered(settings: Settings) -> tuple[Raft, recovery.RecoveredState]:
     found = recovery.open_log(settings, OS_DISK, recovery.scan_folder(settings, OS_DISK))
     return make_raft(settings, found, random.Random(1)), found
 
@@ -64,7 +64,7 @@ def test_a_log_goes_on_where_it_stopped(settings: Settings) -> None:
     assert (raft.term, raft.vote, raft.log.commit) == (3, "2", 2)
     assert (raft.log.first, raft.log.last, raft.log.last_term) == (1, 3, 2)
     assert raft.clock_ms == 3000
-    assert not found.notes
+    assert not found.warnings
 
 
 def test_a_torn_end_is_reported_by_a_node_without_a_snapshot_too(settings: Settings) -> None:
@@ -80,7 +80,7 @@ def test_a_torn_end_is_reported_by_a_node_without_a_snapshot_too(settings: Setti
     recovery.discard_blank_log(settings, OS_DISK)
     raft, found = recovered(settings)
     assert raft.log.last == 3
-    assert "written but never synced" in found.notes[-1]
+    assert "written but never synced" in found.warnings[-1]
 
 
 def test_a_log_that_ends_before_the_snapshot_restarts_behind_it(settings: Settings) -> None:
@@ -89,7 +89,7 @@ def test_a_log_that_ends_before_the_snapshot_restarts_behind_it(settings: Settin
     raft, found = recovered(settings)
     assert (raft.log.first, raft.log.last, raft.log.commit) == (11, 10, 10)
     assert (raft.term, raft.membership) == (4, MEMBERSHIP)
-    assert "restarts after the snapshot of index 10" in found.notes[-1]
+    assert "restarts after the snapshot of index 10" in found.warnings[-1]
 
 
 def test_the_clock_never_falls_behind_the_snapshot(settings: Settings) -> None:
@@ -135,7 +135,7 @@ def test_a_damaged_newest_snapshot_is_passed_over_where_the_log_joins_the_older(
     assert found.snapshot is not None
     assert found.snapshot.index == 5
     assert (raft.log.first, raft.log.commit) == (1, 12)
-    assert "damaged" in found.notes[0]
+    assert "damaged" in found.warnings[0]
 
 
 def write_all(settings: Settings) -> None:
@@ -154,7 +154,7 @@ def test_surplus_snapshots_from_crashes_are_deleted_at_the_next_start(settings: 
     write_all(settings)
     _, found = recovered(settings)
     assert snapshots_of(settings) == [6, 8]
-    assert not found.notes
+    assert not found.warnings
 
 
 def test_no_snapshot_is_deleted_while_one_is_damaged(settings: Settings) -> None:
@@ -175,4 +175,4 @@ def test_a_snapshot_that_cannot_be_deleted_stops_nobody(
 
     write_log(settings, [1] * 12, HardState(1, "", 12))
     monkeypatch.setattr(recovery.snapshots, "prune", fails)
-    assert recovered(settings)[1].notes == ["could not delete older snapshots: cannot delete it"]
+    assert recovered(settings)[1].warnings == ["could not delete older snapshots: cannot delete it"]

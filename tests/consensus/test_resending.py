@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.consensus.resending import UNSENT_BYTES_MAX, WAIT_SECONDS, Resending
+from pyraft_fast.consensus.resending import UNSENT_BYTES_MAX, WAIT_SECONDS, Resender
 from tests.simulator.loop import HandLoop
 
 
@@ -22,7 +22,7 @@ class Scene:
         raft: Any = SimpleNamespace(leader="2")
         links: Any = SimpleNamespace(queued_bytes=lambda nid: self.queued if nid == "2" else 0)
         serving: Any = SimpleNamespace(resend=self._ask)
-        self.resending = Resending(raft, links, serving, self.loop)
+        self.resending = Resender(raft, links, serving, self.loop)
 
     def _ask(self) -> None:
         self.asked += 1

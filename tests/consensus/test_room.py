@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast.consensus import room
-from pyraft_fast.consensus.room import Room
+from pyraft_fast.consensus.room import DiskSpace
 from pyraft_fast.errors import StorageError, TryAgain
 from pyraft_fast.limits import MIB
 from tests.simulator.loop import JOB_SECONDS, HandLoop
@@ -39,10 +39,10 @@ class World:
             drop_old_files=self._drop, want_snapshot=self._ask, is_published=True, wake=lambda: 0,
             log=lambda level, text: self.lines.append(text), raft=self,
         )  # fmt: skip
-        self.keeper = Room(driver, wal, FOLDER, "1", self)
+        self.keeper = DiskSpace(driver, wal, FOLDER, "1", self)
 
-    def _leave(self, room_bytes: int, index: int = 0) -> None:
-        self.left = (room_bytes // MIB, index)
+    def _leave(self, space_bytes: int, index: int = 0) -> None:
+        self.left = (space_bytes // MIB, index)
 
     def _drop(self) -> None:
         self.dropped += 1
@@ -69,7 +69,7 @@ class World:
 
     # The disk
 
-    def room(self, folder: str) -> int:
+    def free_bytes(self, folder: str) -> int:
         assert folder == FOLDER
         return self.free * MIB
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pyraft_fast._entry import KIND_COMMANDS
 from pyraft_fast.consensus.publish import CROWD_MIN
-from pyraft_fast.consensus.scheduling import CALM_TICKS, Scheduling
+from pyraft_fast.consensus.scheduling import CALM_TICKS, Scheduler
 from tests.core.single import led_alone
 
 
 def test_the_policy_is_batch_from_a_crowded_entry_until_a_calm_spell_has_passed() -> None:
     raft, changes = led_alone(), list[bool]()
-    scheduling = Scheduling(raft.log, changes.append)
+    scheduling = Scheduler(raft.log, changes.append)
 
     def tick_after(commands: int) -> list[bool]:
         raft.propose(KIND_COMMANDS, b"", commands, 0, 0, 0, 1000)

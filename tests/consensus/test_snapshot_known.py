@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock
 
-from pyraft_fast.consensus.snapshots import Offer, SnapshotFile
+from pyraft_fast.consensus.snapshots import SnapshotFile, SnapshotOffer
 from pyraft_fast.storage.snapshot import snapshot_path
 from tests.consensus.lone_driver import Bench, leading, until
 from tests.core.single import members
@@ -44,8 +44,8 @@ async def committed(bench: Bench, count: int) -> None:
     await until(lambda: log.commit == log.last)
 
 
-def offer(index: int, term: int) -> Offer:
-    return Offer(index, term, 0, 10, members(1).encode())
+def offer(index: int, term: int) -> SnapshotOffer:
+    return SnapshotOffer(index, term, 0, 10, members(1).encode())
 
 
 def test_a_snapshot_that_finishes_late_is_still_recorded(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.consensus.ticking import STALL_TICKS, TickCounter
-from pyraft_fast.core.work import Config
+from pyraft_fast.core.work import RaftConfig
 
 
 def test_regular_timers_count_every_tick() -> None:
@@ -41,7 +41,7 @@ def test_a_lease_ends_before_the_shortest_promise_of_a_clock_that_is_a_fifth_fas
     while counted < ticks:
         now += 0.0001
         counted += counter.due(now)
-    lease_ms = Config("1", 1, 1, ticks, 2 * ticks).lease_ms
+    lease_ms = RaftConfig("1", 1, 1, ticks, 2 * ticks).lease_ms
     assert lease_ms <= (now - heard) * 1000 / 1.2
     assert lease_ms > 0
 

@@ -21,8 +21,8 @@ from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Identity
 from pyraft_fast.consensus.snapshots import (
     CHUNKS_IN_FLIGHT_MAX,
-    Offer,
     SnapshotFile,
+    SnapshotOffer,
     SnapshotReceiver,
     SnapshotSender,
 )
@@ -74,7 +74,7 @@ class Pair:
         self.offers = self.answers = 0
         self.refused: list[str] = []
         self.ends: list[bool] = []
-        self.installed: list[tuple[Offer, str]] = []
+        self.installed: list[tuple[SnapshotOffer, str]] = []
         self.damaged: list[str] = []
         self.sender = SnapshotSender(
             self._host("1"), self._to_receiver, self.pool, self._end, self._found_damaged
@@ -95,7 +95,7 @@ class Pair:
     def _end(self, nid: str, ok: bool) -> None:
         self.ends.append(ok)
 
-    def _done(self, nid: str, offer: Offer, path: str) -> None:
+    def _done(self, nid: str, offer: SnapshotOffer, path: str) -> None:
         self.installed.append((offer, path))
 
     def _found_damaged(self, path: str, error: BaseException) -> None:
@@ -418,7 +418,7 @@ def test_a_receiver_that_verifies_a_large_file_is_not_taken_for_silent(
         all_of_it = ("more", size_of(file))
         (transfer,) = pair.sender._transfers.values()
         for _ in range(3):
-            transfer.heard -= 2 * snapshots.SILENCE_SECONDS_MAX
+            transfer.last_contact -= 2 * snapshots.SILENCE_SECONDS_MAX
             said = pair.states.count(all_of_it)
             await until(lambda n=said: pair.states.count(all_of_it) > n)
             pair.sender.tick()

@@ -13,7 +13,7 @@ from functools import partial
 from random import Random
 
 from pyraft_fast.core.membership import VOTER
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import RaftConfig, Role
 from pyraft_fast.errors import RaftException
 from pyraft_fast.limits import UNCOMMITTED_BYTES_MAX
 from tests.core.cluster import Cluster, Faults, Node
@@ -39,7 +39,7 @@ class Chaos:
             snapshot_loss=rng.choice([0.0, 0.3]),
             drift=0.2,
         )
-        config = Config("", 0, 2, 10, 20, 300, 4, 1000)
+        config = RaftConfig("", 0, 2, 10, 20, 300, 4, 1000)
         config = config._replace(uncommitted_bytes_max=rng.choice([1000, UNCOMMITTED_BYTES_MAX]))
         config = config._replace(inflight_messages_max=rng.choice([4, 20]))
         voters, learners = rng.choice([1, 2, 3, 3, 5]), rng.choice([0, 0, 1])

@@ -17,7 +17,7 @@ from pyraft_fast.core.membership import Member, Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
 from pyraft_fast.core.reads import NO_LEASE
-from pyraft_fast.core.work import Config, HardState, Role, SnapshotState, Work
+from pyraft_fast.core.work import HardState, RaftConfig, RaftWork, Role, SnapshotState
 from pyraft_fast.limits import PEER_FRAME_BYTES_MAX
 from tests.core.disk import Job, MemoryDisk, founding_entry
 from tests.core.invariants import Invariants, require
@@ -145,7 +145,7 @@ class Node:
             cluster.send_snapshot(self, nid)
         self.is_removed = self.is_removed or raft.role is Role.REMOVED
 
-    def _publish(self, work: Work) -> None:
+    def _publish(self, work: RaftWork) -> None:
         raft, invariants = self.raft, self.cluster.invariants
         before = invariants.commit
         while self.applied < work.commit:
@@ -206,11 +206,11 @@ class Cluster:
         learners: int = 0,
         seed: int = 1,
         faults: Faults | None = None,
-        config: Config | None = None,
+        config: RaftConfig | None = None,
     ) -> None:
         self.rng = Random(seed)
         self.faults = faults or Faults()
-        self.config = config or Config("", 0, 2, 10, 20, 300, 4, 1000, commit_at_once=True)
+        self.config = config or RaftConfig("", 0, 2, 10, 20, 300, 4, 1000, commit_at_once=True)
         self.now = 0
         self.invariants = Invariants()
         self.incarnations = 0

@@ -8,10 +8,10 @@ from random import Random
 
 from pyraft_fast._entry import KIND_CONFIG
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.core.messages import Message
-from pyraft_fast.core.work import HardState, SnapshotState, Work
+from pyraft_fast.core.work import HardState, RaftWork, SnapshotState
 from tests.core.invariants import Invariants
 
 
@@ -23,7 +23,7 @@ def founding_entry(membership: Membership, time_ms: int) -> Entry:
 class Job:
     """What one Work asked of the disk, and the messages that wait for it."""
 
-    def __init__(self, work: Work, before: int) -> None:
+    def __init__(self, work: RaftWork, before: int) -> None:
         self.snapshot = work.snapshot
         self.state = work.state
         self.entries = list(work.entries)
@@ -100,11 +100,11 @@ class MemoryDisk:
             self.write(job)
         self.jobs.clear()
 
-    def recover(self) -> RaftLog:
+    def recover(self) -> EntryLog:
         """The log as a restarted node finds it."""
         if self.last < self.snapshot.index:
             self._restart(self.snapshot)
-        return RaftLog(
+        return EntryLog(
             self,
             self.first,
             self.last,

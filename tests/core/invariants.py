@@ -17,9 +17,9 @@ class Broken(AssertionError):
     """An invariant does not hold."""
 
 
-def require(condition: object, rule: str, *facts: object) -> None:
+def require(condition: object, rule: str, *details: object) -> None:
     if not condition:
-        raise Broken(f"{rule}: {facts!r}")
+        raise Broken(f"{rule}: {details!r}")
 
 
 class Invariants:

@@ -124,7 +124,7 @@ class LeaseChaos(Chaos):
         for node in self.cluster.up():
             raft = node.raft
             patience = self.cluster.config.election_ticks_min
-            unheard = raft.ticks - max(raft.lease.heard_tick, 0)
+            unheard = raft.ticks - max(raft.lease.contact_tick, 0)
             if raft.role is Role.FOLLOWER and unheard >= patience and self.rng.random() < 0.7:
                 raft.election_elapsed = raft.election_timeout
 

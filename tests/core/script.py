@@ -90,7 +90,7 @@ class Player:
         try:
             method(*words)
         except (MembershipError, TryAgain) as error:
-            self.stage.say(f"  refused, {type(error).__name__}: {error}")
+            self.stage.log_event(f"  refused, {type(error).__name__}: {error}")
         return self.stage.page
 
     def _actor(self, nid: str) -> Actor:
@@ -193,7 +193,7 @@ class Player:
         for payload in payloads:
             done = actor.raft.propose(KIND_COMMANDS, payload.encode(), 1, 0, 0, 0, actor.now_ms)
             if not done:
-                actor.say(f"takes no proposal: {payload}")
+                actor.log_event(f"takes no proposal: {payload}")
             actor.turn()
 
     def do_propose_for(self, nid: str, other: str, *payloads: str) -> None:
@@ -263,7 +263,7 @@ class Player:
         actor.disk.save_snapshot(found, self.stage.invariants.committed[index].time_ms)
         actor.raft.compact(index - int(keep))
         actor.disk.forget_below(log.first)
-        actor.say(f"has a snapshot at {index}@{found.term}, log {said_log(actor.raft)}")
+        actor.log_event(f"has a snapshot at {index}@{found.term}, log {said_log(actor.raft)}")
 
     def do_send_snapshot(self, nid: str, other: str) -> None:
         sender = self._actor(nid)
@@ -282,11 +282,11 @@ class Player:
         for nid in nids or sorted(self.stage.actors):
             actor = self.stage.actors[nid]
             if not actor.is_up:
-                self.stage.say(f"  {nid}  is down")
+                self.stage.log_event(f"  {nid}  is down")
                 continue
             raft = actor.raft
             role = actor.look()[0]
-            self.stage.say(
+            self.stage.log_event(
                 f"  {nid}  {role:<9} term {raft.term} vote {raft.vote or '-'} "
                 f"leader {raft.leader or '-'} commit {raft.log.commit} log {said_log(raft)}"
             )

@@ -8,13 +8,13 @@ from typing import Any
 
 from pyraft_fast._entry import KIND_COMMANDS, KIND_CONFIG
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.log import RaftLog
+from pyraft_fast.core.log import EntryLog
 from pyraft_fast.core.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config, HardState, Work
+from pyraft_fast.core.work import HardState, RaftConfig, RaftWork
 
-CONFIG = Config("1", 1, 2, 10, 20, 1000, 4, 2000, commit_at_once=True)
+CONFIG = RaftConfig("1", 1, 2, 10, 20, 1000, 4, 2000, commit_at_once=True)
 COMMANDS = 2
 
 
@@ -57,9 +57,9 @@ def members(voters: int = 3, learners: int = 0) -> Membership:
     return Membership(7, found)
 
 
-def log_of(terms: Sequence[int] = (), **options: Any) -> RaftLog:
+def log_of(terms: Sequence[int] = (), **options: Any) -> EntryLog:
     shelf = Shelf(entries_of(terms))
-    return RaftLog(shelf, 1, len(terms), terms[-1] if terms else 0, **options)
+    return EntryLog(shelf, 1, len(terms), terms[-1] if terms else 0, **options)
 
 
 def raft_of(
@@ -68,7 +68,7 @@ def raft_of(
     vote: str = "",
     commit: int = 0,
     membership: Membership | None = None,
-    config: Config = CONFIG,
+    config: RaftConfig = CONFIG,
     seed: int = 1,
 ) -> Raft:
     """Return node "1" with a durable log of these terms. It has been up long enough to vote."""
@@ -87,7 +87,7 @@ def message(kind: MessageKind, sender: str, term: int, **fields: Any) -> Message
     )
 
 
-def obey(raft: Raft) -> Work:
+def obey(raft: Raft) -> RaftWork:
     """Take a Work, and complete its disk writes at once."""
     work = raft.take()
     if work.entries:

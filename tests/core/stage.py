@@ -17,7 +17,7 @@ from pyraft_fast.core.entry import Entry
 from pyraft_fast.core.membership import VOTER, Member, Membership
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config, HardState, Role, SnapshotState, Work
+from pyraft_fast.core.work import HardState, RaftConfig, RaftWork, Role, SnapshotState
 from tests.core.cluster import over_the_wire
 from tests.core.disk import Job, MemoryDisk, founding_entry
 from tests.core.invariants import Invariants
@@ -25,7 +25,7 @@ from tests.core.invariants import Invariants
 TICK_MS = 10
 DELIVERIES_MAX = 2000
 OLD_BYTES = 160  # the size of the initial log entries; one fills a message
-CONFIG = Config(
+CONFIG = RaftConfig(
     "", 0, 2, 10, 20, 250, 4, 1000, TICK_MS, uncommitted_bytes_max=700, commit_at_once=True
 )
 PATIENT = CONFIG._replace(commit_at_once=False)  # like real nodes: commits are announced lazily
@@ -191,8 +191,8 @@ class Actor:
         self.raft.tick(self.now_ms)
         self.turn()
 
-    def say(self, text: str) -> None:
-        self.stage.say(f"  {self.nid}: {text}")
+    def log_event(self, text: str) -> None:
+        self.stage.log_event(f"  {self.nid}: {text}")
 
     def turn(self) -> None:
         """Take Works and carry them out until nothing is left to do."""
@@ -211,16 +211,16 @@ class Actor:
         if work.needs_disk:
             before = raft.log.term(work.entries[0].index - 1) if work.entries else 0
             self.disk.jobs.append(Job(work, before))
-            self._say_disk(work)
+            self._log_event_disk(work)
         self._publish(work)
         for state in work.reads:
             stage.invariants.read_answered(raft, state)
-            self.say(f"read {state.context} may be answered at {state.index}")
+            self.log_event(f"read {state.context} may be answered at {state.index}")
         for context in work.failed_reads:
             stage.invariants.read_failed(self.incarnation, context)
-            self.say(f"read {context} failed")
+            self.log_event(f"read {context} failed")
         for nid in work.wants_snapshot:
-            self.say(f"wants its snapshot sent to {nid}")
+            self.log_event(f"wants its snapshot sent to {nid}")
         return not self.is_held and self.work_off()
 
     def work_off(self) -> bool:
@@ -235,7 +235,7 @@ class Actor:
             self.raft.persisted(job.entries[-1].index, job.entries[-1].term)
         return True
 
-    def _say_disk(self, work: Work) -> None:
+    def _log_event_disk(self, work: RaftWork) -> None:
         words = []
         if work.snapshot is not None:
             words.append(f"log begins behind {work.snapshot.index}@{work.snapshot.term}")
@@ -246,7 +246,7 @@ class Actor:
         if work.entries:
             words.append(said_entries(work.entries))
         if words:
-            self.say(f"{'to disk later' if self.is_held else 'to disk'}: {'; '.join(words)}")
+            self.log_event(f"{'to disk later' if self.is_held else 'to disk'}: {'; '.join(words)}")
 
     def look(self) -> tuple[Any, ...]:
         raft = self.raft
@@ -269,16 +269,16 @@ class Actor:
             if was[3] != now[3]:
                 to = now[3]
                 words.append(f"hands over to {to}" if to else "hands over no more")
-            self.say(", ".join(words))
+            self.log_event(", ".join(words))
         if raft.membership != self.told:
-            self.say(f"members now: {said_membership(raft.membership)}")
+            self.log_event(f"members now: {said_membership(raft.membership)}")
         self.shown, self.told = now, raft.membership
 
-    def _publish(self, work: Work) -> None:
+    def _publish(self, work: RaftWork) -> None:
         raft = self.raft
         if self.published + 1 < raft.log.first <= work.commit + 1:
             self.published = raft.log.first - 1
-            self.say(f"goes on behind the snapshot at {self.published}")
+            self.log_event(f"goes on behind the snapshot at {self.published}")
         entries = []
         while self.published < work.commit:
             for entry in raft.log.read(self.published + 1, work.commit + 1, 100_000):
@@ -286,7 +286,7 @@ class Actor:
                 entries.append(entry)
                 self.published = entry.index
         if entries:
-            self.say(f"commits {said_entries(entries)}")
+            self.log_event(f"commits {said_entries(entries)}")
 
 
 class Stage:
@@ -305,7 +305,7 @@ class Stage:
 
     # Output
 
-    def say(self, text: str) -> None:
+    def log_event(self, text: str) -> None:
         """Write a line, below the headline that explains it."""
         if self._header:
             self.page.append(self._header)
@@ -357,7 +357,7 @@ class Stage:
         is_cut = (message.sender, message.to) in self.cut
         if message.kind not in self.hidden:
             lost = " (lost)" if is_cut else ""
-            self.say(f"    {message.sender}->{message.to} {said_message(message)}{lost}")
+            self.log_event(f"    {message.sender}->{message.to} {said_message(message)}{lost}")
         if not is_cut:
             self.wire.append(message)
 
@@ -367,7 +367,7 @@ class Stage:
         self._header = f"{message.to} hears {message.kind.name} from {message.sender}"
         if not actor.is_up:
             if message.kind not in self.hidden:
-                self.say(f"  {message.to}: is down")
+                self.log_event(f"  {message.to}: is down")
             self._header = ""
             return
         copy = message
@@ -376,7 +376,7 @@ class Stage:
         actor.raft.step(copy)
         actor.turn()
         if self._header and message.kind not in self.hidden:
-            self.say(f"  {message.to}: nothing changes")
+            self.log_event(f"  {message.to}: nothing changes")
         self._header = ""
 
     def deliver(self, fits: Callable[[Message], bool], follow: bool) -> None:

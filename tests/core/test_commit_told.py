@@ -77,11 +77,11 @@ def test_the_commit_index_is_sent_at_once_to_a_node_with_waiters() -> None:
 
 def test_a_follower_says_whether_it_has_waiters() -> None:
     raft = raft_of()
-    for attends in (True, False):
-        raft.attends = attends
+    for has_waiters in (True, False):
+        raft.has_waiters = has_waiters
         raft.step(message(MessageKind.APPEND, "2", 1))
         (reply,) = to(obey(raft).send_after_sync, "2", MessageKind.APPEND_REPLY)
-        assert (reply.flag, reply.hint) == (True, attends)
+        assert (reply.flag, reply.hint) == (True, has_waiters)
 
 
 def test_commit_is_told_at_once_to_a_node_that_got_a_read_index() -> None:

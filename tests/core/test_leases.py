@@ -6,7 +6,7 @@ import pytest
 
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import RaftConfig, Role
 from tests.core.cluster import Cluster, Faults
 from tests.core.lease_chaos import LeaseChaos
 from tests.core.lease_holder import LEASE_MS, SENT_MS, answer, beat, leased, ready
@@ -101,9 +101,9 @@ def test_6_4_1_a_node_that_does_not_know_of_leases_gives_none() -> None:
 
 
 def test_6_4_1_a_lease_is_less_than_the_promise_by_a_fifth_and_the_grain_of_ticks() -> None:
-    assert Config("1", 1).lease_ms == 216
-    assert Config("1", 1, 1, 10, 20).lease_ms == 56
-    assert Config("1", 1, 1, 3, 6).lease_ms == 0
+    assert RaftConfig("1", 1).lease_ms == 216
+    assert RaftConfig("1", 1, 1, 10, 20).lease_ms == 56
+    assert RaftConfig("1", 1, 1, 3, 6).lease_ms == 0
 
 
 def test_6_4_1_a_majority_is_needed() -> None:

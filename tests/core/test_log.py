@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast.core.entry import Entry
-from pyraft_fast.core.log import UNKNOWN, RaftLog
+from pyraft_fast.core.log import UNKNOWN, EntryLog
 from pyraft_fast.core.membership import Membership
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.limits import LOG_RELEASED_BYTES_MIN
@@ -15,7 +15,7 @@ from tests.core.single import Shelf, config_entry, entries_of, entry, log_of, me
 from tests.samples import examples
 
 
-def founded(log: RaftLog) -> RaftLog:
+def founded(log: EntryLog) -> EntryLog:
     log.set_base_membership(members())
     return log
 
@@ -52,7 +52,7 @@ def test_a_read_gives_one_entry_at_least_and_then_keeps_to_the_bound() -> None:
 
 def test_entries_on_disk_leave_the_window_when_it_is_full() -> None:
     shelf = Shelf()
-    log = founded(RaftLog(shelf, bytes_max=1000))
+    log = founded(EntryLog(shelf, bytes_max=1000))
     for index in range(1, 101):
         log.append(entry(index, 1, b"x" * 36))
         handed = log.hand_out()
@@ -69,7 +69,7 @@ def test_entries_on_disk_leave_the_window_when_it_is_full() -> None:
 
 def test_old_entries_can_be_let_go_where_they_take_much() -> None:
     shelf = Shelf()
-    log = founded(RaftLog(shelf))
+    log = founded(EntryLog(shelf))
     for index in range(1, 31):
         log.append(entry(index, 1, b"x" * (LOG_RELEASED_BYTES_MIN // 10)))
         shelf.entries += log.hand_out()
@@ -145,7 +145,7 @@ def test_memberships_are_recovered_from_the_log_above_the_snapshot() -> None:
     one, two = members(3), members(3).with_added("9", "h:1", 9)
     entries = [config_entry(1, 1, one), entry(2, 1), config_entry(3, 1, two), entry(4, 1)]
     configs = [entries[0], entries[2]]
-    log = RaftLog(Shelf(entries), 1, 4, 1, (2, 1), configs)
+    log = EntryLog(Shelf(entries), 1, 4, 1, (2, 1), configs)
     log.set_base_membership(one)
     assert [index for index, _ in log.configs] == [2, 3]
     assert log.membership == two
@@ -198,17 +198,17 @@ def test_a_log_restarts_behind_a_snapshot() -> None:
 
 
 def test_a_log_that_begins_before_its_snapshot_may_not_know_what_was_before() -> None:
-    log = RaftLog(Shelf(), 5, 9, 2, (7, 2))
+    log = EntryLog(Shelf(), 5, 9, 2, (7, 2))
     assert log.term(4) == UNKNOWN
-    log = RaftLog(Shelf(), 8, 9, 2, (7, 2))
+    log = EntryLog(Shelf(), 8, 9, 2, (7, 2))
     assert log.term(7) == 2
 
 
 def test_a_log_must_join_its_snapshot() -> None:
     with pytest.raises(InvariantError, match="joins"):
-        RaftLog(Shelf(), 9, 12, 2, (7, 2))
+        EntryLog(Shelf(), 9, 12, 2, (7, 2))
     with pytest.raises(InvariantError, match="joins"):
-        RaftLog(Shelf(), 1, 5, 2, (7, 2))
+        EntryLog(Shelf(), 1, 5, 2, (7, 2))
 
 
 def test_jobs_of_the_disk_are_reported_in_order_and_may_be_reported_together() -> None:
@@ -256,7 +256,7 @@ OPERATIONS = st.lists(
 @settings(max_examples=examples(300), deadline=None)
 def test_the_log_equals_a_plain_list(operations: list[tuple[str, int, int]]) -> None:
     shelf = Shelf()
-    log = RaftLog(shelf, bytes_max=600)
+    log = EntryLog(shelf, bytes_max=600)
     log.set_base_membership(Membership(0))
     model: list[int] = []
     jobs: list[list[int]] = []
@@ -293,7 +293,7 @@ def test_the_log_equals_a_plain_list(operations: list[tuple[str, int, int]]) -> 
         _check_against(log, model)
 
 
-def _check_against(log: RaftLog, model: list[int]) -> None:
+def _check_against(log: EntryLog, model: list[int]) -> None:
     assert log.last == len(model)
     for index in range(log.first, len(model) + 1):
         assert log.term(index) == model[index - 1]

@@ -47,9 +47,9 @@ def test_a_follower_does_not_call_for_an_election_while_the_leaders_message_come
         on_partial_message(raft, "2", 2)
         tick(raft)
     assert not [m for m in obey(raft).send_now if m.kind == MessageKind.PREVOTE]
-    heard = raft.lease.heard_tick
+    heard = raft.lease.contact_tick
     for _ in range(2 * CONFIG.election_ticks_max):
         on_partial_message(raft, "3", 3)  # not the leader
         tick(raft)
     assert [m for m in obey(raft).send_now if m.kind == MessageKind.PREVOTE]
-    assert raft.lease.heard_tick == heard, "nothing is promised for less than a message"
+    assert raft.lease.contact_tick == heard, "nothing is promised for less than a message"

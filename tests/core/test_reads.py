@@ -343,7 +343,7 @@ def test_6_4_a_refusal_fails_the_bundle() -> None:
     assert obey(raft).failed_reads == [3]
 
 
-def test_6_4_an_answer_for_an_earlier_life_of_the_node_is_not_taken() -> None:
+def test_6_4_an_answer_for_an_earlier_run_of_the_node_is_not_taken() -> None:
     """Its index may be older than what the new incarnation's read must see."""
     first, second = raft_of(term=1, seed=1), raft_of(term=1, seed=2)
     questions = []

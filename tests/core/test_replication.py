@@ -7,7 +7,7 @@ import pytest
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.progress import PROBE, REPLICATE
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config
+from pyraft_fast.core.work import RaftConfig
 from pyraft_fast.errors import InvariantError, LostEntries
 from tests.core.cluster import Cluster
 from tests.core.single import (
@@ -221,7 +221,7 @@ def test_10_2_1_followers_alone_can_commit_before_the_leaders_disk() -> None:
 
 
 def test_10_2_2_messages_are_pipelined_within_a_window() -> None:
-    config = Config("1", 1, 2, 10, 20, 300, 4, 100_000)
+    config = RaftConfig("1", 1, 2, 10, 20, 300, 4, 100_000)
     raft = caught_up(lead(raft_of(config=config)))
     sent = 0
     for _ in range(10):
@@ -233,7 +233,7 @@ def test_10_2_2_messages_are_pipelined_within_a_window() -> None:
 
 
 def test_10_2_2_the_window_is_bounded_in_bytes_too() -> None:
-    config = Config("1", 1, 2, 10, 20, 500, 1000, 2000)
+    config = RaftConfig("1", 1, 2, 10, 20, 500, 1000, 2000)
     raft = caught_up(lead(raft_of(config=config)))
     for _ in range(100):
         propose(raft, b"x" * 200)
@@ -441,7 +441,7 @@ def test_a_proposal_keeps_its_header_fields() -> None:
     raft = lead(raft_of())
     assert raft.propose(COMMANDS, b"abc", 3, 77, 5, 9, 1234)
     head = header(raft.take().entries[-1].record)
-    found = (head.origin, head.start, head.batch, head.count, head.time_ms, head.term)
+    found = (head.incarnation, head.start, head.batch, head.count, head.time_ms, head.term)
     assert found == (77, 5, 9, 3, 1234, raft.term)
 
 

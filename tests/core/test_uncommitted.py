@@ -8,14 +8,14 @@ from pyraft_fast._entry import KIND_COMMANDS
 from pyraft_fast.core import log as log_module
 from pyraft_fast.core import state as state_module
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Config
+from pyraft_fast.core.work import RaftConfig
 from tests.core.cluster import Cluster
 from tests.core.single import CONFIG, accept, lead, members, obey, raft_of, tick
 
 SMALL = CONFIG._replace(uncommitted_bytes_max=1000)
 
 
-def ready(config: Config = SMALL) -> Raft:
+def ready(config: RaftConfig = SMALL) -> Raft:
     raft = raft_of(config=config, membership=members(3, 1))
     obey(lead(raft))
     accept(raft, "2", raft.log.last)

@@ -21,10 +21,10 @@ def run(about: str, difference: Callable[[Random], str | None], count: int) -> i
     parser.add_argument("--count", type=int, default=count)
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    dice = Random(options.seed)
+    rng = Random(options.seed)
     for number in range(options.count):
         try:
-            found = (difference(dice) or "")[:2000]
+            found = (difference(rng) or "")[:2000]
         except Difference as error:
             found = str(error)
         if found:

@@ -111,43 +111,43 @@ def judge_records(data: bytes, edge: Edge) -> None:
 
 def in_pieces(view: memoryview, count_max: int) -> list[Any]:
     """All commands of a record, a few at a time."""
-    source = _entry.Commands(view)
+    source = _entry.CommandDecoder(view)
     found: list[Any] = []
     while piece := source.take(count_max):
         found += piece
     return found
 
 
-def random_key(dice: Random) -> str | int | bytes:
-    return dice.choice((dice.choice(KEYS_AND_TEXTS), dice.choice(NUMBERS), dice.randbytes(2)))
+def random_key(rng: Random) -> str | int | bytes:
+    return rng.choice((rng.choice(KEYS_AND_TEXTS), rng.choice(NUMBERS), rng.randbytes(2)))
 
 
-def random_value(dice: Random, depth: int = 0) -> Any:
+def random_value(rng: Random, depth: int = 0) -> Any:
     """A value that the log can hold."""
-    kind = dice.randrange(12 if depth < 4 else 9)
+    kind = rng.randrange(12 if depth < 4 else 9)
     if kind < 3:
-        return dice.choice(KEYS_AND_TEXTS)
+        return rng.choice(KEYS_AND_TEXTS)
     if kind == 3:
-        return dice.choice((None, True, False))
+        return rng.choice((None, True, False))
     if kind < 6:
-        return dice.choice(NUMBERS)
+        return rng.choice(NUMBERS)
     if kind == 6:
-        return dice.choice((0.0, -0.0, 1.5, 1e300, float("inf"), float("nan")))
+        return rng.choice((0.0, -0.0, 1.5, 1e300, float("inf"), float("nan")))
     if kind == 7:
-        return dice.randbytes(dice.randrange(40))
+        return rng.randbytes(rng.randrange(40))
     if kind == 8:
-        return dice.randbytes(dice.randrange(12)).decode("utf-8", "surrogateescape")
+        return rng.randbytes(rng.randrange(12)).decode("utf-8", "surrogateescape")
     if kind == 9:
-        return {random_key(dice): random_value(dice, depth + 1) for _ in range(dice.randrange(4))}
-    return [random_value(dice, depth + 1) for _ in range(dice.randrange(4))]
+        return {random_key(rng): random_value(rng, depth + 1) for _ in range(rng.randrange(4))}
+    return [random_value(rng, depth + 1) for _ in range(rng.randrange(4))]
 
 
-def random_payload(dice: Random) -> tuple[int, bytes]:
+def random_payload(rng: Random) -> tuple[int, bytes]:
     """Return the count and the bytes of random commands, on which both encoders must agree."""
     fast, slow = _entry.Batch(), entry_twin.Batch()
-    for _ in range(dice.randrange(4)):
-        words = [random_value(dice) for _ in range(dice.randrange(1, 5))]
-        offset = dice.choice(NUMBERS[:40])
+    for _ in range(rng.randrange(4)):
+        words = [random_value(rng) for _ in range(rng.randrange(1, 5))]
+        offset = rng.choice(NUMBERS[:40])
         if -(2**63) <= offset < 2**63:
             fast.add(words, offset)
             slow.add(words, offset)
@@ -158,60 +158,60 @@ def random_payload(dice: Random) -> tuple[int, bytes]:
     return count, data
 
 
-def random_record(dice: Random) -> bytes:
-    count, payload = random_payload(dice)
-    if dice.random() < 0.05:
+def random_record(rng: Random) -> bytes:
+    count, payload = random_payload(rng)
+    if rng.random() < 0.05:
         count += 1
-    kind = 2 if dice.random() < 0.8 else dice.randrange(1, 256)
-    numbers = (dice.getrandbits(dice.choice((8, 64))) for _ in range(6))
+    kind = 2 if rng.random() < 0.8 else rng.randrange(1, 256)
+    numbers = (rng.getrandbits(rng.choice((8, 64))) for _ in range(6))
     args = (kind, *numbers, count, payload)
     record = entry_twin.seal(*args)
     same("seal", args, repr(_entry.seal(*args)), repr(record))
     return record
 
 
-def damaged(dice: Random, data: bytes) -> bytes:
+def damaged(rng: Random, data: bytes) -> bytes:
     """Maybe damage `data`: cut it, extend it, change a bit, byte or lead, or repeat a part."""
     out = bytearray(data)
-    for _ in range(dice.choice((0, 1, 1, 1, 2, 5))):
-        at = dice.randrange(len(out) + 1)
-        what = dice.randrange(6)
+    for _ in range(rng.choice((0, 1, 1, 1, 2, 5))):
+        at = rng.randrange(len(out) + 1)
+        what = rng.randrange(6)
         if what == 0:
             del out[at:]
         elif what == 1:
-            out += dice.randbytes(dice.randrange(1, 9))
+            out += rng.randbytes(rng.randrange(1, 9))
         elif what == 2:
-            out[at:at] = out[at : at + dice.randrange(9)]
+            out[at:at] = out[at : at + rng.randrange(9)]
         elif what == 3:
-            out[at:at] = bytes([dice.choice(LEADS)])
+            out[at:at] = bytes([rng.choice(LEADS)])
         elif at < len(out):
-            out[at] = dice.choice(LEADS) if what == 4 else out[at] ^ 1 << dice.randrange(8)
+            out[at] = rng.choice(LEADS) if what == 4 else out[at] ^ 1 << rng.randrange(8)
     return bytes(out)
 
 
-def one_input(dice: Random, edge: Edge) -> None:
+def one_input(rng: Random, edge: Edge) -> None:
     """Make one input and check it."""
-    kind = dice.randrange(8)
+    kind = rng.randrange(8)
     if kind == 0:
-        judge_values(bytes(dice.choices(LEADS, k=dice.randrange(24))), edge)
+        judge_values(bytes(rng.choices(LEADS, k=rng.randrange(24))), edge)
     elif kind == 1:
-        judge_values(dice.randbytes(dice.randrange(24)), edge)
+        judge_values(rng.randbytes(rng.randrange(24)), edge)
     elif kind < 5:
-        value = random_value(dice)
+        value = random_value(rng)
         data = entry_twin.packb(value)
         same("packb", value, repr(_entry.packb(value)), repr(data))
-        judge_values(damaged(dice, data), edge)
+        judge_values(damaged(rng, data), edge)
     elif kind < 7:
-        judge_values(damaged(dice, random_payload(dice)[1]), edge)
+        judge_values(damaged(rng, random_payload(rng)[1]), edge)
     else:
-        record = random_record(dice)
-        if dice.random() < 0.5:
-            record += bytes(-len(record) % 8) + random_record(dice)
-        if dice.random() < 0.3:
-            record += bytes(dice.choice((3, 8, 64, 80)))
-        judge_records(damaged(dice, record), edge)
+        record = random_record(rng)
+        if rng.random() < 0.5:
+            record += bytes(-len(record) % 8) + random_record(rng)
+        if rng.random() < 0.3:
+            record += bytes(rng.choice((3, 8, 64, 80)))
+        judge_records(damaged(rng, record), edge)
 
 
 if __name__ == "__main__":
     edge = Edge()
-    sys.exit(run(__doc__, lambda dice: one_input(dice, edge), 100_000))
+    sys.exit(run(__doc__, lambda rng: one_input(rng, edge), 100_000))

@@ -17,13 +17,13 @@ ALPHABETS = (b"ab*", b"ab*?", b"ab*?[]^-\\", b"a\xff\x80*[-]\xc3\xa9", b"a\0\n.$
 LENGTHS = (0, 1, 2, 4, 8, 14)
 
 
-def difference(dice: Random) -> str:
+def difference(rng: Random) -> str:
     """Try one random pattern on some random words; "" when both agree."""
-    alphabet = dice.choice(ALPHABETS)
-    pattern = bytes(dice.choices(alphabet, k=dice.choice(LENGTHS)))
+    alphabet = rng.choice(ALPHABETS)
+    pattern = bytes(rng.choices(alphabet, k=rng.choice(LENGTHS)))
     glob = Glob(pattern, 1 << 20)
     for _ in range(4):
-        word = text(bytes(dice.choices(alphabet, k=dice.choice(LENGTHS))))
+        word = text(bytes(rng.choices(alphabet, k=rng.choice(LENGTHS))))
         wanted = glob_twin.fits(pattern, word)
         if glob.fits(word) != wanted:
             return f"{pattern!r} on {word!r}: {not wanted}"

@@ -33,74 +33,74 @@ def outcome(function: Callable[..., Any], *args: Any) -> Any:
         return type(error)
 
 
-def random_size(dice: Random) -> int:
-    return dice.choice((dice.randrange(40), dice.choice(EDGES), dice.randrange(3000)))
+def random_size(rng: Random) -> int:
+    return rng.choice((rng.randrange(40), rng.choice(EDGES), rng.randrange(3000)))
 
 
-def random_payload(dice: Random) -> bytes:
+def random_payload(rng: Random) -> bytes:
     """Alternate noise with runs of zeros, which are often nearly a sector and hold a few bytes."""
     parts = []
-    for _ in range(dice.choice((1, 1, 2, 5))):
-        zeros = bytearray(random_size(dice))
-        for _ in range(dice.choice((0, 0, 1, 2, 9))):
+    for _ in range(rng.choice((1, 1, 2, 5))):
+        zeros = bytearray(random_size(rng))
+        for _ in range(rng.choice((0, 0, 1, 2, 9))):
             if zeros:
-                zeros[dice.randrange(len(zeros))] = dice.randrange(1, 256)
-        parts += [zeros, dice.randbytes(random_size(dice))]
-    dice.shuffle(parts)
-    return b"".join(parts[: dice.randrange(1, len(parts) + 1)])
+                zeros[rng.randrange(len(zeros))] = rng.randrange(1, 256)
+        parts += [zeros, rng.randbytes(random_size(rng))]
+    rng.shuffle(parts)
+    return b"".join(parts[: rng.randrange(1, len(parts) + 1)])
 
 
-def many_blanks(dice: Random) -> bytes:
+def many_blanks(rng: Random) -> bytes:
     """More ranges of blank sectors than a STATE record lists."""
     return b"".join(
-        bytes(dice.randrange(900, 1400)) + dice.randbytes(dice.choice((1, 600, 1100)))
-        for _ in range(dice.randrange(30, 60))
+        bytes(rng.randrange(900, 1400)) + rng.randbytes(rng.choice((1, 600, 1100)))
+        for _ in range(rng.randrange(30, 60))
     )
 
 
-def random_records(dice: Random, first: int) -> list[bytes]:
+def random_records(rng: Random, first: int) -> list[bytes]:
     records = []
-    for number in range(dice.choice((0, 1, 1, 2, 3, 30))):
-        payload = many_blanks(dice) if dice.random() < 0.01 else random_payload(dice)
+    for number in range(rng.choice((0, 1, 1, 2, 3, 30))):
+        payload = many_blanks(rng) if rng.random() < 0.01 else random_payload(rng)
         index = min(first + number, 2**64 - 1)
-        term = dice.choice(NUMBERS)
+        term = rng.choice(NUMBERS)
         records.append(_entry.seal(2, index, term, 3, 4, 5, 6, 1, payload))
     return records
 
 
-def spoiled(dice: Random, records: list[bytes]) -> list[bytes]:
+def spoiled(rng: Random, records: list[bytes]) -> list[bytes]:
     """Maybe make one record too short, too long, missing or duplicated, or change its header."""
     bad = list(records)
-    if bad and dice.random() < 0.3:
-        at = dice.randrange(len(bad))
-        cut = dice.choice((0, 63, 64, len(bad[at]) - 1))
+    if bad and rng.random() < 0.3:
+        at = rng.randrange(len(bad))
+        cut = rng.choice((0, 63, 64, len(bad[at]) - 1))
         changed = bytearray(bad[at])
-        changed[dice.randrange(24)] ^= 1 << dice.randrange(8)
-        bad[at : at + 1] = dice.choice(
+        changed[rng.randrange(24)] ^= 1 << rng.randrange(8)
+        bad[at : at + 1] = rng.choice(
             ([bad[at][:cut]], [bad[at] + b"\0"], [bytes(changed)], [], [bad[at], bad[at]])
         )
     return bad
 
 
-def random_number(dice: Random) -> int:
-    return dice.choice(BAD_NUMBERS if dice.random() < 0.01 else NUMBERS)
+def random_number(rng: Random) -> int:
+    return rng.choice(BAD_NUMBERS if rng.random() < 0.01 else NUMBERS)
 
 
-def difference(dice: Random) -> str:
+def difference(rng: Random) -> str:
     """Compare one random group; "" when both agree."""
-    first = dice.choice(NUMBERS[:-1])
-    records = spoiled(dice, random_records(dice, first))
-    last = dice.choice((first - 1, first, first + 3, dice.choice(NUMBERS)))
-    commit = dice.choice((0, first - 2, first - 1, first, dice.choice(NUMBERS)))
+    first = rng.choice(NUMBERS[:-1])
+    records = spoiled(rng, random_records(rng, first))
+    last = rng.choice((first - 1, first, first + 3, rng.choice(NUMBERS)))
+    commit = rng.choice((0, first - 2, first - 1, first, rng.choice(NUMBERS)))
     args = (records, max(0, min(last, 2**64 - 2)), max(0, commit))
     got, wanted = (outcome(module.check_records, *args) for module in (_entry, group_twin))
     if got != wanted:
         return f"check_records{args} is {got}, not {wanted}"
-    offset = dice.choice((8 * dice.randrange(1000), dice.randrange(5000), random_number(dice)))
-    numbers = (random_number(dice), random_number(dice), offset)
-    more = (random_number(dice), random_number(dice), random_number(dice))
-    vote = dice.choice(VOTES)
-    group = (dice.choice((list, tuple))(records), *numbers, *more, vote, random_number(dice))
+    offset = rng.choice((8 * rng.randrange(1000), rng.randrange(5000), random_number(rng)))
+    numbers = (random_number(rng), random_number(rng), offset)
+    more = (random_number(rng), random_number(rng), random_number(rng))
+    vote = rng.choice(VOTES)
+    group = (rng.choice((list, tuple))(records), *numbers, *more, vote, random_number(rng))
     got, wanted = (outcome(module.seal_group, *group) for module in (_entry, group_twin))
     if got != wanted:
         return f"seal_group{group} is {got}, not {wanted}"

@@ -74,33 +74,33 @@ def outcome(
     return found, None
 
 
-def random_part(dice: Random) -> Any:
-    kind = dice.random()
+def random_part(rng: Random) -> Any:
+    kind = rng.random()
     if kind < 0.02:
-        return dice.choice(ODD)
+        return rng.choice(ODD)
     if kind < 0.1:
-        return dice.choice(("x", "é", b"\0")) * dice.choice(SIZES)
+        return rng.choice(("x", "é", b"\0")) * rng.choice(SIZES)
     if kind < 0.12:
-        return deep(dice)
-    return random_value(dice)
+        return deep(rng)
+    return random_value(rng)
 
 
-def deep(dice: Random) -> Any:
+def deep(rng: Random) -> Any:
     value: Any = 1
-    for _ in range(dice.randrange(29, 35)):
+    for _ in range(rng.randrange(29, 35)):
         value = [value]
     return value
 
 
-def random_item(dice: Random) -> tuple[Any, Any, Any, Any]:
-    key = random_part(dice) if dice.random() < 0.1 else f"key:{dice.randrange(1000)}"
-    code = random_part(dice) if dice.random() < 0.05 else dice.randrange(8)
-    value = random_part(dice) if dice.random() < 0.5 else "v" * dice.randrange(80)
-    deadline = random_part(dice) if dice.random() < 0.05 else dice.choice((None, 1 << 40))
+def random_item(rng: Random) -> tuple[Any, Any, Any, Any]:
+    key = random_part(rng) if rng.random() < 0.1 else f"key:{rng.randrange(1000)}"
+    code = random_part(rng) if rng.random() < 0.05 else rng.randrange(8)
+    value = random_part(rng) if rng.random() < 0.5 else "v" * rng.randrange(80)
+    deadline = random_part(rng) if rng.random() < 0.05 else rng.choice((None, 1 << 40))
     return key, code, value, deadline
 
 
-def random_keyed(dice: Random, items: list[Any]) -> Keyed:
+def random_keyed(rng: Random, items: list[Any]) -> Keyed:
     """Put the same items into dicts, mostly with string keys and values."""
     data: dict[Any, Any] = {}
     deadlines: dict[Any, Any] = {}
@@ -109,22 +109,22 @@ def random_keyed(dice: Random, items: list[Any]) -> Keyed:
             hash(key)
         except TypeError:
             continue
-        if dice.random() < 0.95:
-            data[key] = b"cannot" if dice.random() < 0.01 else value
-        if dice.random() < 0.2:
-            deadlines[key] = deadline if dice.random() < 0.2 else dice.choice(NUMBERS)
+        if rng.random() < 0.95:
+            data[key] = b"cannot" if rng.random() < 0.01 else value
+        if rng.random() < 0.2:
+            deadlines[key] = deadline if rng.random() < 0.2 else rng.choice(NUMBERS)
     return Keyed(data, deadlines)
 
 
-def difference(dice: Random) -> str:
+def difference(rng: Random) -> str:
     """Compare the chunks of one random list; "" when both agree."""
-    items: Any = [random_item(dice) for _ in range(dice.choice((0, 1, 2, 5, 20)))]
-    if dice.random() < 0.5:
-        items = random_keyed(dice, items)
-    bytes_max = dice.choice((0, 5, dice.randrange(100), dice.randrange(2000), 1 << 20))
+    items: Any = [random_item(rng) for _ in range(rng.choice((0, 1, 2, 5, 20)))]
+    if rng.random() < 0.5:
+        items = random_keyed(rng, items)
+    bytes_max = rng.choice((0, 5, rng.randrange(100), rng.randrange(2000), 1 << 20))
     bounds = [bytes_max]
-    if dice.random() < 0.5:
-        bounds.append(dice.choice((dice.randrange(400), dice.randrange(5000))))
+    if rng.random() < 0.5:
+        bounds.append(rng.choice((rng.randrange(400), rng.randrange(5000))))
     got, wanted = (outcome(make, items, *bounds) for make in (taken, items_twin.chunks))
     return "" if alike(got, wanted) else f"Chunks({items}, {bounds}) are {got}, not {wanted}"
 

@@ -16,17 +16,17 @@ from tests.twins import quorum_twin
 TWIN_VOTERS_MAX = 7  # the twin tries every way in which silent voters could answer
 
 
-def difference(dice: Random) -> str:
+def difference(rng: Random) -> str:
     """Compare one random election and one random set of match indexes; "" when they agree."""
-    voters = dice.randint(1, MEMBERS_MAX)
-    top = dice.choice((3, 100, 2**32, 2**63 - 1))
-    matches = [dice.randint(0, top) for _ in range(voters)]
+    voters = rng.randint(1, MEMBERS_MAX)
+    top = rng.choice((3, 100, 2**32, 2**63 - 1))
+    matches = [rng.randint(0, top) for _ in range(voters)]
     got, wanted = _quorum.commit_index(matches), quorum_twin.commit_index(matches)
     if got != wanted:
         return f"commit_index({matches}) is {got}, not {wanted}"
-    voters = dice.randint(1, TWIN_VOTERS_MAX)
-    granted = dice.randint(0, voters)
-    rejected = dice.randint(0, voters - granted)
+    voters = rng.randint(1, TWIN_VOTERS_MAX)
+    granted = rng.randint(0, voters)
+    rejected = rng.randint(0, voters - granted)
     vote, judged = (
         module.vote_result(granted, rejected, voters) for module in (_quorum, quorum_twin)
     )

@@ -24,64 +24,64 @@ BURSTS = (1, 1, 2, 30, 300, 700)
 Call = tuple[Any, ...]
 
 
-def random_score(dice: Random, few: bool) -> float:
-    if few or dice.random() < 0.1:
-        return dice.choice(SCORES)
-    return dice.choice((dice.randrange(-3, 50), dice.uniform(-9, 9), dice.randrange(10**6))) * 1.0
+def random_score(rng: Random, few: bool) -> float:
+    if few or rng.random() < 0.1:
+        return rng.choice(SCORES)
+    return rng.choice((rng.randrange(-3, 50), rng.uniform(-9, 9), rng.randrange(10**6))) * 1.0
 
 
-def random_member(dice: Random) -> str:
-    return f"{dice.choice(('', 'm', 'é'))}{dice.randrange(3000)}{dice.choice(TAILS)}"
+def random_member(rng: Random) -> str:
+    return f"{rng.choice(('', 'm', 'é'))}{rng.randrange(3000)}{rng.choice(TAILS)}"
 
 
-def random_place(dice: Random, size: int) -> int:
-    return dice.choice((0, -1, size - 1, size, -size, -size - 1, dice.randint(-size, size)))
+def random_place(rng: Random, size: int) -> int:
+    return rng.choice((0, -1, size - 1, size, -size, -size - 1, rng.randint(-size, size)))
 
 
-def burst(dice: Random, pairs: list[tuple[str, float]], few: bool) -> list[Call]:
+def burst(rng: Random, pairs: list[tuple[str, float]], few: bool) -> list[Call]:
     """Calls of one kind in a row; `pairs` is what the list holds."""
-    size, count = len(pairs), dice.choice(BURSTS)
-    kind = dice.choice(("add", "up", "down", "remove", "move", "low", "high", "pop", "delete"))
+    size, count = len(pairs), rng.choice(BURSTS)
+    kind = rng.choice(("add", "up", "down", "remove", "move", "low", "high", "pop", "delete"))
     if kind == "add":
-        return [("add", random_member(dice), random_score(dice, few)) for _ in range(count)]
+        return [("add", random_member(rng), random_score(rng, few)) for _ in range(count)]
     if kind in ("up", "down"):
         sign = 1 if kind == "up" else -1
-        return [("add", random_member(dice), sign * 1e7 + sign * step) for step in range(count)]
+        return [("add", random_member(rng), sign * 1e7 + sign * step) for step in range(count)]
     if kind == "remove":
-        start = dice.randint(0, max(0, size - count))
-        gone = dice.choice((dice.sample(pairs, min(size, count)), pairs[start : start + count]))
+        start = rng.randint(0, max(0, size - count))
+        gone = rng.choice((rng.sample(pairs, min(size, count)), pairs[start : start + count]))
         return [("remove", *pair) for pair in gone]
     if kind == "move":
-        moved = dice.sample(pairs, min(size, count))
-        return [("move", *pair, random_score(dice, few)) for pair in moved]
+        moved = rng.sample(pairs, min(size, count))
+        return [("move", *pair, random_score(rng, few)) for pair in moved]
     if kind == "pop":
-        return [("pop_at", random_place(dice, size)) for _ in range(min(count, 9))]
+        return [("pop_at", random_place(rng, size)) for _ in range(min(count, 9))]
     if kind == "delete":
-        edges = (dice.randrange(70), 192, size, random_place(dice, size))
-        ends = [sorted(dice.choices(edges, k=2)) for _ in range(dice.randrange(1, 6))]
-        return [("delete", dice.choice((start, dice.randrange(70))), stop) for start, stop in ends]
+        edges = (rng.randrange(70), 192, size, random_place(rng, size))
+        ends = [sorted(rng.choices(edges, k=2)) for _ in range(rng.randrange(1, 6))]
+        return [("delete", rng.choice((start, rng.randrange(70))), stop) for start, stop in ends]
     return [("pop_at", 0 if kind == "low" else -1)] * count
 
 
-def questions(dice: Random, pairs: list[tuple[str, float]], few: bool) -> list[Call]:
+def questions(rng: Random, pairs: list[tuple[str, float]], few: bool) -> list[Call]:
     """Return calls that change nothing."""
-    size, above = len(pairs), dice.random() < 0.5
-    member, score = dice.choice(pairs) if pairs else ("none", 0.0)
-    start, stop = random_place(dice, size), random_place(dice, size)
+    size, above = len(pairs), rng.random() < 0.5
+    member, score = rng.choice(pairs) if pairs else ("none", 0.0)
+    start, stop = random_place(rng, size), random_place(rng, size)
     asked: list[Call] = [
         ("place", member, score),
-        ("place", random_member(dice), score),
-        ("place_of_score", dice.choice((score, random_score(dice, few))), above),
+        ("place", random_member(rng), score),
+        ("place_of_score", rng.choice((score, random_score(rng, few))), above),
         ("pairs", start, stop, above),
         ("members", start, stop, above),
         ("flat", start, stop, above),
         ("__getitem__", start),
         ("__len__",),
-        ("remove", random_member(dice), score),
+        ("remove", random_member(rng), score),
         ("move", member + "?", score, 1.0),
     ]
     if len({own for _, own in pairs}) < 2:
-        key = dice.choice((member, random_member(dice)))
+        key = rng.choice((member, random_member(rng)))
         text = key.encode("utf-8", "surrogateescape").decode("latin-1")
         asked.append(("place_of_key", text, above))
     return asked
@@ -103,23 +103,23 @@ def compare(ours: Ranks, twin: ranks_twin.Ranks, calls: list[Call]) -> str:
     return ""
 
 
-def difference(dice: Random) -> str:
+def difference(rng: Random) -> str:
     """Compare one random history of a list; "" when both agree."""
-    few = dice.random() < 0.4
-    alike = few and dice.random() < 0.3
-    items = [(random_member(dice), random_score(dice, few)) for _ in range(dice.choice(SIZES))]
+    few = rng.random() < 0.4
+    alike = few and rng.random() < 0.3
+    items = [(random_member(rng), random_score(rng, few)) for _ in range(rng.choice(SIZES))]
     if alike:
         items = [(member, 7.0) for member, _ in items]
     ours, twin = Ranks(items), ranks_twin.Ranks(items)
-    for _ in range(dice.randrange(1, 12)):
-        calls = burst(dice, twin.pairs(0, len(twin)), few)
+    for _ in range(rng.randrange(1, 12)):
+        calls = burst(rng, twin.pairs(0, len(twin)), few)
         if alike:
             calls = [call if call[0] != "add" else (*call[:2], 7.0) for call in calls]
         found = compare(ours, twin, calls)
-        found = found or compare(ours, twin, questions(dice, twin.pairs(0, len(twin)), few))
+        found = found or compare(ours, twin, questions(rng, twin.pairs(0, len(twin)), few))
         if found:
             return found
-        if dice.random() < 0.2:
+        if rng.random() < 0.2:
             ours = ours.copy()
         if repr(list(ours)) != repr(list(twin)):
             return f"after {calls[-1:]} the lists differ"

@@ -12,7 +12,7 @@ from random import Random
 
 from pyraft_fast import _rdb
 from pyraft_fast.errors import BadPayload
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.rdb.values import read_value
 from pyraft_fast.rdb.writing import FORMS, write_value
 from tests.fuzz.command import run
@@ -22,14 +22,14 @@ FORMS_READ = (*range(6), 7, *range(9, 33))
 ODD = (0, 1, 0x20, 0x40, 0x80, 0x81, 0xC0, 0xC3, 0xE0, 0xF0, 0xF4, 0xFE, 0xFF)
 
 
-def bytes_of(dice: Random, length: int) -> bytes:
+def bytes_of(rng: Random, length: int) -> bytes:
     """Return random bytes that are small numbers or lead bytes."""
-    return bytes(dice.choice((dice.randrange(9), dice.choice(ODD))) for _ in range(length))
+    return bytes(rng.choice((rng.randrange(9), rng.choice(ODD))) for _ in range(length))
 
 
-def difference(dice: Random) -> str:
+def difference(rng: Random) -> str:
     """Try one input of each kind; "" when all pass."""
-    data = bytes_of(dice, dice.choice((0, 1, 5, 8, 20, 60)))
+    data = bytes_of(rng, rng.choice((0, 1, 5, 8, 20, 60)))
     if _rdb.crc64(data, 7) != rdb_twin.crc64(data, 7):
         return f"crc64 of {data!r}"
     wanted: bytes | None = None
@@ -42,38 +42,38 @@ def difference(dice: Random) -> str:
             found = None
         if found != (wanted if wanted is not None and size == len(wanted) else None):
             return f"unpack {data!r} to {size}: {found!r}, not {wanted!r}"
-    return encoded(dice) or damaged(dice, data)
+    return encoded(rng) or damaged(rng, data)
 
 
-def encoded(dice: Random) -> str:
+def encoded(rng: Random) -> str:
     """Scripts can store what DUMP returns, so its bytes must never differ from the twin's."""
 
     def word() -> str:
-        size = dice.choice((0, 1, 63, 64, 125, 126, 4095, 4096, 16377, 16378, 16384))
-        return dice.choice("aa\u00fc\udcff") * size if dice.random() < 0.2 else "f"
+        size = rng.choice((0, 1, 63, 64, 125, 126, 4095, 4096, 16377, 16378, 16384))
+        return rng.choice("aa\u00fc\udcff") * size if rng.random() < 0.2 else "f"
 
     halves = (0, 1, 127, 128, 2**63, 2**64 - 1)
-    ids = [dice.choice(halves) << 64 | dice.choice(halves) for _ in range(dice.randint(1, 3))]
-    block = [(one, *(word() for _ in range(dice.choice((2, 4))))) for one in ids]
+    ids = [rng.choice(halves) << 64 | rng.choice(halves) for _ in range(rng.randint(1, 3))]
+    block = [(one, *(word() for _ in range(rng.choice((2, 4))))) for one in ids]
     if _rdb.encode_stream_node(block) != rdb_twin.encode_stream_node(block):
         return f"stream node {block!r:.500}"
-    elements = [word(), dice.random(), word()]
+    elements = [word(), rng.random(), word()]
     if _rdb.encode_elements(elements) != rdb_twin.encode_elements(elements):
         return f"elements {elements!r:.500}"
     return ""
 
 
-def damaged(dice: Random, data: bytes) -> str:
+def damaged(rng: Random, data: bytes) -> str:
     """Check that an invalid value raises only BadPayload, and a valid one can be written back."""
-    form = dice.choice(FORMS_READ)
-    reader = Reader(data)
+    form = rng.choice(FORMS_READ)
+    reader = RdbReader(data)
     try:
         value = read_value(reader, form)
     except BadPayload:
         return ""
     if reader.trouble:
         return ""
-    again = Reader(write_value(value))
+    again = RdbReader(write_value(value))
     if again.byte() != FORMS[value[0]] or read_value(again, FORMS[value[0]]) != value:
         return f"form {form} of {data!r}: {value!r}"
     return ""

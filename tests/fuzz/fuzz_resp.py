@@ -70,22 +70,22 @@ def drain(parser: Any, out: list[Any], count_max: int = 1 << 40) -> bool:
 def read_into(parser: Any, data: bytes) -> None:
     """Feed bytes the way an event loop does."""
     while data:
-        room = parser.get_buffer(-1)
-        part, data = data[: len(room)], data[len(room) :]
-        room[: len(part)] = part
+        buffer = parser.get_buffer(-1)
+        part, data = data[: len(buffer)], data[len(buffer) :]
+        buffer[: len(part)] = part
         parser.buffer_updated(len(part))
 
 
-def play(parser: Any, pieces: list[bytes], dice: Random) -> list[Any]:
+def play(parser: Any, pieces: list[bytes], rng: Random) -> list[Any]:
     """Feed pieces by either method, taking now and then. Return all messages, then the error."""
     out: list[Any] = []
-    by_buffer = dice.random() < 0.5 and hasattr(parser, "get_buffer")
+    by_buffer = rng.random() < 0.5 and hasattr(parser, "get_buffer")
     for piece in pieces:
         if by_buffer:
             read_into(parser, piece)
         else:
             parser.feed(piece)
-        how = dice.randrange(4)
+        how = rng.randrange(4)
         if how and not drain(parser, out, 1 if how == 1 else 1 << 40):
             return out
     # Twice, since an error comes after the messages before it.
@@ -94,14 +94,14 @@ def play(parser: Any, pieces: list[bytes], dice: Random) -> list[Any]:
     return out
 
 
-def cut(dice: Random, data: bytes) -> list[bytes]:
+def cut(rng: Random, data: bytes) -> list[bytes]:
     """The same bytes in pieces."""
-    how = dice.randrange(4)
+    how = rng.randrange(4)
     if how == 0:
         return [data]
     if how == 1:
         return [data[i : i + 1] for i in range(len(data))]
-    places = sorted(dice.randrange(len(data) + 1) for _ in range(dice.randrange(1, 5)))
+    places = sorted(rng.randrange(len(data) + 1) for _ in range(rng.randrange(1, 5)))
     return [data[a:b] for a, b in zip([0, *places], [*places, len(data)], strict=True)]
 
 
@@ -116,52 +116,52 @@ def shown(value: Any) -> str:
     return f"{type(value).__name__} {value!r}"
 
 
-def judge(make: Any, make_twin: Any, data: bytes, dice: Random, options: dict[str, Any]) -> None:
+def judge(make: Any, make_twin: Any, data: bytes, rng: Random, options: dict[str, Any]) -> None:
     twin = make_twin(**options)
     twin.feed(data)
     want = play(twin, [], Random(0))
-    for pieces in ([data], cut(dice, data), cut(dice, data)):
-        got = play(make(**options), pieces, dice)
+    for pieces in ([data], cut(rng, data), cut(rng, data)):
+        got = play(make(**options), pieces, rng)
         if shown(got) != shown(want):
             raise Difference(f"{got!r:.1000} where the twin has {want!r:.1000}\ninput: {pieces!r}")
 
 
-def random_stream(dice: Random) -> bytes:
+def random_stream(rng: Random) -> bytes:
     """Pieces of the protocol in no order, or noise."""
-    if dice.random() < 0.05:
-        return dice.randbytes(dice.randrange(60))
-    return b"".join(dice.choices(PIECES, k=dice.randrange(1, 12)))
+    if rng.random() < 0.05:
+        return rng.randbytes(rng.randrange(60))
+    return b"".join(rng.choices(PIECES, k=rng.randrange(1, 12)))
 
 
-def random_request(dice: Random) -> bytes:
+def random_request(rng: Random) -> bytes:
     """Return commands, most of them valid."""
     out = b""
-    for _ in range(dice.randrange(1, 5)):
+    for _ in range(rng.randrange(1, 5)):
         words = [
-            dice.choice((b"", b"GET", b"k", b"\xc3\xa9", b"'a b'", b'"\\x00"', dice.randbytes(9)))
-            for _ in range(dice.randrange(5))
+            rng.choice((b"", b"GET", b"k", b"\xc3\xa9", b"'a b'", b'"\\x00"', rng.randbytes(9)))
+            for _ in range(rng.randrange(5))
         ]
-        if dice.random() < 0.3:
-            out += b" ".join(words) + dice.choice((b"\n", b"\r\n"))
+        if rng.random() < 0.3:
+            out += b" ".join(words) + rng.choice((b"\n", b"\r\n"))
         else:
             out += _resp.encode_command(words)
     return out
 
 
-def damaged(dice: Random, data: bytes) -> bytes:
+def damaged(rng: Random, data: bytes) -> bytes:
     """The same bytes, or a part of them lost, doubled or changed."""
     out = bytearray(data)
-    for _ in range(dice.choice((0, 0, 1, 1, 2))):
-        at = dice.randrange(len(out) + 1)
-        what = dice.randrange(4)
+    for _ in range(rng.choice((0, 0, 1, 1, 2))):
+        at = rng.randrange(len(out) + 1)
+        what = rng.randrange(4)
         if what == 0:
-            del out[at : at + dice.randrange(4)]
+            del out[at : at + rng.randrange(4)]
         elif what == 1:
-            out[at:at] = dice.choice(PIECES)
+            out[at:at] = rng.choice(PIECES)
         elif what == 2:
-            out[at:at] = out[at : at + dice.randrange(9)]
+            out[at:at] = out[at : at + rng.randrange(9)]
         elif at < len(out):
-            out[at] ^= 1 << dice.randrange(8)
+            out[at] ^= 1 << rng.randrange(8)
     return bytes(out)
 
 
@@ -175,47 +175,47 @@ class Jsonable:
         self._hidden = 1
 
 
-def random_scalar(dice: Random) -> Any:
-    kind = dice.randrange(9)
+def random_scalar(rng: Random) -> Any:
+    kind = rng.randrange(9)
     if kind < 3:
-        return dice.choice(TEXTS)
+        return rng.choice(TEXTS)
     if kind == 3:
-        return dice.choice(INTS) + dice.choice((-1, 0, 1))
+        return rng.choice(INTS) + rng.choice((-1, 0, 1))
     if kind == 4:
-        return dice.choice(FLOATS)
+        return rng.choice(FLOATS)
     if kind == 5:
-        return dice.choice((None, True, False, NIL_ARRAY))
+        return rng.choice((None, True, False, NIL_ARRAY))
     if kind == 6:
-        return dice.randbytes(dice.randrange(30))
+        return rng.randbytes(rng.randrange(30))
     if kind == 7:
-        return dice.choice((Status, Verbatim))(dice.choice(TEXTS))
-    return (dice.random() - 0.5) * 10.0 ** dice.randrange(-20, 20)
+        return rng.choice((Status, Verbatim))(rng.choice(TEXTS))
+    return (rng.random() - 0.5) * 10.0 ** rng.randrange(-20, 20)
 
 
-def random_value(dice: Random, depth: int = 0) -> Any:
+def random_value(rng: Random, depth: int = 0) -> Any:
     """Anything a handler might return."""
-    kind = dice.randrange(24)
+    kind = rng.randrange(24)
     if kind < 14 or depth > 3:
-        return random_scalar(dice)
-    items = [random_value(dice, depth + 1) for _ in range(dice.randrange(5))]
+        return random_scalar(rng)
+    items = [random_value(rng, depth + 1) for _ in range(rng.randrange(5))]
     if kind < 17:
-        return dice.choice((list, tuple, deque, Push))(items)
+        return rng.choice((list, tuple, deque, Push))(items)
     if kind < 19:
-        return dice.choice((dict, Map))((random_scalar(dice), item) for item in items)
+        return rng.choice((dict, Map))((random_scalar(rng), item) for item in items)
     if kind == 19:
-        return {random_scalar(dice)}
+        return {random_scalar(rng)}
     if kind == 20:
-        return dice.choice((ValueError, WrongType, ReplyError))(dice.choice(TEXTS[:8]))
+        return rng.choice((ValueError, WrongType, ReplyError))(rng.choice(TEXTS[:8]))
     if kind == 21:
-        return Jsonable(dice.choice((1, "x", [1.5], object())))
+        return Jsonable(rng.choice((1, "x", [1.5], object())))
     if kind == 22:
-        return dice.choice((object(), range(3), bytearray(b"x"), memoryview(b"y"), frozenset("a")))
-    for _ in range(dice.choice((1, 2, 31, 32, 33))):
+        return rng.choice((object(), range(3), bytearray(b"x"), memoryview(b"y"), frozenset("a")))
+    for _ in range(rng.choice((1, 2, 31, 32, 33))):
         items = [items]
     return items
 
 
-def judge_value(value: Any, dice: Random) -> bytes:
+def judge_value(value: Any, rng: Random) -> bytes:
     """Compare both encoders in both protocol versions, and return one encoding at random."""
     encoded = b""
     for proto in (2, 3):
@@ -240,29 +240,29 @@ def judge_value(value: Any, dice: Random) -> bytes:
         else:
             if reader.has_data():
                 raise Difference(f"hiredis reads more than one reply: {want!r:.1000}")
-        if not encoded or dice.random() < 0.5:
+        if not encoded or rng.random() < 0.5:
             encoded = want
     return encoded
 
 
-def one_input(dice: Random) -> None:
+def one_input(rng: Random) -> None:
     """Make one input and check it."""
-    kind = dice.randrange(8)
-    requests = REQUEST_LIMITS if dice.random() < 0.7 else {}
-    replies: dict[str, Any] = dict(REPLY_LIMITS) if dice.random() < 0.5 else {}
-    replies |= {"text": dice.random() < 0.5, "inline": dice.random() < 0.3}
+    kind = rng.randrange(8)
+    requests = REQUEST_LIMITS if rng.random() < 0.7 else {}
+    replies: dict[str, Any] = dict(REPLY_LIMITS) if rng.random() < 0.5 else {}
+    replies |= {"text": rng.random() < 0.5, "inline": rng.random() < 0.3}
     if kind < 2:
-        data = random_stream(dice)
-        judge(_resp.Parser, resp_twin.Parser, data, dice, requests)
-        judge(_resp.ReplyParser, resp_twin.ReplyParser, data, dice, replies)
+        data = random_stream(rng)
+        judge(_resp.Parser, resp_twin.Parser, data, rng, requests)
+        judge(_resp.ReplyParser, resp_twin.ReplyParser, data, rng, replies)
     elif kind < 5:
-        data = damaged(dice, random_request(dice))
-        judge(_resp.Parser, resp_twin.Parser, data, dice, requests)
+        data = damaged(rng, random_request(rng))
+        judge(_resp.Parser, resp_twin.Parser, data, rng, requests)
     elif kind < 6:
-        data = damaged(dice, judge_value(random_value(dice), dice))
-        judge(_resp.ReplyParser, resp_twin.ReplyParser, data, dice, replies)
+        data = damaged(rng, judge_value(random_value(rng), rng))
+        judge(_resp.ReplyParser, resp_twin.ReplyParser, data, rng, replies)
     else:
-        judge_value(random_value(dice), dice)
+        judge_value(random_value(rng), rng)
 
 
 def main() -> int:

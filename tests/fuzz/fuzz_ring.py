@@ -25,19 +25,29 @@ PAIRS = ((Ring, Ring), (TwinRing, TwinRing), (Ring, TwinRing), (TwinRing, Ring))
 SIZES = (4096, 8192, 65536)
 
 
-def random_calls(dice: Random, size: int, count: int) -> list[Call]:
+def random_calls(rng: Random, size: int, count: int) -> list[Call]:
     """Return random calls of all sizes. Some rounds mostly write, and some mostly read."""
-    mostly = dice.choice(((6, 2, 2, 1, 1), (3, 4, 4, 2, 1), (5, 1, 1, 1, 1)))
+    mostly = rng.choice(((6, 2, 2, 1, 1), (3, 4, 4, 2, 1), (5, 1, 1, 1, 1)))
     calls: list[Call] = []
-    names = ("publish", "take", "release", "sleep", "wake", "post", "posted", "hear", "heard")
-    for name in dice.choices(names, (*mostly, 1, 1, 1, 1), k=count):
-        kind = dice.random()
+    names = (
+        "publish",
+        "take",
+        "release",
+        "sleep",
+        "wake",
+        "post",
+        "posted",
+        "add_received",
+        "received",
+    )
+    for name in rng.choices(names, (*mostly, 1, 1, 1, 1), k=count):
+        kind = rng.random()
         if kind < 0.6:
-            argument = dice.randint(1, 200)
+            argument = rng.randint(1, 200)
         elif kind < 0.8:
-            argument = max(1, size // 4 - 8 + dice.randint(-9, 9))
+            argument = max(1, size // 4 - 8 + rng.randint(-9, 9))
         else:
-            argument = dice.randint(1, size * 3)
+            argument = rng.randint(1, size * 3)
         calls.append((name, argument))
     return calls
 
@@ -95,11 +105,11 @@ class Player:
     def posted(self, _: int) -> object:
         return self.reader.posted()
 
-    def hear(self, count: int) -> object:
-        return self.writer.hear(count)
+    def add_received(self, count: int) -> object:
+        return self.writer.add_received(count)
 
-    def heard(self, _: int) -> object:
-        return self.reader.heard()
+    def received(self, _: int) -> object:
+        return self.reader.received()
 
     def finish(self) -> None:
         """Drain everything that is still waiting."""
@@ -136,15 +146,15 @@ def compare(calls: list[Call], size: int) -> str:
     return ""
 
 
-def go_mad(dice: Random, calls: list[Call], size: int) -> str:
+def go_mad(rng: Random, calls: list[Call], size: int) -> str:
     """Play while overwriting the shared memory. Return "" if that caused only refusals."""
     with RingPair(size) as (writer, reader):
         player = Player(writer, reader)
         control = (0, 8, 16, 128, 256, 384, 512, 640, 648, 768)
         for at in range(0, len(calls), 5):
             player.play(calls[at : at + 5])
-            place = dice.choice((*control, CONTROL_BYTES + dice.randrange(size // 8) * 8))
-            value = dice.choice((dice.randbytes(8), dice.randbytes(1) + bytes(7), bytes(8)))
+            place = rng.choice((*control, CONTROL_BYTES + rng.randrange(size // 8) * 8))
+            value = rng.choice((rng.randbytes(8), rng.randbytes(1) + bytes(7), bytes(8)))
             os.pwrite(reader.fd, value, place)
         if any(len(record) > size * 64 for record in player.taken):
             return "a record longer than anything that was published"
@@ -168,10 +178,10 @@ class RingPair:
 
 def fuzz_round(seed: int) -> str:
     """Run one round from one seed; "" when it passes."""
-    dice = Random(seed)
-    size = dice.choice(SIZES)
-    calls = random_calls(dice, size, dice.randint(1, 150))
-    return compare(calls, size) or go_mad(dice, calls, size)
+    rng = Random(seed)
+    size = rng.choice(SIZES)
+    calls = random_calls(rng, size, rng.randint(1, 150))
+    return compare(calls, size) or go_mad(rng, calls, size)
 
 
 def main() -> int:

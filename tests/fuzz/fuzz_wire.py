@@ -38,31 +38,31 @@ def same(what: str, ours: object, theirs: object, data: bytes) -> None:
         raise Difference(f"{what} of {data.hex()}: ours {ours!r}, twin {theirs!r}")
 
 
-def number(dice: Random) -> int:
-    return dice.choice(EDGES) if dice.random() < 0.5 else dice.randrange(1000)
+def number(rng: Random) -> int:
+    return rng.choice(EDGES) if rng.random() < 0.5 else rng.randrange(1000)
 
 
-def random_entries(dice: Random, index: int, term: int) -> list[Entry]:
+def random_entries(rng: Random, index: int, term: int) -> list[Entry]:
     """Return entries after `index`, sometimes out of order or with too high a term."""
     entries = []
-    for place in range(index + 1, index + 1 + dice.choice((0, 0, 1, 1, 2, 5))):
-        at = place if dice.random() < 0.97 else number(dice)
-        of = term if dice.random() < 0.9 else dice.randrange(term + 2)
-        entries.append(Entry.make(2, at % 2**64, of % 2**64, 5, dice.randbytes(dice.randrange(40))))
+    for place in range(index + 1, index + 1 + rng.choice((0, 0, 1, 1, 2, 5))):
+        at = place if rng.random() < 0.97 else number(rng)
+        of = term if rng.random() < 0.9 else rng.randrange(term + 2)
+        entries.append(Entry.make(2, at % 2**64, of % 2**64, 5, rng.randbytes(rng.randrange(40))))
     return entries
 
 
-def random_message(dice: Random) -> Message:
-    kind = dice.choice(tuple(MessageKind)) if dice.random() < 0.6 else MessageKind.APPEND
-    term, index = number(dice), number(dice)
-    log_term = min(term, number(dice)) if dice.random() < 0.8 else number(dice)
-    entries = random_entries(dice, index, term)
-    if kind != MessageKind.APPEND and dice.random() < 0.9:
+def random_message(rng: Random) -> Message:
+    kind = rng.choice(tuple(MessageKind)) if rng.random() < 0.6 else MessageKind.APPEND
+    term, index = number(rng), number(rng)
+    log_term = min(term, number(rng)) if rng.random() < 0.8 else number(rng)
+    entries = random_entries(rng, index, term)
+    if kind != MessageKind.APPEND and rng.random() < 0.9:
         entries = []
-    rest = [number(dice) for _ in range(4)]
+    rest = [number(rng) for _ in range(4)]
     return Message(
-        kind, "1", "2", term, index, log_term, rest[0], dice.random() < 0.5, rest[1], rest[2],
-        rest[3], entries, 7, number(dice),
+        kind, "1", "2", term, index, log_term, rest[0], rng.random() < 0.5, rest[1], rest[2],
+        rest[3], entries, 7, number(rng),
     )  # fmt: skip
 
 
@@ -74,32 +74,32 @@ def numbers_of(message: Message) -> list[int]:
     ]  # fmt: skip
 
 
-def random_frame(dice: Random) -> bytes:
+def random_frame(rng: Random) -> bytes:
     """Return a random frame, and check that both implementations encode it the same way."""
-    if dice.random() < 0.2:
-        kind, header = dice.choice(OTHERS), dice.choice(HEADERS)
-        body = dice.randbytes(dice.randrange(30))
+    if rng.random() < 0.2:
+        kind, header = rng.choice(OTHERS), rng.choice(HEADERS)
+        body = rng.randbytes(rng.randrange(30))
         data = encode_frame(kind, header, len(body))
         same("start", data, wire_twin.frame_start(kind, header, len(body)), data)
         return data + body
-    message = random_message(dice)
+    message = random_message(rng)
     data = b"".join(encode_message(message))
     records = [entry.record for entry in message.entries]
     same("frame", data, wire_twin.encode(numbers_of(message), records), data)
     return data
 
 
-def damaged(dice: Random, data: bytes) -> bytes:
+def damaged(rng: Random, data: bytes) -> bytes:
     """Return `data` with up to two faults. Sometimes the checksum is repaired afterwards."""
     raw = bytearray(data)
-    for _ in range(dice.choice((0, 0, 1, 1, 2))):
+    for _ in range(rng.choice((0, 0, 1, 1, 2))):
         if raw:
-            raw[dice.randrange(len(raw))] = dice.randrange(256)
-    if dice.random() < 0.4 and len(raw) >= 12:
+            raw[rng.randrange(len(raw))] = rng.randrange(256)
+    if rng.random() < 0.4 and len(raw) >= 12:
         head_bytes = int.from_bytes(raw[6:8], "little")
         crc = _entry.crc32c(bytes(raw[12 : 12 + head_bytes]), (raw[4] << 16) | head_bytes)
         raw[8:12] = crc.to_bytes(4, "little")
-    return bytes(raw) if dice.random() < 0.9 else bytes(raw[: dice.randrange(len(raw) + 1)])
+    return bytes(raw) if rng.random() < 0.9 else bytes(raw[: rng.randrange(len(raw) + 1)])
 
 
 def shown(frame: Frame) -> object:
@@ -119,13 +119,13 @@ def shown(frame: Frame) -> object:
     return wire_twin.Message(*numbers, entries)
 
 
-def read(dice: Random, data: bytes) -> tuple[list[object], bool]:
+def read(rng: Random, data: bytes) -> tuple[list[object], bool]:
     """Feed `data` to our reader in pieces. Return its frames, and whether it hit a bad one."""
     reader = FrameReader(FRAME_BYTES_MAX)
     found: list[object] = []
     at = 0
     while at < len(data):
-        size = dice.choice((1, 3, 12, 50, 1000))
+        size = rng.choice((1, 3, 12, 50, 1000))
         reader.feed(data[at : at + size])
         at += size
         try:
@@ -151,10 +151,10 @@ def twin_read(data: bytes) -> tuple[list[object], bool]:
     return found, is_bad
 
 
-def one_input(dice: Random) -> None:
+def one_input(rng: Random) -> None:
     """Make one stream and check it."""
-    data = b"".join(damaged(dice, random_frame(dice)) for _ in range(dice.randrange(1, 4)))
-    same("stream", repr(read(dice, data)), repr(twin_read(data)), data)
+    data = b"".join(damaged(rng, random_frame(rng)) for _ in range(rng.randrange(1, 4)))
+    same("stream", repr(read(rng, data)), repr(twin_read(data)), data)
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from random import Random
 
 from pyraft_fast.zookeeper import wire
 from pyraft_fast.zookeeper.editor import Editor
-from pyraft_fast.zookeeper.mirror import Mirror
+from pyraft_fast.zookeeper.mirror import TreeMirror
 from pyraft_fast.zookeeper.reads import READS
 from pyraft_fast.zookeeper.znodes import Znode, check_path, split
 from tests.fuzz.command import run
@@ -23,15 +23,15 @@ REQUESTS = 30  # in one input
 EDGES = [zk.number(value) for value in (0, 1, -1, -2, 14, 2**31 - 1, -(2**31))]
 
 
-def damaged(dice: Random, body: bytes) -> bytes:
-    at = dice.randrange(4, len(body))
-    return dice.choice(
+def damaged(rng: Random, body: bytes) -> bytes:
+    at = rng.randrange(4, len(body))
+    return rng.choice(
         [
             body[:at],
-            body[:at] + dice.randbytes(1) + body[at + 1 :],
-            body[:at] + dice.choice(EDGES) + body[at + 4 :],
-            body[:at] + dice.randbytes(dice.randrange(9)) + body[at:],
-            body[:4] + zk.number(dice.choice(list(wire.Op))) + body[8:],
+            body[:at] + rng.randbytes(1) + body[at + 1 :],
+            body[:at] + rng.choice(EDGES) + body[at + 4 :],
+            body[:at] + rng.randbytes(rng.randrange(9)) + body[at:],
+            body[:4] + zk.number(rng.choice(list(wire.Op))) + body[8:],
         ]
     ).ljust(wire.REQUEST_HEADER.size, b"\0")
 
@@ -44,19 +44,19 @@ class Watcher:
         assert int.from_bytes(frame[:4], "big") == len(frame) - 4
 
 
-def difference(dice: Random) -> str | None:
-    mirror, watcher = Mirror(lambda: None, lambda _: None), Watcher()
+def difference(rng: Random) -> str | None:
+    mirror, watcher = TreeMirror(lambda: None, lambda _: None), Watcher()
     stored = mirror.znodes = {"/": Znode()}
     for _ in range(REQUESTS):
-        request = random_request(dice, "") if dice.random() < 0.95 else None
+        request = random_request(rng, "") if rng.random() < 0.95 else None
         body = zk.encode(request or zk.set_watches(1, ["/a"], ["/b"], ["/"], ["/a"], ["/a/x"]))
-        body = damaged(dice, body) if dice.random() < 0.5 else body
+        body = damaged(rng, body) if rng.random() < 0.5 else body
         _, op = wire.REQUEST_HEADER.unpack_from(body)
         editor = Editor(stored, 2, 0, 1, ["ann:x"], lambda: 0)
         has_failed = True
         with contextlib.suppress(wire.Malformed, wire.Refused):
             if op in READS:
-                READS[op](mirror, watcher, wire.Reader(body, wire.REQUEST_HEADER.size))
+                READS[op](mirror, watcher, wire.FieldReader(body, wire.REQUEST_HEADER.size))
             elif op in wire.WRITES:
                 error, reply = editor.run(body)
                 has_failed = bool(error) or (op == wire.Op.MULTI and reply[:4] == zk.number(-1))

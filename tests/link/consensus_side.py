@@ -16,23 +16,23 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast._ring import Ring
-from pyraft_fast._slot import Slot
+from pyraft_fast._slot import Mailbox
 from pyraft_fast._wire import FrameReader
 from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.forward import Proposal, decode_forward
 from pyraft_fast.consensus.frames import FrameType
 from pyraft_fast.consensus.identity import Identity
-from pyraft_fast.consensus.node import Node
+from pyraft_fast.consensus.node import ConsensusNode
 from pyraft_fast.consensus.parent import ParentPipe
 from pyraft_fast.consensus.publish import LAZY_SECONDS, Publisher
 from pyraft_fast.consensus.readiness import PeerReadiness
-from pyraft_fast.consensus.resending import Resending
-from pyraft_fast.consensus.serving_side import Intake
-from pyraft_fast.consensus.snapshots import Offer, SnapshotFile
+from pyraft_fast.consensus.resending import Resender
+from pyraft_fast.consensus.serving_side import BatchIntake
+from pyraft_fast.consensus.snapshots import SnapshotFile, SnapshotOffer
 from pyraft_fast.core.membership import Membership
-from pyraft_fast.core.work import ReadState, SoftState, Work
+from pyraft_fast.core.work import RaftWork, ReadState, SoftState
 from pyraft_fast.limits import PEER_FRAME_BYTES_MAX
-from pyraft_fast.link.ring import Reader, clear, make_bell, wake
+from pyraft_fast.link.ring import RingReader, clear, make_wakeup, wake
 from tests.link.played import OWN, RING_SIZES, SLOT_SIZES, Cluster, Committed, Files, idle
 from tests.simulator.loop import HandLoop
 
@@ -44,8 +44,8 @@ SEND_BYTES = 4608  # the smallest possible socket buffer
 class Log:
     """The part of the history that this node has, and how much of it it knows to be committed."""
 
-    def __init__(self, dice: Random, cluster: Cluster, first: int, last: int, commit: int) -> None:
-        self.dice = dice
+    def __init__(self, rng: Random, cluster: Cluster, first: int, last: int, commit: int) -> None:
+        self.rng = rng
         self.cluster = cluster
         self.first, self.last, self.commit = first, last, commit
 
@@ -64,7 +64,7 @@ class Log:
     def read(self, lo: int, hi: int, _: int) -> Sequence[Committed]:
         if not self.first <= lo <= self.last:
             return []
-        count = self.dice.choice((1, 2, 50))
+        count = self.rng.choice((1, 2, 50))
         return self.cluster.history[lo - 1 : min(hi - 1, lo - 1 + count, self.last)]
 
 
@@ -82,15 +82,15 @@ class Rules:
         self.proposed: list[Proposal] = []  # proposed by this node as leader, not yet committed
         self.reads: list[int] = []
         self.answered: set[int] = set()
-        self.work = Work(0)
+        self.work = RaftWork(0)
         self.unreachable = idle
 
     @property
     def is_leader(self) -> bool:
         return self.leader == ME
 
-    def take(self) -> Work:
-        work, self.work = self.work, Work(0)
+    def take(self) -> RaftWork:
+        work, self.work = self.work, RaftWork(0)
         work.commit = self.log.commit
         return work
 
@@ -157,7 +157,7 @@ class Chief(Driver):
             compact=idle, snapshots_kept=2, tail_bytes=0, tail_bytes_max=0,
             prune=process.files.prune, begin_of_last=lambda _, index: self._tail(index),
         )  # fmt: skip
-        self.dice = process.dice
+        self.rng = process.rng
         rules: Any = Rules(log)
         links: Any = Links()
         loop: Any = process.loop
@@ -167,7 +167,7 @@ class Chief(Driver):
         self._me = process.node.identity
         self._steady_ms = lambda: 0
         self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
-        self._notice = self._ticks = self.fetching = self.clock = self.room = quiet
+        self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.room = quiet
         self._serving = process.parent
         self.publisher = process.publisher
         self.raft = rules
@@ -175,18 +175,18 @@ class Chief(Driver):
         self.snapshot, self._damaged = snapshot, ""
         self.heard = {}
         self.readiness = PeerReadiness({})
-        self.intake = Intake(process.slot_taken, self._me.incarnation, self.propose)
+        self.intake = BatchIntake(process.mailbox_taken, self._me.incarnation, self.propose)
         self._turn_due = self._is_refused = self._is_removal_unreported = False
-        self._soft = self._told = None
+        self._soft = self._reported = None
         self._waiters = []
-        self._resending = Resending(rules, links, process.parent, loop)
+        self._resender = Resender(rules, links, process.parent, loop)
         self.offered: dict[tuple[int, int], bytes] = {}
         self.newest = 0  # the newest batch number
         self.may_miss = process.node.dropped  # batches arrived before there was a driver
         self.wake()
 
     def _tail(self, index: int) -> int:
-        return self.dice.randint(self.rules.log.first, index + 1)
+        return self.rng.randint(self.rules.log.first, index + 1)
 
     def _are_links_stale(self) -> bool:
         return False
@@ -206,7 +206,7 @@ class Chief(Driver):
         for _ in range(min(count, len(batches))):
             each = batches.popleft() if isinstance(batches, deque) else batches.pop(0)
             self.rules.log.cluster.commit(
-                each.origin, each.start, each.batch, each.count, each.payload
+                each.incarnation, each.start, each.batch, each.count, each.payload
             )
         if self.rules.is_leader:
             self.rules.log.last = self.rules.log.cluster.last
@@ -216,7 +216,7 @@ class Chief(Driver):
         lost."""
         rules = self.rules
         for batches in (rules.proposed, self.peer.sent):
-            self.commit_proposed(self.dice.randint(0, len(batches)), batches)
+            self.commit_proposed(self.rng.randint(0, len(batches)), batches)
             batches.clear()
         rules.leader, rules.accepts = leader, accepts
         rules.election += 1
@@ -240,14 +240,14 @@ class Chief(Driver):
         if is_there:
             self.link_up(PEER)
         else:
-            self.commit_proposed(self.dice.randint(0, len(self.peer.sent)), self.peer.sent)
+            self.commit_proposed(self.rng.randint(0, len(self.peer.sent)), self.peer.sent)
             self.peer.sent.clear()
             self.link_down(PEER)
 
     def peer_takes(self, count: int, may_refuse: bool) -> None:
         """Deliver batches to the remote leader, which may have no room for one."""
         for _ in range(min(count, len(self.peer.sent))):
-            if may_refuse and self.dice.random() < 0.1:
+            if may_refuse and self.rng.random() < 0.1:
                 self.peer.sent.popleft()
                 caller = Identity(7, PEER, "", 2)
                 refusal: Any = SimpleNamespace(type=FrameType.FORWARD_REFUSED)
@@ -268,7 +268,7 @@ class Chief(Driver):
         reads, rules.reads = rules.reads, []
         rules.answered.update(reads)
         for context in reads:
-            if may_fail and self.dice.random() < 0.2:
+            if may_fail and self.rng.random() < 0.2:
                 rules.work.failed_reads = [*rules.work.failed_reads, context]
             else:
                 state = ReadState(context, rules.log.cluster.last, 0)
@@ -280,11 +280,11 @@ class Chief(Driver):
         while files.pruned():
             pass  # earlier prunes run first on the same thread
         term = self.rules.log.cluster.history[index - 1].term
-        offer = Offer(index, term, 0, 1, MEMBERS.encode())
+        offer = SnapshotOffer(index, term, 0, 1, MEMBERS.encode())
         self._snapshot_received(PEER, offer, files.add(index))
 
 
-class Half(Node):
+class Half(ConsensusNode):
     """The node, as the pipe sees it."""
 
     def __init__(self, parent: Any, publisher: Publisher) -> None:
@@ -313,42 +313,42 @@ class Process:
 
     pid = 1
 
-    def __init__(self, dice: Random, cluster: Cluster, files: Files, kept: Log, start: int) -> None:
-        self.dice = dice
+    def __init__(self, rng: Random, cluster: Cluster, files: Files, kept: Log, start: int) -> None:
+        self.rng = rng
         self.cluster = cluster
         self.files = files
         self.kept = kept
         self.start = start
         self.loop = HandLoop()
         self.is_alive = True
-        self.to_serving, self.to_consensus = self._bells = [make_bell(), make_bell()]
-        self.given_ring = Ring.create(dice.choice(RING_SIZES))
+        self.to_serving, self.to_consensus = self._wakeups = [make_wakeup(), make_wakeup()]
+        self.given_ring = Ring.create(rng.choice(RING_SIZES))
         self.ring = Ring.attach(self.given_ring.fd)
-        self.reader = Reader(self.given_ring, self.to_consensus)
-        self.given_slot = Slot.create(dice.choice(SLOT_SIZES))
-        self.slot_taken = Slot.attach(self.given_slot.fd)
+        self.reader = RingReader(self.given_ring, self.to_consensus)
+        self.given_mailbox = Mailbox.create(rng.choice(SLOT_SIZES))
+        self.mailbox_taken = Mailbox.attach(self.given_mailbox.fd)
         self.pipe, self.link = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
         for end in (self.pipe, self.link):
             end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BYTES)
             end.setblocking(False)
         self.out = bytearray()
         transport: Any = SimpleNamespace(write=self._write, get_write_buffer_size=self._unsent)
-        self.parent = Pipe(lambda _: self.node, idle, str, self.ring.hear)
+        self.parent = Pipe(lambda _: self.node, idle, str, self.ring.add_received)
         self.parent.connection_made(transport)
-        later = partial(self.loop.call_later, LAZY_SECONDS) if dice.random() < 0.8 else None
+        later = partial(self.loop.call_later, LAZY_SECONDS) if rng.random() < 0.8 else None
         self.publisher = Publisher(self.ring, lambda: wake(self.to_serving), later)
         self.node = Half(self.parent, self.publisher)
         self.chief: Chief | None = None
-        self.is_joining = start == 1 and dice.random() < 0.5
-        self.loop.add_reader(self.to_consensus, self._bell)
+        self.is_joining = start == 1 and rng.random() < 0.5
+        self.loop.add_reader(self.to_consensus, self._wakeup)
         self.loop.add_reader(self.link.fileno(), self._readable)
         if self.is_joining:
             self.loop.call_soon(self.node._report_ready, 0, OWN, start, None)
 
     @property
-    def slot(self) -> Any:
-        """The serving process's half of the slot. The driver has the other half."""
-        return self.given_slot
+    def mailbox(self) -> Any:
+        """The serving process's half of the mailbox. The driver has the other half."""
+        return self.given_mailbox
 
     def run(self) -> None:
         """Finish reading the files, which makes the node a running member."""
@@ -366,19 +366,19 @@ class Process:
         """Run one callback, timer or descriptor."""
         if not self.is_alive:
             return False
-        if self.dice.random() < 0.1 and self.loop.fire(self.dice):
+        if self.rng.random() < 0.1 and self.loop.fire(self.rng):
             return True
-        if self.dice.random() < 0.5:
-            return self.loop.step() or self.loop.poll(self.dice)
-        return self.loop.poll(self.dice) or self.loop.step()
+        if self.rng.random() < 0.5:
+            return self.loop.step() or self.loop.poll(self.rng)
+        return self.loop.poll(self.rng) or self.loop.step()
 
-    def _bell(self) -> None:
+    def _wakeup(self) -> None:
         clear(self.to_consensus)
-        self.node.on_bell()
+        self.node.on_wakeup()
 
     def _readable(self) -> None:
         room = self.parent.get_buffer(-1)
-        count = self.link.recv_into(room[: self.dice.choice((1, 7, 100, 5000, 100000))])
+        count = self.link.recv_into(room[: self.rng.choice((1, 7, 100, 5000, 100000))])
         assert count, "the serving process lives"
         self.parent.buffer_updated(count)
 
@@ -390,7 +390,7 @@ class Process:
         self.loop.add_writer(self.link.fileno(), self._writable)
 
     def _writable(self) -> None:
-        sent = self.link.send(self.out[: self.dice.choice((1, 20, 5000))])
+        sent = self.link.send(self.out[: self.rng.choice((1, 20, 5000))])
         del self.out[:sent]
         if not self.out:
             self.loop.remove_writer(self.link.fileno())
@@ -409,12 +409,12 @@ class Process:
             self.is_alive = False
             self.link.close()
             self.ring.close()
-            self.slot_taken.close()
+            self.mailbox_taken.close()
 
     def close(self) -> None:
         self.kill()
         self.pipe.close()
         self.given_ring.close()
-        self.given_slot.close()
-        while self._bells:
-            os.close(self._bells.pop())
+        self.given_mailbox.close()
+        while self._wakeups:
+            os.close(self._wakeups.pop())

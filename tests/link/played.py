@@ -46,8 +46,8 @@ class Session(NamedTuple):
 class Cluster:
     """Everything that was ever committed, in order."""
 
-    def __init__(self, dice: Random, ring_bytes: int) -> None:
-        self.dice = dice
+    def __init__(self, rng: Random, ring_bytes: int) -> None:
+        self.rng = rng
         self.ring_bytes = ring_bytes
         self.history: list[Committed] = []
         self.sessions: list[Session] = [Session(0, 0)]  # OWN's session after each entry
@@ -71,18 +71,18 @@ class Cluster:
     def commit_foreign(self, count: int) -> None:
         """Commit other nodes' entries. Most are small, and some are several times the ring."""
         for _ in range(count):
-            size = self.dice.choice((0, 8, 60, 300, self.ring_bytes // 4, self.ring_bytes // 4))
-            size += self.dice.randrange(-size // 8, 70) if size else 0
-            if self.dice.random() < 0.04:
-                size = self.dice.randrange(self.ring_bytes, 4 * self.ring_bytes)
-            self.commit(OTHER, 1, 1, 1, self.dice.randbytes(max(size, 0)))
+            size = self.rng.choice((0, 8, 60, 300, self.ring_bytes // 4, self.ring_bytes // 4))
+            size += self.rng.randrange(-size // 8, 70) if size else 0
+            if self.rng.random() < 0.04:
+                size = self.rng.randrange(self.ring_bytes, 4 * self.ring_bytes)
+            self.commit(OTHER, 1, 1, 1, self.rng.randbytes(max(size, 0)))
 
 
 class Files:
     """The names of the finished snapshots on a node's disk, and their pruning."""
 
-    def __init__(self, dice: Random) -> None:
-        self.folder = "/" + "f" * dice.choice((1, 300, 900, 3000))  # makes long records
+    def __init__(self, rng: Random) -> None:
+        self.folder = "/" + "f" * rng.choice((1, 300, 900, 3000))  # makes long records
         self.there: dict[str, tuple[int, int]] = {"": (0, 0)}  # index and age; "": the empty data
         self.ages = 0
         self.pruning: deque[tuple[str, ...]] = deque()  # jobs for the snapshot thread

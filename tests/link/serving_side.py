@@ -14,12 +14,12 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast import _entry
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.link.system import OS
 from pyraft_fast.serving.replica import shard as shard_module
 from pyraft_fast.serving.replica.roles import NO_ROLE
 from pyraft_fast.serving.replica.shard import Shard
-from pyraft_fast.serving.soon import Soon
+from pyraft_fast.serving.soon import DeferredCall
 from tests.link.played import OTHER, OWN, Cluster, Files, Session, idle
 from tests.simulator.loop import HandLoop
 
@@ -104,8 +104,8 @@ class Proposals:
 class Applier:
     """Checks records against the committed history: each entry once, in order, byte for byte."""
 
-    def __init__(self, dice: Random, cluster: Cluster, files: Files, own: Proposals) -> None:
-        self.dice = dice
+    def __init__(self, rng: Random, cluster: Cluster, files: Files, own: Proposals) -> None:
+        self.rng = rng
         self.cluster = cluster
         self.files = files
         self.own = own
@@ -126,10 +126,10 @@ class Applier:
             assert head.index == self.index + 1
             assert record == self.cluster.history[self.index].record
             self.index, self.term = head.index, head.term
-            if head.origin == OWN:
+            if head.incarnation == OWN:
                 self.take_effect(head, bytes(record)[_entry.HEADER_SIZE : head.length])
             else:
-                assert head.origin == OTHER
+                assert head.incarnation == OTHER
         elif head.kind == _entry.KIND_SNAPSHOT:
             path, index, term = _entry.unpackb(memoryview(record)[_entry.HEADER_SIZE :])
             assert index > self.index
@@ -152,7 +152,7 @@ class Applier:
 
     def load(self, path: str) -> Iterator[None]:
         index = self.files.there[path][0]
-        for _ in range(self.dice.choice((0, 0, 1, 5, 40))):
+        for _ in range(self.rng.choice((0, 0, 1, 5, 40))):
             assert path in self.files.there, f"{path} was deleted while it was loaded"
             yield
         assert index > self.index
@@ -162,8 +162,8 @@ class Applier:
             self.own.covered(self.session.batch)
 
 
-class NoStandstill:
-    """A standstill that never happens, because every command is known."""
+class NoStall:
+    """An apply stall that never happens, because every command is known."""
 
     is_fetching = False
     end = staticmethod(idle)
@@ -201,16 +201,17 @@ class Server(Shard):
 
     def __init__(
         self,
-        dice: Random,
+        rng: Random,
         cluster: Cluster,
         files: Files,
         spawn: Callable[[Any, Any], Any],
     ) -> None:
         quiet: Any = SimpleNamespace(
             halted=False, loading=False, done=lambda *_: True, turn=lambda: True,
-            heard=idle, drop=idle, hold=idle, tell=idle, go_on=idle, log_error=idle,
+            receive=idle, drop=idle, hold=idle, notify=idle, announce=idle,
+            go_on=idle, log_error=idle,
             applied=idle, update_status=idle, has_migrated=False, is_settled=True,
-            begin=idle, all_touched=idle, is_attended=lambda: False, resume=idle, open=idle,
+            begin=idle, all_touched=idle, has_waiters=lambda: False, resume=idle, open=idle,
             entries_skipped=idle, currency_changed=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),
@@ -218,36 +219,39 @@ class Server(Shard):
             store=SimpleNamespace(
                 changes=SimpleNamespace(on_replaced=idle),
                 databases=SimpleNamespace(
-                    users=SimpleNamespace(look=idle),
+                    users=SimpleNamespace(refresh=idle),
                     enter=lambda _: SimpleNamespace(data=SimpleNamespace(pairs=list)),
                 ),
             ),
         )  # fmt: skip
         loop = self.played = HandLoop()
         self.loop = loop
-        self.dice = dice
+        self.rng = rng
         self.files = files
         self.own = Proposals()
         self.proposer: Any = self.own
-        self.applier: Any = Applier(dice, cluster, files, self.own)
+        self.applier: Any = Applier(rng, cluster, files, self.own)
         self.gate = self.reader = quiet
         self.host = self.callbacks = self.read_queue = self._owner = self.guard = quiet
         quiet.waits, quiet.track, quiet.lock = Nobody(), SimpleNamespace(every=0), nullcontext()
         self.outcomes = SimpleNamespace(unwritten=[], snapshot_taken=id, close=list)
         self.versions = self.rows = self.expiry = self.clocks = quiet
-        self.standstill: Any = NoStandstill()
+        self.stall: Any = NoStall()
         self.requests = self.restarts = self.started = quiet
         self.saving: Any = Saved(self.applier)
         self._spawn, self.system = spawn, OS
-        self.dirty, self._attends = [], False
+        self.dirty, self._has_waiters = [], False
         self.consensus = None
-        self.role = self._said = NO_ROLE
+        self.role = self._reported_role = NO_ROLE
         self.cluster = 0
         self._fatal = None
         self._barrier = quiet  # stays pending; no client here waits for it
         self._taken = deque()
         self._loading = self._after_load = None
-        self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
+        self._drain_soon, self.settle_soon = (
+            DeferredCall(loop, self.drain),
+            DeferredCall(loop, self.settle),
+        )
         self.is_stopping = self.is_current = False
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
@@ -265,8 +269,8 @@ class Server(Shard):
     def _apply_failed(self, error: Exception) -> None:
         raise error
 
-    def _role(self, now: RoleFact) -> None:
-        self._said = self.role = now
+    def _role(self, now: RoleStatus) -> None:
+        self._reported_role = self.role = now
 
     def arm(self) -> None:
         """Do nothing, because requests never time out here."""
@@ -281,11 +285,11 @@ class Server(Shard):
 
     def step(self) -> bool:
         """Run one callback or descriptor, at a random speed."""
-        shard_module.SLICE_SECONDS = self.dice.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
-        shard_module.TAKE_BYTES = self.dice.choice((1, 200, 5000))  # type: ignore[misc]
-        if self.dice.random() < 0.5:
-            return self.played.step() or self.played.poll(self.dice)
-        return self.played.poll(self.dice) or self.played.step()
+        shard_module.SLICE_SECONDS = self.rng.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
+        shard_module.TAKE_BYTES = self.rng.choice((1, 200, 5000))  # type: ignore[misc]
+        if self.rng.random() < 0.5:
+            return self.played.step() or self.played.poll(self.rng)
+        return self.played.poll(self.rng) or self.played.step()
 
     def ask(self) -> None:  # type: ignore[override]
         """Ask for a read index."""

@@ -27,10 +27,10 @@ class World:
     """One run."""
 
     def __init__(self, seed: int) -> None:
-        self.dice = dice = Random(seed)
-        self.cluster = Cluster(dice, 4096)
-        self.files = Files(dice)
-        self.kept = Log(dice, self.cluster, 1, 0, 0)
+        self.rng = rng = Random(seed)
+        self.cluster = Cluster(rng, 4096)
+        self.files = Files(rng)
+        self.kept = Log(rng, self.cluster, 1, 0, 0)
         self.starts = 0
         self.process: Any = None
         self.system = System(start_child=self._start_child)
@@ -39,7 +39,7 @@ class World:
 
     def _new_server(self) -> Server:
         return Server(
-            self.dice, self.cluster, self.files,
+            self.rng, self.cluster, self.files,
             lambda loop, events: ConsensusChild(SETTINGS, 0, 0, loop, events, self.system),
         )  # fmt: skip
 
@@ -47,31 +47,31 @@ class World:
         if self.starts:
             self._recover()
         self.starts += 1
-        self.process = Process(self.dice, self.cluster, self.files, self.kept, self.starts)
+        self.process = Process(self.rng, self.cluster, self.files, self.kept, self.starts)
         return self.process
 
     def _recover(self) -> None:
         """Recover the log from disk, which may lack the last entries and the newest commit
         index."""
-        dice, log = self.dice, self.kept
+        rng, log = self.rng, self.kept
         index = self.files.newest()[1]
         first = log.first
-        last = max(log.last - dice.randrange(6), first - 1)
+        last = max(log.last - rng.randrange(6), first - 1)
         if last < index:
             first, last = index + 1, index
-        commit = max(index, min(last, log.commit - dice.randrange(12)))
-        self.kept = Log(dice, self.cluster, first, last, commit)
+        commit = max(index, min(last, log.commit - rng.randrange(12)))
+        self.kept = Log(rng, self.cluster, first, last, commit)
 
     # Actions
 
     def _weighed(self) -> list[Callable[[], object]]:
         """Return the actions, each repeated by its weight. The weights differ from run to run."""
-        dice = self.dice
+        rng = self.rng
         kinds: list[tuple[int, Callable[[], object]]] = [
             (60, self.serve), (60, self.consent), (10, self.write), (8, self.grow),
             (6, lambda: self.server.ask()), (6, lambda: self.cluster.commit_foreign(1)),
-            (3, lambda: self.cluster.commit_foreign(dice.randrange(20))),
-            (6, lambda: self.on_chief(self.hear)), (4, lambda: self.on_chief(self.take_batches)),
+            (3, lambda: self.cluster.commit_foreign(rng.randrange(20))),
+            (6, lambda: self.on_chief(self.observe)), (4, lambda: self.on_chief(self.take_batches)),
             (3, lambda: self.on_chief(self.elect)), (2, lambda: self.on_chief(self.open_or_shut)),
             (2, lambda: self.on_chief(self.link)), (2, lambda: self.on_chief(self.fill)),
             (4, lambda: self.on_chief(self.answer)),
@@ -83,72 +83,72 @@ class World:
         return [
             action
             for weight, action in kinds
-            for _ in range(weight if action in rare else dice.choice((1, weight, 3 * weight)))
+            for _ in range(weight if action in rare else rng.choice((1, weight, 3 * weight)))
         ]
 
     def serve(self) -> None:
-        for _ in range(self.dice.choice((1, 1, 3, 20))):
+        for _ in range(self.rng.choice((1, 1, 3, 20))):
             self.server.step()
 
     def consent(self) -> None:
-        for _ in range(self.dice.choice((1, 1, 3, 20))):
+        for _ in range(self.rng.choice((1, 1, 3, 20))):
             self.process.step()
 
     def write(self) -> None:
-        size = self.dice.choice((1, *SLOT_SIZES, 6000))
-        self.server.own.propose(self.dice.randbytes(self.dice.randint(1, size)))
+        size = self.rng.choice((1, *SLOT_SIZES, 6000))
+        self.server.own.propose(self.rng.randbytes(self.rng.randint(1, size)))
 
     def grow(self) -> None:
-        self.server.own.grow(self.dice.randbytes(self.dice.choice((1, 20, 100))))
+        self.server.own.grow(self.rng.randbytes(self.rng.choice((1, 20, 100))))
 
     def on_chief(self, action: Callable[[Chief], object]) -> None:
         """Run `action` only if the consensus process is running."""
         if self.process.is_alive and self.process.chief is not None:
             action(self.process.chief)
 
-    def hear(self, chief: Chief) -> None:
+    def observe(self, chief: Chief) -> None:
         commit = chief.rules.log.commit
         if commit < self.cluster.last:
-            chief.hear_commit(self.dice.randint(commit + 1, self.cluster.last))
+            chief.hear_commit(self.rng.randint(commit + 1, self.cluster.last))
 
     def take_batches(self, chief: Chief) -> None:
-        count = self.dice.randrange(5)
+        count = self.rng.randrange(5)
         if chief.rules.is_leader:
             chief.commit_proposed(count, chief.rules.proposed)
         else:
             chief.peer_takes(count, may_refuse=True)
 
     def elect(self, chief: Chief) -> None:
-        chief.elect(self.dice.choice(("", ME, PEER, PEER)), self.dice.random() < 0.8)
+        chief.elect(self.rng.choice(("", ME, PEER, PEER)), self.rng.random() < 0.8)
 
     def open_or_shut(self, chief: Chief) -> None:
-        chief.open_up(self.dice.random() < 0.5)
+        chief.open_up(self.rng.random() < 0.5)
 
     def fill(self, chief: Chief) -> None:
         """Make this node a leader without room, until the very turn in which it refuses a batch."""
         is_open = chief.rules.accepts
         chief.open_up(False)
-        for _ in range(self.dice.randrange(12)):
-            self.process.loop.poll(self.dice)
+        for _ in range(self.rng.randrange(12)):
+            self.process.loop.poll(self.rng)
         chief.open_up(is_open)
 
     def link(self, chief: Chief) -> None:
-        chief.link(self.dice.random() < 0.7)
+        chief.link(self.rng.random() < 0.7)
 
     def answer(self, chief: Chief) -> None:
         chief.answer_reads(may_fail=True)
 
     def receive(self, chief: Chief) -> None:
-        self.cluster.commit_foreign(self.dice.randrange(8))
+        self.cluster.commit_foreign(self.rng.randrange(8))
         newest = self.cluster.last
         if newest:
-            chief.receive_snapshot(self.dice.randint(max(1, newest - 20), newest), self.files)
+            chief.receive_snapshot(self.rng.randint(max(1, newest - 20), newest), self.files)
 
     def kill(self) -> None:
         """Kill the consensus process, and sometimes the whole node."""
-        if self.dice.random() < 0.7:
+        if self.rng.random() < 0.7:
             return  # so that kills do not dominate a run
-        if self.dice.random() < 0.7:
+        if self.rng.random() < 0.7:
             self.process.kill()
             return
         self.process.close()
@@ -162,7 +162,7 @@ class World:
             did = self.server.step()
             did = self.process.step() or did
             if not did:
-                if self.server.played.fire(self.dice) or self.process.loop.fire(self.dice):
+                if self.server.played.fire(self.rng) or self.process.loop.fire(self.rng):
                     continue
                 break
         else:
@@ -206,7 +206,7 @@ class World:
     def _heal(self, chief: Chief) -> None:
         chief.link(True)
         if not chief.rules.leader:
-            chief.elect(self.dice.choice((ME, PEER)), True)
+            chief.elect(self.rng.choice((ME, PEER)), True)
         chief.open_up(True)
         for _ in range(4):
             self.rest()
@@ -218,6 +218,6 @@ class World:
     def run(self) -> None:
         """Run random actions, then finish."""
         for _ in range(STEPS):
-            self.dice.choice(self.actions)()
+            self.rng.choice(self.actions)()
         self.finish()
         self.process.close()

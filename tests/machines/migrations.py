@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast.machines.versions.catalog import Entry
+from pyraft_fast.machines.versions.catalog import CatalogEntry
 from pyraft_fast.machines.versions.steps import step_words
 from tests.machines.bench import Bench
 from tests.machines.seats import First
@@ -24,7 +24,7 @@ def step(run: Bench, *words: Any) -> None:
 
 def switch(run: Bench) -> None:
     before = run.lineage.entry.encode()
-    step(run, "switch", Entry(2, run.lineage.newest.schema).encode(), {}, before, 10, False)
+    step(run, "switch", CatalogEntry(2, run.lineage.newest.schema).encode(), {}, before, 10, False)
 
 
 def text(old: int) -> str:

@@ -155,7 +155,7 @@ def test_a_caller_waits_for_what_its_command_has_looked_at(run: Bench) -> None:
     run("stock.put", "pen", "1")
     nothing = run("stock.await_some", "ink", "5")
     assert isinstance(nothing, Wait)
-    notes = run.node.store.notes
+    notes = run.node.store.tracker
     notes.ask(dict.fromkeys(nothing.keys))
     run("stock.put", "pen", "1")
     assert not notes.take_hits(), "another item"
@@ -168,7 +168,7 @@ def test_a_new_end_is_no_change_and_belongs_to_its_command_alone(run: Bench) -> 
     run("stock.put", "pen", "1")
     run("stock.put", "ink", "1")
     nothing = run("stock.await_some", "pen", "5", "2")
-    notes = run.node.store.notes
+    notes = run.node.store.tracker
     notes.ask(dict.fromkeys(nothing.keys))
     run("stock.forget", "pen", "10")
     run("stock.forget", "pen", "10")

@@ -20,7 +20,7 @@ from pyraft_fast.machines.following import Change, Changes
 from pyraft_fast.machines.table import Table
 from pyraft_fast.worker.data.agreement import Agreement, Meaning
 from pyraft_fast.worker.spec import declared
-from pyraft_fast.worker.waiting import Look
+from pyraft_fast.worker.waiting import PendingRead
 
 CLUSTER = 0xABCDEF
 
@@ -75,9 +75,9 @@ class World:
         self.time_ms += time_ms
         self.node.store.begin(self.time_ms)
 
-    def read(self, name: str, function: Callable[[], Any]) -> Look:
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
         """Run a read, as an engine would."""
-        look = Look(name)
+        look = PendingRead(name)
         self.refusals -= 1
         look.set(TryAgain("not now") if self.refusals >= 0 else function())
         return look
@@ -187,7 +187,7 @@ def test_readers_of_any_pace_come_to_the_same_state(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 20)
-    dice = random.Random(7)
+    rng = random.Random(7)
     readers = [(world.changes(), pace) for pace in (1.0, 0.3, 0.05, 0.01)]
     states: list[dict[str, Any]] = [{} for _ in readers]
     wholes = [0] * len(readers)
@@ -198,19 +198,19 @@ def test_readers_of_any_pace_come_to_the_same_state(
             states[number] = add(states[number], change)
 
     for _ in range(1500):
-        name = dice.choice("abcdefgh")
-        match dice.randrange(5):
+        name = rng.choice("abcdefgh")
+        match rng.randrange(5):
             case 0:
                 world("flags.remove", name)
             case 1:
-                world("flags.expire", name, dice.choice(["0.001", "0.01", "5"]))
+                world("flags.expire", name, rng.choice(["0.001", "0.01", "5"]))
             case 2:
                 world("other.set", name, "1")
             case _:
-                world("flags.set", name, *[1] * dice.randrange(3))
+                world("flags.set", name, *[1] * rng.randrange(3))
         for number, (changes, pace) in enumerate(readers):
-            if dice.random() < pace:
-                world.refusals = dice.randrange(2)
+            if rng.random() < pace:
+                world.refusals = rng.randrange(2)
                 take(number, changes)
         assert len(world.feed._records) <= 20
     world.refusals = 0

@@ -253,10 +253,10 @@ def test_code_of_this_package_may_read_the_clock_inside() -> None:
 
 
 def test_a_write_may_use_the_seeded_random_generator() -> None:
-    from pyraft_fast.worker.data.dice import Dice
+    from pyraft_fast.worker.data.dice import SeededRandom
 
     with guarding("orders.add"):
-        dice = Dice(3)
+        dice = SeededRandom(3)
         assert 0 <= dice.random() < 1 and dice.randint(1, 6) and dice.choice("ab")
 
 

@@ -13,8 +13,8 @@ import pytest
 from pyraft_fast import Index, Table, converts, write
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.machines.following import state_of
-from pyraft_fast.machines.versions.catalog import Entry
-from pyraft_fast.machines.versions.driver import Driver
+from pyraft_fast.machines.versions.catalog import CatalogEntry
+from pyraft_fast.machines.versions.driver import MigrationDriver
 from pyraft_fast.machines.versions.migration import Migration
 from pyraft_fast.machines.views import END
 from tests.machines.bench import Bench, machine
@@ -117,9 +117,9 @@ def test_a_step_that_would_fail_stays_out_of_the_log() -> None:
         run.versions.apply(run.node, words)
         assert run.lineage.entry.converting["places"] == words[-1]
 
-    cluster: Any = SimpleNamespace(propose=propose, machine_notes=dict, loop=time)
+    cluster: Any = SimpleNamespace(propose=propose, machine_offers=dict, loop=time)
     with pytest.raises(CommandError, match="a negative price"):
-        list(islice(Driver(run.lineage, cluster, {})._due(), 100))
+        list(islice(MigrationDriver(run.lineage, cluster, {})._due(), 100))
 
 
 def test_a_note_does_not_move_the_cursor_back() -> None:
@@ -136,7 +136,7 @@ def test_a_rebuild_that_was_called_off_replaces_nothing() -> None:
     step(run, "note", run.lineage.entry.but(is_frozen=True).encode())
     step(run, "load", "seats.seats", [])
     step(run, "note", run.lineage.entry.but(is_frozen=False).encode())
-    step(run, "replace", Entry(2).encode(), {})
+    step(run, "replace", CatalogEntry(2).encode(), {})
     assert run.command("seats.cents", "s1") == [100]
 
 

@@ -24,13 +24,13 @@ class Offer:
 
 def test_an_index_agrees_with_sorting_the_table() -> None:
     kind = machine({"t": Table[str, Offer]}, {"order": Index("t", "row", "price")})
-    dice, run = random.Random(2), Bench(kind)
+    rng, run = random.Random(2), Bench(kind)
 
     def change(m: Any) -> None:
-        key, price = dice.choice("abcdefghij"), dice.choice([None, 1.0, 2.0, 3.0])
-        match dice.randrange(4) if key in m.t else 0:
+        key, price = rng.choice("abcdefghij"), rng.choice([None, 1.0, 2.0, 3.0])
+        match rng.randrange(4) if key in m.t else 0:
             case 0:
-                m.t[key] = Offer(dice.randrange(4), price)
+                m.t[key] = Offer(rng.randrange(4), price)
             case 1:
                 m.t[key].price = price
             case 2:
@@ -39,9 +39,9 @@ def test_an_index_agrees_with_sorting_the_table() -> None:
                 del m.t[key]
 
     def command(m: Any) -> None:
-        for _ in range(dice.randrange(4)):
+        for _ in range(rng.randrange(4)):
             change(m)
-        low, high, reverse = (dice.randrange(3), 2.0), dice.randrange(4), dice.random() < 0.5
+        low, high, reverse = (rng.randrange(3), 2.0), rng.randrange(4), rng.random() < 0.5
         found = m.order.keys(low, high, reverse=reverse), m.order.count(low, high)
         first = m.order.items(limit=2)
         rows = sorted((one.row, one.price, key) for key, one in m.t.items() if one.price)
@@ -52,7 +52,7 @@ def test_an_index_agrees_with_sorting_the_table() -> None:
     for step in range(600):
         if step % 100 == 99:
             run = Bench(kind, before=run)
-        dice.choice([run.store.begin, run.store.begin_read])(step * 400)
+        rng.choice([run.store.begin, run.store.begin_read])(step * 400)
         run(command)
         with pytest.raises(ZeroDivisionError):
             run(lambda m: (change(m), m.order.count(), 1 / 0))
@@ -63,10 +63,10 @@ def test_a_read_does_not_stall_a_node_that_is_indexing(monkeypatch: pytest.Monke
     old = Bench(Second).migrate()
     old(lambda m: m.places.update(a=Seat(2), b=Seat(1)))
     run = Bench(Second, before=old)
-    run.store.chores.wake = list
+    run.store.background_jobs.wake = list
     with pytest.raises(TryAgain, match="still indexing"):
         run.command("seats.dearest")
-    while run.store.chores.do_some():
+    while run.store.background_jobs.do_some():
         continue
     assert run.command("seats.dearest") == [{"cents": 2, "buyer": None}]
 

@@ -165,13 +165,13 @@ def test_counting_keeps_an_expiry_and_replacing_removes_it() -> None:
 
 @pytest.mark.parametrize("kind", [int, Animal])
 def test_a_table_behaves_like_a_dict(kind: Any) -> None:
-    dice, model, run = random.Random(1), {}, Bench(machine({"t": dict[int, kind]}))
+    rng, model, run = random.Random(1), {}, Bench(machine({"t": dict[int, kind]}))
 
     def command(m: Any) -> None:
-        for _ in range(dice.randrange(9)):
-            key, value = dice.randrange(6), kind(dice.randrange(99))
+        for _ in range(rng.randrange(9)):
+            key, value = rng.randrange(6), kind(rng.randrange(99))
             calls = [("__setitem__", key, value), ("setdefault", key, value), ("pop", key, None)]
-            name, *given = dice.choice(calls * 4 + [("popitem",), ("clear",)] * bool(model))
+            name, *given = rng.choice(calls * 4 + [("popitem",), ("clear",)] * bool(model))
             assert getattr(m.t, name)(*given) == getattr(model, name)(*given)
             assert ([*m.t], [*reversed(m.t)], len(m.t)) == ([*model], [*model][::-1], len(model))
 

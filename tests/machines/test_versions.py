@@ -72,14 +72,14 @@ def test_fields_are_converted_or_dropped_but_never_forgotten() -> None:
 
 
 def test_each_item_is_converted_once_between_commands_and_restarts() -> None:
-    dice, old = random.Random(5), filled()
+    rng, old = random.Random(5), filled()
     old(lambda m: m.seats.expire("s0", 60))
     model = {f"s{number}": 100 * number for number in range(300)}
     run = Bench(Second, before=old)
     switch(run)
     for part in range(1, 17):
-        for id in (f"s{dice.randrange(1, 400)}" for _ in range(20)):
-            if dice.random() < 0.3:
+        for id in (f"s{rng.randrange(1, 400)}" for _ in range(20)):
+            if rng.random() < 0.3:
                 run(lambda m, id=id: m.places.pop(id, None))
                 model.pop(id, None)
             else:
@@ -132,9 +132,9 @@ def test_conditions_wait_for_the_switch_and_followers_for_the_last_item() -> Non
     until = run.node.machines.reading(Second, lambda m: m.places["s1"].cents, (None, None))
     whole = run.node.machines.reading(Second, lambda m: len(m.places))
     assert isinstance(until(), Wait)
-    run.store.notes.ask(dict.fromkeys(until().keys))
+    run.store.tracker.ask(dict.fromkeys(until().keys))
     switch(run)
-    assert run.store.notes.take_hits()
+    assert run.store.tracker.take_hits()
     assert until() == 100
     with pytest.raises(TryAgain):
         whole()

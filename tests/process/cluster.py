@@ -87,9 +87,9 @@ def is_passing(error: Exception) -> bool:
     return not isinstance(error, redis.ResponseError) or str(error).startswith(PASSING_CODES)
 
 
-def moment(dice: random.Random) -> None:
+def moment(rng: random.Random) -> None:
     """Wait a random time, so that the next step hits the nodes at an arbitrary point."""
-    until = time.monotonic() + dice.uniform(0, MOMENT_SECONDS)
+    until = time.monotonic() + rng.uniform(0, MOMENT_SECONDS)
     eventually(lambda: time.monotonic() >= until, poll_seconds=0.0005)
 
 

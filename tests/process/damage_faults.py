@@ -14,10 +14,10 @@ def flip_bit(scene: Scene, path: Path) -> None:
     """Flip one bit in a nonzero byte. Zeros may be padding that is never read."""
     data = bytearray(path.read_bytes())
     used = len(data.rstrip(b"\0"))
-    place = scene.dice.randrange(used)
+    place = scene.rng.randrange(used)
     while not data[place]:
         place -= 1
-    data[place] ^= 1 << scene.dice.randrange(8)
+    data[place] ^= 1 << scene.rng.randrange(8)
     path.write_bytes(data)
 
 
@@ -25,7 +25,7 @@ def _ended(scene: Scene) -> Node:
     """Stop a follower, cleanly or not, and return it."""
     node = scene.follower()
     eventually(lambda: list(node.folder.glob("*.dat")) and node.answers(), what="a snapshot")
-    if scene.dice.random() < 0.5:
+    if scene.rng.random() < 0.5:
         kill_and_settle(node)
     else:
         assert node.stop() == 0, node.text()

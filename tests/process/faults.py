@@ -36,7 +36,7 @@ def stopped(*pids: int) -> Iterator[None]:
 
 def _kill_consensus(scene: Scene, node: Node) -> None:
     pid = eventually(node.consensus_pid, what=f"a consensus process of node {node.nid}")
-    moment(scene.dice)
+    moment(scene.rng)
     os.kill(pid, signal.SIGKILL)
     eventually(lambda: node.consensus_pid() not in (0, pid), what=f"a new child of node {node.nid}")
 
@@ -45,7 +45,7 @@ def _kill_serving(scene: Scene, node: Node) -> None:
     """Kill only the serving process. The consensus process must notice by itself."""
     child = eventually(node.consensus_pid)
     assert node.process is not None
-    moment(scene.dice)
+    moment(scene.rng)
     node.process.kill()
     node.process.wait(WAIT_SECONDS)
     eventually(lambda: not alive(child), what=f"consensus process {child} of {node.nid} gone")
@@ -54,7 +54,7 @@ def _kill_serving(scene: Scene, node: Node) -> None:
 
 def kill_leader(scene: Scene) -> None:
     node = scene.leader()
-    moment(scene.dice)
+    moment(scene.rng)
     node.kill()
     scene.progress()
     node.start()
@@ -62,7 +62,7 @@ def kill_leader(scene: Scene) -> None:
 
 def kill_follower(scene: Scene) -> None:
     node = scene.follower()
-    moment(scene.dice)
+    moment(scene.rng)
     node.kill()
     scene.progress()
     node.start()
@@ -70,16 +70,16 @@ def kill_follower(scene: Scene) -> None:
 
 def kill_two(scene: Scene) -> None:
     """Kill two nodes in turn, which leaves no majority until they return."""
-    pair = scene.dice.sample(scene.cluster.nodes, 2)
+    pair = scene.rng.sample(scene.cluster.nodes, 2)
     for node in pair:
-        moment(scene.dice)
+        moment(scene.rng)
         node.kill()
     for node in pair:
         node.start()
 
 
 def kill_all(scene: Scene) -> None:
-    moment(scene.dice)
+    moment(scene.rng)
     for node in scene.cluster.nodes:
         os.kill(node.pid, signal.SIGKILL)
     for node in scene.cluster.nodes:
@@ -132,7 +132,7 @@ def stop_leader(scene: Scene) -> None:
 def stop_follower(scene: Scene) -> None:
     node = scene.follower()
     child = eventually(node.consensus_pid)
-    with stopped(*scene.dice.choice([[node.pid], [child], [node.pid, child]])):
+    with stopped(*scene.rng.choice([[node.pid], [child], [node.pid, child]])):
         scene.progress()
         scene.stall()
 
@@ -147,7 +147,7 @@ def stop_followers(scene: Scene) -> None:
 
 def restart_each(scene: Scene) -> None:
     """A rolling restart, as for an upgrade."""
-    for node in scene.dice.sample(scene.cluster.nodes, len(scene.cluster.nodes)):
+    for node in scene.rng.sample(scene.cluster.nodes, len(scene.cluster.nodes)):
         eventually(node.answers)  # until then, it may have no signal handlers
         assert node.stop() == 0, node.text()
         node.start()

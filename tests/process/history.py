@@ -71,7 +71,7 @@ class Client(threading.Thread):
         self.home = home  # the node that it sticks to, as long as that node answers
         self.think_seconds = think_seconds  # pause after a successful request
         self.keys = keys
-        self.dice = random.Random(str(seed))
+        self.rng = random.Random(str(seed))
         self.answer_seconds = answer_seconds
         self.operations: list[Operation] = []
         self.refused = 0
@@ -100,19 +100,19 @@ class Client(threading.Thread):
         """Make one round trip. Returns False if nothing succeeded."""
         if self._connection is None and not self._dial():
             return False
-        count = self.dice.randint(2, PIPELINE_MAX) if self.dice.random() < 0.3 else 1
+        count = self.rng.randint(2, PIPELINE_MAX) if self.rng.random() < 0.3 else 1
         outcomes = self._exchange([self._command() for _ in range(count)])
         leaves = 0.3 if Outcome.FAILED in outcomes else 0.02
         if self._node is self.home and Outcome.OK in outcomes:
             leaves = 0
-        if Outcome.UNKNOWN in outcomes or self.dice.random() < leaves:
+        if Outcome.UNKNOWN in outcomes or self.rng.random() < leaves:
             self._hang_up()
         return Outcome.OK in outcomes
 
     def _dial(self) -> bool:
         others = [node for node in self.nodes if node is not self._node]
         at_home = self.home is not None and self._node is not self.home
-        self._node = self.home if at_home else self.dice.choice(others)
+        self._node = self.home if at_home else self.rng.choice(others)
         assert self._node is not None
         connection = Connection(
             host=self._node.bind,
@@ -123,7 +123,7 @@ class Client(threading.Thread):
             socket_connect_timeout=CONNECT_SECONDS,
             retry=Retry(NoBackoff(), 0),
         )
-        level = self.dice.choice(LEVELS)
+        level = self.rng.choice(LEVELS)
         try:
             connection.connect()
             if level != LEVELS[0]:
@@ -141,13 +141,13 @@ class Client(threading.Thread):
             self._connection = None
 
     def _command(self) -> tuple[str, str, str | None]:
-        key = self.dice.choice(self.keys)
+        key = self.rng.choice(self.keys)
         self._number += 1
         value = f"<{self.name}.{self._number}>"
-        if self.dice.random() < 0.4:
+        if self.rng.random() < 0.4:
             return "get", key, None
         if key[0] == "l":
-            kind = "setnx" if self.dice.random() < 0.97 else "del"
+            kind = "setnx" if self.rng.random() < 0.97 else "del"
             return kind, key, HELD if kind == "setnx" else None
         return {"r": ("set", key, value), "c": ("incr", key, None), "t": ("append", key, value)}[
             key[0]
@@ -206,7 +206,7 @@ class Load:
         self,
         name: str,
         nodes: Sequence[Node],
-        dice: random.Random,
+        rng: random.Random,
         clients: int = 6,
         keys: int = 3,
         answer_seconds: Sequence[float] = (1.5,),
@@ -218,8 +218,8 @@ class Load:
                 f"{name}-{number}",
                 nodes,
                 self.keys,
-                dice.random(),
-                answer_seconds[dice.randrange(len(answer_seconds))],
+                rng.random(),
+                answer_seconds[rng.randrange(len(answer_seconds))],
                 nodes[number] if number < len(nodes) else None,
                 think_seconds,
             )

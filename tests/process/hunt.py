@@ -71,7 +71,7 @@ class Hunt:
     """Runs rounds on a series of clusters, and collects their results."""
 
     def __init__(self, given: argparse.Namespace) -> None:
-        self.dice = random.Random(given.seed)
+        self.rng = random.Random(given.seed)
         self.names: list[str] = given.only.split(",") if given.only else list(KINDS)
         self.given = given
         self.deadline = time.monotonic() + given.seconds
@@ -84,7 +84,7 @@ class Hunt:
         status = 0
         while time.monotonic() < self.deadline and not status:
             network = Namespaces() if self.given.namespaces else Network()
-            size = self.dice.choice(SIZES)
+            size = self.rng.choice(SIZES)
             rig = Rig(self.folder / f"cluster-{self.rounds}", size, network)
             try:
                 status = self._rounds_on(rig)
@@ -105,17 +105,17 @@ class Hunt:
 
     def _rounds_on(self, rig: Rig) -> int:
         flags = ["--log-max", str(self.given.log_max)]
-        reads = self.given.reads or self.dice.choice(["linearizable", "lease"])
+        reads = self.given.reads or self.rng.choice(["linearizable", "lease"])
         rig.start(*flags, "--reads", reads)
         for _ in range(ROUNDS_PER_CLUSTER):
             self.rounds += 1
-            chosen = [self.dice.choice(self.names) for _ in range(self.dice.choice([1, 1, 2, 3]))]
-            longest = self.given.stall if self.dice.random() < LONG_STALLS else SHORT_STALL_SECONDS
+            chosen = [self.rng.choice(self.names) for _ in range(self.rng.choice([1, 1, 2, 3]))]
+            longest = self.given.stall if self.rng.random() < LONG_STALLS else SHORT_STALL_SECONDS
             verdict = one_round(
                 rig,
                 f"{self.rounds}",
                 [KINDS[name] for name in chosen],
-                self.dice,
+                self.rng,
                 (0.2, longest),
                 all(name in PARTITIONS for name in chosen),
             )

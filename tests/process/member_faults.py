@@ -17,7 +17,7 @@ def _remove(scene: Scene, node: Node) -> None:
     """Retry the removal until it is done, since replies may be lost and the leader may change."""
 
     def gone() -> bool:
-        other = scene.dice.choice([other for other in scene.cluster.nodes if other is not node])
+        other = scene.rng.choice([other for other in scene.cluster.nodes if other is not node])
         if node.nid not in other.info()["raft_voters"].split(","):
             return True
         with other.client() as client, contextlib.suppress(redis.ResponseError):
@@ -33,7 +33,7 @@ def add_and_remove(scene: Scene) -> None:
     node = scene.rig.add()
     scene.voters(count + 1)
     scene.progress()
-    if scene.dice.random() < 0.5:
+    if scene.rng.random() < 0.5:
         with scene.leader().client() as client, contextlib.suppress(redis.RedisError):
             client.execute_command("RAFT", "TRANSFER", node.nid)
     scene.progress()

@@ -2,7 +2,7 @@
 
 Each node listens on 127.0.0.1 but advertises an address of its own in 127.0.0.0/8, with flags like
 `-a 127.0.0.12:PORT --bind 127.0.0.1`. The proxy accepts its peer connections there and forwards
-them. The greeting on a connection identifies the caller, so each route (a `Way`: one direction
+them. The greeting on a connection identifies the caller, so each route (a `DialMode`: one direction
 between two nodes) can be controlled separately. Clients bypass the proxy, as if they ran next to
 their node.
 

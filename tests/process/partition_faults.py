@@ -108,7 +108,7 @@ def cut_minority(scene: Scene) -> None:
     """Cut off the largest possible minority, which may include the leader."""
     nodes = scene.cluster.nodes
     size = (len(nodes) - 1) // 2
-    few = [node.nid for node in scene.dice.sample(nodes, size)]
+    few = [node.nid for node in scene.rng.sample(nodes, size)]
     rest = [node.nid for node in nodes if node.nid not in few]
     with cut(scene, both(few, rest)):
         scene.progress()
@@ -156,7 +156,7 @@ def nobody_hears_follower(scene: Scene) -> None:
 
 def bridge(scene: Scene) -> None:
     """Split the cluster into two sides that share one node. The leader may be anywhere."""
-    nodes = scene.dice.sample(names(scene), len(names(scene)))
+    nodes = scene.rng.sample(names(scene), len(names(scene)))
     half = len(nodes) // 2
     with cut(scene, both(nodes[:half], nodes[half + 1 :])):
         scene.progress()
@@ -174,10 +174,10 @@ def bridge_around_leader(scene: Scene) -> None:
 def flapping(scene: Scene) -> None:
     """Keep changing which routes are cut."""
     everywhere = list(itertools.permutations(names(scene), 2))
-    until = time.monotonic() + 2 * scene.dice.uniform(*scene.stall_seconds)
+    until = time.monotonic() + 2 * scene.rng.uniform(*scene.stall_seconds)
     while time.monotonic() < until:
-        ways = scene.dice.sample(everywhere, scene.dice.randint(0, len(everywhere) // 2))
-        change = time.monotonic() + scene.dice.uniform(*FLAP_SECONDS)
+        ways = scene.rng.sample(everywhere, scene.rng.randint(0, len(everywhere) // 2))
+        change = time.monotonic() + scene.rng.uniform(*FLAP_SECONDS)
         with cut(scene, ways):
             eventually(lambda moment=change: time.monotonic() >= moment)
 
@@ -187,7 +187,7 @@ def delay_leader(scene: Scene) -> None:
     leader = scene.leader()
     ways = isolate(leader.nid, names(scene))
     said = [way for way in ways if way[0] == leader.nid]
-    scene.network.hold(scene.dice.choice([ways, said]))
+    scene.network.hold(scene.rng.choice([ways, said]))
     try:
         scene.progress()
         scene.stall()
@@ -197,7 +197,7 @@ def delay_leader(scene: Scene) -> None:
 
 def restart_while_cut(scene: Scene) -> None:
     """Kill and restart a node while it is isolated."""
-    node = scene.dice.choice(scene.cluster.nodes)
+    node = scene.rng.choice(scene.cluster.nodes)
     with cut(scene, isolate(node.nid, names(scene))):
         scene.progress()
         node.kill()

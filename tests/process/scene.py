@@ -26,7 +26,7 @@ class Scene:
 
     cluster: Cluster
     load: Load
-    dice: random.Random
+    rng: random.Random
     stall_seconds: tuple[float, float]
     notes: list[str] = field(default_factory=list)  # extra figures for the report
 
@@ -55,7 +55,7 @@ class Scene:
 
     def stall(self) -> None:
         """Sleep for the length of a stall, while the clients keep running."""
-        until = time.monotonic() + self.dice.uniform(*self.stall_seconds)
+        until = time.monotonic() + self.rng.uniform(*self.stall_seconds)
         eventually(lambda: time.monotonic() >= until)
 
     def leader(self) -> Node:
@@ -63,7 +63,7 @@ class Scene:
 
     def follower(self) -> Node:
         leader = self.leader()
-        return self.dice.choice([node for node in self.cluster.nodes if node is not leader])
+        return self.rng.choice([node for node in self.cluster.nodes if node is not leader])
 
     @property
     def rig(self) -> Rig:
@@ -119,7 +119,7 @@ def one_round(
     cluster: Cluster,
     name: str,
     faults: Sequence[Fault],
-    dice: random.Random,
+    rng: random.Random,
     stall_seconds: tuple[float, float],
     timely: bool = False,
     think_seconds: float = 0.0,
@@ -129,9 +129,9 @@ def one_round(
     With `timely`, no client gives up early, so no fault may pause a whole node.
     """
     patience = (PATIENCE_SECONDS,) if timely else (HASTE_SECONDS, PATIENCE_SECONDS)
-    load = Load(name, cluster.nodes, dice, answer_seconds=patience, think_seconds=think_seconds)
+    load = Load(name, cluster.nodes, rng, answer_seconds=patience, think_seconds=think_seconds)
     with load:
-        scene = Scene(cluster, load, dice, stall_seconds)
+        scene = Scene(cluster, load, rng, stall_seconds)
         scene.progress()
         begin = time.monotonic()
         for fault in faults:

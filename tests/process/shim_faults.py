@@ -52,7 +52,7 @@ def full_disk_of_follower(scene: Scene) -> None:
 
 def no_room_to_grow(scene: Scene) -> None:
     """Files cannot grow. The preallocated log still works, snapshots wait, and no node stops."""
-    node = scene.dice.choice(scene.cluster.nodes)
+    node = scene.rng.choice(scene.cluster.nodes)
     eventually(node.answers)
     said = len(node.text())
     shim = scene.rig.shim(node)
@@ -117,13 +117,13 @@ def torn_write(scene: Scene) -> None:
 
     Sometimes the serving process is killed too.
     """
-    node = scene.dice.choice(scene.cluster.nodes)
+    node = scene.rng.choice(scene.cluster.nodes)
     child = eventually(node.consensus_pid)
     said = len(node.text())
     shim = scene.rig.shim(node)
     shim.set(Knob.TEAR, 1)
     eventually(lambda: shim.get(Knob.TEAR) == TORN, what="a write across a sector")
-    if scene.dice.random() < 0.5:
+    if scene.rng.random() < 0.5:
         node.kill()
         node.start()
     eventually(lambda: node.consensus_pid() not in (0, child), what="a new consensus process")
@@ -137,7 +137,7 @@ def torn_write(scene: Scene) -> None:
 
 def _expires(scene: Scene, node: Node, offset_seconds: int) -> None:
     """Assert that keys expire on time even though one node's clock is wrong."""
-    key, dated = f"ttl:{scene.dice.random()}", f"date:{scene.dice.random()}"
+    key, dated = f"ttl:{scene.rng.random()}", f"date:{scene.rng.random()}"
     with scene.leader().client() as client:
         began = time.monotonic()  # the key's time runs from the write, however late the reply is
         client.set(key, "value", px=TTL_MS)
@@ -177,7 +177,7 @@ def followers_clock_jumps(scene: Scene) -> None:
     """A jump in a follower's clock must have no effect."""
     leader, node = scene.leader(), scene.follower()
     term = eventually(leader.info)["raft_term"]
-    key = f"ttl:{scene.dice.random()}"
+    key = f"ttl:{scene.rng.random()}"
     with leader.client() as client:
         client.set(key, "value", px=LONG_TTL_MS)
     for offset in (JUMP_SECONDS, -JUMP_SECONDS):

@@ -12,7 +12,7 @@ import pytest
 from pyraft_fast.client import Client
 from pyraft_fast.limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.moving.backup import fetch, write_file
-from pyraft_fast.moving.progress import Progress
+from pyraft_fast.moving.progress import ProgressLine
 from tests.process.cluster import cluster
 
 pytestmark = pytest.mark.smoke
@@ -24,7 +24,7 @@ def test_a_download_outlasts_a_node_that_stalls_after_each_piece(tmp_path: Path)
         node.client().set("key", "x" * SNAPSHOT_CHUNK_BYTES)
         pieces = []
         with Client(node.addr) as client:
-            for piece in fetch(client, Progress(None)):
+            for piece in fetch(client, ProgressLine(None)):
                 pieces.append(piece)
                 client.silence = 0.25
                 node.send(signal.SIGSTOP)

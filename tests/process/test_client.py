@@ -138,11 +138,11 @@ class Counting:
 def test_each_write_counts_once(shop: Cluster, fault: Callable[[Node], None]) -> None:
     """The fault hits the leader, and then each node in turn, as in a rolling restart."""
     counting = Counting(shop.nodes[0].addr)
-    dice = random.Random(7)
+    rng = random.Random(7)
     try:
         for node in [shop.leader(), *shop.nodes]:
             eventually(lambda: len(counting.counts) == 24 and min(counting.counts.values()) > 0)
-            moment(dice)
+            moment(rng)
             before = sum(counting.counts.values())
             fault(node)
             shop.wait_ready()

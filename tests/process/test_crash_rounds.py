@@ -32,10 +32,10 @@ class Load(threading.Thread):
     not have happened, so we only check that it happened at most once.
     """
 
-    def __init__(self, name: str, nodes: list[Node], dice: random.Random) -> None:
+    def __init__(self, name: str, nodes: list[Node], rng: random.Random) -> None:
         super().__init__(name=name)
         self.nodes = nodes
-        self.dice = dice
+        self.rng = rng
         self.ended = threading.Event()
         self.acknowledged: list[str] = []
         self.attempted: set[str] = set()
@@ -47,7 +47,7 @@ class Load(threading.Thread):
         client: redis.Redis | None = None
         while not self.ended.is_set():
             if client is None:
-                client = self.dice.choice(self.nodes).client()
+                client = self.rng.choice(self.nodes).client()
             number += 1
             value = f"{self.name}:{number}"
             self.attempted.add(value)
@@ -93,10 +93,10 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     made.cleanup()
 
 
-def one_round(cluster: Cluster, number: int, dice: random.Random) -> tuple[int, int]:
+def one_round(cluster: Cluster, number: int, rng: random.Random) -> tuple[int, int]:
     """Returns how many writes were acknowledged and how many failed."""
     loads = [
-        Load(f"{number}-{n}", cluster.nodes, random.Random(dice.random())) for n in range(WRITERS)
+        Load(f"{number}-{n}", cluster.nodes, random.Random(rng.random())) for n in range(WRITERS)
     ]
     for load in loads:
         load.start()
@@ -105,8 +105,8 @@ def one_round(cluster: Cluster, number: int, dice: random.Random) -> tuple[int, 
             lambda: sum(len(load.acknowledged) for load in loads) > WRITES_BEFORE_KILL,
             what=lambda: f"writes of round {number}\n{cluster.tails()}",
         )
-        victims = dice.choice([[dice.choice(cluster.nodes)], list(cluster.nodes)])
-        moment(dice)
+        victims = rng.choice([[rng.choice(cluster.nodes)], list(cluster.nodes)])
+        moment(rng)
         for node in victims:
             node.kill()
         for node in victims:
@@ -143,10 +143,10 @@ def check_round(cluster: Cluster, loads: list[Load], number: int) -> None:
 
 @pytest.mark.timeout(60 + 60 * ROUNDS)
 def test_no_acknowledged_write_is_lost(cluster: Cluster) -> None:
-    dice = random.Random(SEED)
+    rng = random.Random(SEED)
     written = failed = 0
     for number in range(ROUNDS):
-        acknowledged, failures = one_round(cluster, number, dice)
+        acknowledged, failures = one_round(cluster, number, rng)
         written += acknowledged
         failed += failures
     print(f"{ROUNDS} rounds, seed {SEED}: {written} writes acknowledged, {failed} not")

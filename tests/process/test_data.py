@@ -18,8 +18,8 @@ import pytest
 import redis
 
 from pyraft_fast.moving.rounds import Copier
-from pyraft_fast.moving.source import Source, read_url
-from pyraft_fast.moving.target import Target
+from pyraft_fast.moving.source import ImportSource, read_url
+from pyraft_fast.moving.target import ImportTarget
 from tests.certificates import Authority
 from tests.process.cluster import (
     LOOPBACK,
@@ -180,8 +180,8 @@ def test_import_removes_only_keys_that_the_master_answers_for(tmp_path: Path, no
     with (
         redis_server(tmp_path / "one", *flags, str(buses[0])) as one,
         redis_server(tmp_path / "two", *flags, str(buses[1])) as two,
-        Source(read_url(url(one))) as source,
-        Target(node.addr, {}) as target,
+        ImportSource(read_url(url(one))) as source,
+        ImportTarget(node.addr, {}) as target,
     ):
         one.execute_command("CLUSTER ADDSLOTSRANGE", 0, 8191)  # has {b} and {f}
         two.execute_command("CLUSTER ADDSLOTSRANGE", 8192, 16383)  # has {a}

@@ -142,8 +142,8 @@ def deal(cluster: Cluster, seed: int, turns: int) -> None:
     dealer = Dealer(seed)
     clients = [node.client(decode_responses=False) for node in cluster.running()]
     for turn in range(turns):
-        command = dealer.dice.choice(FAMILIES)(dealer) if turn % 20 else ["sound"]
-        client = dealer.dice.choice(clients)
+        command = dealer.rng.choice(FAMILIES)(dealer) if turn % 20 else ["sound"]
+        client = dealer.rng.choice(clients)
         try:
             client.execute_command(*(str(w).encode("utf-8", "surrogateescape") for w in command))
         except redis.ResponseError as error:

@@ -210,7 +210,7 @@ async def test_nothing_blocks_the_loop(
 
 @in_loop
 @pytest.mark.smoke
-async def test_a_lifespan_is_the_life_of_the_node(make: Callable[..., RaftNode]) -> None:
+async def test_a_lifespan_starts_and_stops_the_node(make: Callable[..., RaftNode]) -> None:
     node = make()
     with pytest.raises(Broken):
         async with node.lifespan(object()) as state:

@@ -35,8 +35,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_histories_are_linearizable_under_each_fault(
     cluster: Cluster, fault: str, judged: Judged
 ) -> None:
-    dice = random.Random(f"{SEED} {fault}")
+    rng = random.Random(f"{SEED} {fault}")
     verdict = one_round(
-        cluster, fault, [FAULTS[fault]], dice, STALL_SECONDS, think_seconds=THINK_SECONDS
+        cluster, fault, [FAULTS[fault]], rng, STALL_SECONDS, think_seconds=THINK_SECONDS
     )
     judged(fault, verdict, cluster)

@@ -93,7 +93,7 @@ def test_a_callback_that_is_a_coroutine_function_is_reported(
 ) -> None:
     node = make(Asked)
     node.start()
-    eventually(lambda: node.info_facts()["callbacks_failed"] == 1)
+    eventually(lambda: node.info_fields()["callbacks_failed"] == 1)
     assert "callback on_start failed" in caplog.text
     assert "it is a coroutine function, and nothing runs that here" in caplog.text
     assert not hasattr(node, "begun")
@@ -304,7 +304,7 @@ from pyraft_fast import raft
 
 node = raft.make_default_node()
 node.start()
-while not node.info_facts()["connected_clients"]:
+while not node.info_fields()["connected_clients"]:
     time.sleep(0.01)
 child = os.fork()
 if child == 0:

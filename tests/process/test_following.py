@@ -71,14 +71,14 @@ def place(position: str) -> tuple[int, int]:
     return int(entry), int(number)
 
 
-def write(three: Cluster, dice: random.Random, count: int) -> None:
+def write(three: Cluster, rng: random.Random, count: int) -> None:
     for _ in range(count):
-        words: list[Any] = ["STOCK.PUT", dice.choice("abcdef"), dice.randrange(100)]
-        if dice.random() < 0.3:
-            words.append(dice.choice([0.01, 0.05]))
-        elif dice.random() < 0.2:
+        words: list[Any] = ["STOCK.PUT", rng.choice("abcdef"), rng.randrange(100)]
+        if rng.random() < 0.3:
+            words.append(rng.choice([0.01, 0.05]))
+        elif rng.random() < 0.2:
             words = ["STOCK.TAKE", words[1]]
-        with dice.choice(three.running()).client() as client:
+        with rng.choice(three.running()).client() as client:
             try:
                 client.execute_command(*words)
             except redis.RedisError:  # the leader may be the one that died
@@ -99,11 +99,11 @@ def settled(three: Cluster, amount: int) -> bool:
 
 
 def test_all_nodes_report_the_same_changes_across_restarts(three: Cluster) -> None:
-    dice = random.Random(1)
+    rng = random.Random(1)
     for node in three.nodes * 2:
-        write(three, dice, 60)
+        write(three, rng, 60)
         node.kill()
-        write(three, dice, 30)
+        write(three, rng, 30)
         node.start()
         three.wait_ready()
     with three.nodes[0].client() as client:
@@ -120,12 +120,12 @@ def test_all_nodes_report_the_same_changes_across_restarts(three: Cluster) -> No
 
 
 def test_a_node_that_catches_up_reports_the_whole_state_to_its_readers(three: Cluster) -> None:
-    dice = random.Random(2)
-    write(three, dice, 20)
+    rng = random.Random(2)
+    write(three, rng, 20)
     node = three.follower()
     assert node.stop() == 0
     others = three.running()
-    write(three, dice, 200)
+    write(three, rng, 200)
     node.start()
     three.wait_ready()
     with others[0].client() as client:

@@ -155,9 +155,9 @@ FAULTS = [killed, stopped, deposed, cut_off]
 
 
 def rounds(folder: Path, count: int) -> None:
-    dice = random.Random(count)
-    faults = [dice.choice(FAULTS) for _ in range(count - len(FAULTS))] + FAULTS
-    dice.shuffle(faults)
+    rng = random.Random(count)
+    faults = [rng.choice(FAULTS) for _ in range(count - len(FAULTS))] + FAULTS
+    rng.shuffle(faults)
     with three_with_tasks(folder) as (three, diary):
         token = diary.await_newer(0)
         for fault in faults:

@@ -103,12 +103,12 @@ def greetings_of(shop: Cluster, node: Node) -> int:
 
 
 def test_all_nodes_have_the_same_state_also_from_a_snapshot(shop: Cluster) -> None:
-    dice = random.Random(7)
+    rng = random.Random(7)
     clients = [node.client() for node in shop.nodes]
     for number in range(600):
-        client = dice.choice(clients)
-        order, item = f"order {dice.randrange(50)}", dice.choice(["pen", "ink"])
-        words = dice.choice(
+        client = rng.choice(clients)
+        order, item = f"order {rng.randrange(50)}", rng.choice(["pen", "ink"])
+        words = rng.choice(
             [
                 ["stock.put", item, 3], ["orders.add", order, item, 1, "red", "blue"],
                 ["orders.ship", order], ["orders.forget", order, 0.01],
@@ -170,12 +170,12 @@ def test_a_machine_is_upgraded_node_by_node(tmp_path: Path) -> None:
 
         def put() -> int:
             nonlocal written
-            with dice.choice(made.nodes).client() as client:
+            with rng.choice(made.nodes).client() as client:
                 answer = int(client.execute_command("prices.put", f"item {written}", 250))
             written += 1
             return answer
 
-        dice = random.Random(3)
+        rng = random.Random(3)
         assert put() == 1
         for node in made.nodes:
             assert node.stop() == 0

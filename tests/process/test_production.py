@@ -18,7 +18,7 @@ import redis
 
 from pyraft_fast.address import Address
 from pyraft_fast.consensus.dialing import Unreachable, ask
-from pyraft_fast.consensus.door import Who, make_door
+from pyraft_fast.consensus.door import Principal, make_authenticator
 from pyraft_fast.settings import Settings
 from tests.deployment import unit
 from tests.process.cluster import (
@@ -105,9 +105,9 @@ def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> 
 
     def accepts(secret: str) -> bool:
         settings = Settings("2", node.addr, cluster_secret=secret)
-        door = make_door(settings, lambda: Who(0, "2"), print)
+        auth = make_authenticator(settings, lambda: Principal(0, "2"), print)
         with contextlib.suppress(Unreachable):
-            return bool(asyncio.run(ask(Address(LOOPBACK, node.port), "PROBE", {}, 20.0, door)))
+            return bool(asyncio.run(ask(Address(LOOPBACK, node.port), "PROBE", {}, 20.0, auth)))
         return False
 
     old, new = "the old secret of the cluster", "the new secret of the cluster"

@@ -41,9 +41,9 @@ def voters(node: Node) -> str:
 def test_a_survivor_becomes_a_cluster_that_others_join(
     three: Cluster, nodes: Callable[..., Node], survivor_is: str
 ) -> None:
-    dice = random.Random(survivor_is)
+    rng = random.Random(survivor_is)
     name = f"recover-{survivor_is}"
-    with Load(name, three.nodes, dice, think_seconds=THINK_SECONDS) as load:
+    with Load(name, three.nodes, rng, think_seconds=THINK_SECONDS) as load:
         eventually(lambda: load.check() and load.acknowledged > 300, what=three.tails)
         survivor = three.leader()
         if survivor_is == "leader":  # it has every acknowledged write, even with more in flight

@@ -73,7 +73,7 @@ class Load:
 
     def __init__(self, nodes: list[Node], seed: int) -> None:
         self.nodes = nodes
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         self.added: Counter[int] = Counter()  # by seat
         self.uncertain: Counter[int] = Counter()
         self.versions: list[int] = []  # of the acknowledged calls
@@ -82,9 +82,9 @@ class Load:
 
     def run(self) -> None:
         while not self.over.wait(THINK_SECONDS):
-            seat, version = self.dice.randrange(2 * ITEMS), self.dice.choice([*RELEASES])
+            seat, version = self.rng.randrange(2 * ITEMS), self.rng.choice([*RELEASES])
             try:
-                ask(self.dice.choice(self.nodes), f"seats.add@{version}", f"s{seat}", EURO[version])
+                ask(self.rng.choice(self.nodes), f"seats.add@{version}", f"s{seat}", EURO[version])
             except (redis.ResponseError, redis.BusyLoadingError) as error:
                 if str(error).startswith("UNCERTAIN"):
                     self.uncertain[seat] += 1
@@ -109,7 +109,7 @@ class Load:
 
 @pytest.mark.parametrize("seed", sample(1, range(8)))
 def test_three_releases_in_any_order_lose_nothing(tmp_path: Path, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     with cluster(tmp_path, 3, "--digests", "all", program=program(tmp_path, First)) as made:
         eventually(lambda: not refusal(made.leader(), "seats.fill", 0, ITEMS))
         load = Load(made.nodes, seed)
@@ -117,13 +117,13 @@ def test_three_releases_in_any_order_lose_nothing(tmp_path: Path, seed: int) -> 
             eventually(lambda: load.versions, what=made.tails)
             for goal in (2, 3):
                 detours = range(4 if IS_LONG else 1)
-                moves = [(dice.choice(made.nodes), dice.choice([*RELEASES])) for _ in detours]
-                moves += [(node, dice.randint(goal, 3)) for node in dice.sample(made.nodes, 3)]
+                moves = [(rng.choice(made.nodes), rng.choice([*RELEASES])) for _ in detours]
+                moves += [(node, rng.randint(goal, 3)) for node in rng.sample(made.nodes, 3)]
                 for node, version in moves:
-                    deploy(node, RELEASES[version], kills=dice.random() < 0.5)
+                    deploy(node, RELEASES[version], kills=rng.random() < 0.5)
                     eventually(node.info, what=made.tails)
-                    moment(dice)
-                victims = dice.sample(made.nodes, dice.choice((1, 3)))  # all three: a power cut
+                    moment(rng)
+                victims = rng.sample(made.nodes, rng.choice((1, 3)))  # all three: a power cut
                 for node in victims:
                     node.kill()
                 for node in victims:

@@ -34,9 +34,9 @@ def rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
 
 @pytest.mark.parametrize("kind", ON_RIGS)
 def test_histories_are_linearizable_under_each_fault(rig: Rig, kind: str, judged: Judged) -> None:
-    dice = random.Random(f"{SEED} {kind}")
+    rng = random.Random(f"{SEED} {kind}")
     timely = kind in PARTITIONS
     verdict = one_round(
-        rig, kind, [ON_RIGS[kind]], dice, STALL_SECONDS, timely, think_seconds=THINK_SECONDS
+        rig, kind, [ON_RIGS[kind]], rng, STALL_SECONDS, timely, think_seconds=THINK_SECONDS
     )
     judged(kind, verdict, rig)

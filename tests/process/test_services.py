@@ -13,7 +13,7 @@ import redis
 
 from pyraft_fast import Future, Machine, Node, read, write
 from pyraft_fast.errors import Denied, TryAgain, Unavailable, Uncertain, WrongPass
-from pyraft_fast.machines.ordered import Ordered
+from pyraft_fast.machines.ordered import OrderedSender
 from tests.process.cluster import connect, free_port
 
 pytestmark = pytest.mark.smoke
@@ -117,7 +117,7 @@ def test_ordered_calls_behind_an_uncertain_one_are_not_sent() -> None:
         sent.append(Future(words))
         return sent[-1]
 
-    notes = Ordered(lambda kind: None, ask)[Notes]
+    notes = OrderedSender(lambda kind: None, ask)[Notes]
     first, second = notes.append("a"), notes.append("b")
     sent[0].set(Uncertain("no answer"))
     with pytest.raises(Uncertain):

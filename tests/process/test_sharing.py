@@ -55,34 +55,34 @@ def server(tmp_path: Path) -> Iterator[Server]:
 
 
 def owner_of(node: Node) -> int:
-    return int(node.info_facts()["process_id"])
+    return int(node.info_fields()["process_id"])
 
 
 def blocked(node: Node) -> int:
     return int(node.request("info", "clients").partition("blocked_clients:")[2].split()[0])
 
 
-class TestGuest:
+class TestRelayClient:
     @pytest.fixture(scope="class")
     @classmethod
-    def guest(cls, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    def relayed(cls, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         made = Server(tmp_path_factory.mktemp("shared"))
         with made.undo:
             made.worker()
             yield made.node()
 
-    def test_calls_keep_their_types(self, guest: Node) -> None:
+    def test_calls_keep_their_types(self, relayed: Node) -> None:
         item = Item(3, b"\xff\x00")
-        assert guest.sync[Shop].put("pen", item) == item == guest.sync[Shop].get("pen")
-        assert asyncio.run(guest[Shop].get("pen")) == item
-        assert guest.retrying(WAIT_SECONDS).sync[Shop].put("pen", item) == item
-        assert guest.request("rpush", "list", "a", "b") == 2
-        assert guest.request("lrange", "list", 0, -1) == ["a", "b"]
-        assert "unknown command" in str(guest.request("nonsense"))
-        assert not guest.engine.running
+        assert relayed.sync[Shop].put("pen", item) == item == relayed.sync[Shop].get("pen")
+        assert asyncio.run(relayed[Shop].get("pen")) == item
+        assert relayed.retrying(WAIT_SECONDS).sync[Shop].put("pen", item) == item
+        assert relayed.request("rpush", "list", "a", "b") == 2
+        assert relayed.request("lrange", "list", 0, -1) == ["a", "b"]
+        assert "unknown command" in str(relayed.request("nonsense"))
+        assert not relayed.engine.running
 
-    def test_errors_keep_their_types(self, guest: Node) -> None:
-        for calls in guest.sync[Shop], guest.retrying(WAIT_SECONDS).sync[Shop]:
+    def test_errors_keep_their_types(self, relayed: Node) -> None:
+        for calls in relayed.sync[Shop], relayed.retrying(WAIT_SECONDS).sync[Shop]:
             with pytest.raises(SoldOut) as caught:
                 calls.sell("ink")
             assert caught.value.name == "ink"
@@ -91,34 +91,34 @@ class TestGuest:
             with pytest.raises(KeyError):
                 calls.get("ink")
 
-    def test_a_guest_knows_the_leader(self, guest: Node) -> None:
-        eventually(lambda: guest.is_leader)
-        assert (guest.leader, guest.state, guest.term > 0) == ("1", "l", True)
-        assert owner_of(guest) != os.getpid()
+    def test_a_relay_client_knows_the_leader(self, relayed: Node) -> None:
+        eventually(lambda: relayed.is_leader)
+        assert (relayed.leader, relayed.state, relayed.term > 0) == ("1", "l", True)
+        assert owner_of(relayed) != os.getpid()
 
-    def test_a_condition_sees_earlier_writes_indexes_and_expiry(self, guest: Node) -> None:
-        shop = guest.sync[Shop]
+    def test_a_condition_sees_earlier_writes_indexes_and_expiry(self, relayed: Node) -> None:
+        shop = relayed.sync[Shop]
         for price in range(20):
             shop.put("cup", Item(-price))
-            assert guest.until(Shop, lambda shop: [shop.items["cup"].price], 0).get() == [-price]
-        assert cheapest(guest) == [Item(-19)]
+            assert relayed.until(Shop, lambda shop: [shop.items["cup"].price], 0).get() == [-price]
+        assert cheapest(relayed) == [Item(-19)]
         shop.expire("cup", 1000)
-        assert 900 < guest.until(Shop, lambda shop: shop.items.seconds_left("cup")).get() <= 1000
-        is_gone = guest.until(Shop, lambda shop: "cup" not in shop.items, WAIT_SECONDS)
+        assert 900 < relayed.until(Shop, lambda shop: shop.items.seconds_left("cup")).get() <= 1000
+        is_gone = relayed.until(Shop, lambda shop: "cup" not in shop.items, WAIT_SECONDS)
         with pytest.raises(TimeoutError):
-            guest.until(Shop, lambda shop: "cup" not in shop.items, 0.05).get()
+            relayed.until(Shop, lambda shop: "cup" not in shop.items, 0.05).get()
         shop.expire("cup", 0.01)
         assert is_gone.get()
 
-    def test_a_wait_that_was_given_up_takes_no_job(self, guest: Node) -> None:
-        cancelled, paused = guest[Shop].take(), guest[Shop].take()
-        eventually(lambda: blocked(guest) == 2)
+    def test_a_wait_that_was_given_up_takes_no_job(self, relayed: Node) -> None:
+        cancelled, paused = relayed[Shop].take(), relayed[Shop].take()
+        eventually(lambda: blocked(relayed) == 2)
         cancelled.cancel()
         with pytest.raises(NoAnswer):
             paused.get(0.01)
-        eventually(lambda: blocked(guest) == 0)
-        guest.sync[Shop].offer("job")
-        assert guest.until(Shop, lambda shop: [*shop.jobs], 0).get() == ["job"]
+        eventually(lambda: blocked(relayed) == 0)
+        relayed.sync[Shop].offer("job")
+        assert relayed.until(Shop, lambda shop: [*shop.jobs], 0).get() == ["job"]
         assert paused.get(WAIT_SECONDS) == "job"
 
 
@@ -136,7 +136,9 @@ def fill(node: Node) -> str:
     return str(next(changes).position)
 
 
-def test_a_guest_follows_changes_from_a_position_and_through_a_takeover(server: Server) -> None:
+def test_a_relay_client_follows_changes_from_a_position_and_through_a_takeover(
+    server: Server,
+) -> None:
     owner, spare = server.worker(), server.worker()
     position = owner.run(fill)
     node = server.node()
@@ -175,9 +177,9 @@ def use_in_a_child(node: Node) -> int:
         os._exit(1)
 
 
-def test_the_children_of_owner_and_guest_work_through_the_node(server: Server) -> None:
-    owner, guest = server.worker(), server.worker()
-    assert [worker.run(use_in_a_child) for worker in (owner, guest, owner)] == [0, 0, 0]
+def test_the_children_of_owner_and_relay_client_work_through_the_node(server: Server) -> None:
+    owner, relayed = server.worker(), server.worker()
+    assert [worker.run(use_in_a_child) for worker in (owner, relayed, owner)] == [0, 0, 0]
 
 
 @pytest.mark.parametrize("end", [Worker.kill, Worker.end])
@@ -216,7 +218,7 @@ def test_a_write_whose_answer_was_lost_is_not_repeated(server: Server) -> None:
     assert node.sync[Shop].up() == 3
 
 
-def test_guests_need_no_password_and_others_cannot_use_the_socket(
+def test_relay_clients_need_no_password_and_others_cannot_use_the_socket(
     server: Server, tmp_path: Path
 ) -> None:
     authority = Authority(tmp_path)
@@ -290,7 +292,7 @@ def test_the_shutdown_command_stops_the_node_in_all_workers(server: Server) -> N
         node.sync[Shop].up()
 
 
-def test_a_guest_that_stops_fails_its_waits_and_can_start_again(server: Server) -> None:
+def test_a_relay_client_that_stops_fails_its_waits_and_can_start_again(server: Server) -> None:
     server.worker()
     with shared_node(server.folder, server.port) as node:
         changes, never = node.changes(Shop), node.until(Shop, lambda shop: False)

@@ -251,11 +251,11 @@ class Load:
         self.transfers: list[dict[str, Any]] = []
         self.deposits: list[int | None] = []  # the balance in each answer, or None without one
 
-    def send(self, dice: random.Random, method: str, path: str, body: Any) -> tuple[int, Any]:
+    def send(self, rng: random.Random, method: str, path: str, body: Any) -> tuple[int, Any]:
         """Status 0 means that the request may or may not have taken effect."""
         while True:
             try:
-                status, answer = dice.choice(self.servers).ask(method, path, body)
+                status, answer = rng.choice(self.servers).ask(method, path, body)
             except ConnectionRefusedError:
                 continue
             except NO_ANSWER:
@@ -263,20 +263,18 @@ class Load:
             return (0, None) if status == 503 else (status, answer)
 
     def run(self, client: int) -> None:
-        dice = random.Random(client)
+        rng = random.Random(client)
         for number in count():
             if self.is_over.is_set():
                 return
-            source, target = dice.sample("abc", 2)
-            transfer = {"source": source, "target": target, "cents": dice.randint(1, 9)}
+            source, target = rng.sample("abc", 2)
+            transfer = {"source": source, "target": target, "cents": rng.randint(1, 9)}
             statuses = [0]
             while not statuses[-1]:
-                statuses.append(
-                    self.send(dice, "PUT", f"/transfers/{client}-{number}", transfer)[0]
-                )
+                statuses.append(self.send(rng, "PUT", f"/transfers/{client}-{number}", transfer)[0])
             assert statuses == [0, 201] or (len(statuses) > 2 and statuses[-1] in (200, 201))
             self.transfers.append(transfer)
-            status, account = self.send(dice, "POST", "/accounts/tips/deposits", {"cents": 1})
+            status, account = self.send(rng, "POST", "/accounts/tips/deposits", {"cents": 1})
             assert status in (0, 200)
             self.deposits.append(account and account["cents"])
 
@@ -322,8 +320,8 @@ def test_the_wallet_loses_and_doubles_nothing_when_workers_and_the_leader_die(se
                 server = leader()
                 if not kills_leader:
                     server = next(one for one in servers.values() if one is not server)
-                (guest,) = workers_of(server) - {server.owner()}
-                victim = server.owner() if kills_owner else guest
+                (relayed,) = workers_of(server) - {server.owner()}
+                victim = server.owner() if kills_owner else relayed
                 os.kill(victim, signal.SIGKILL)
                 progress()
                 assert victim not in workers_of(server)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyraft_fast.rdb.files import Entry, read_file
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.rdb.writing import length, write_value
 
 VALUE = write_value(("string", "v"))
@@ -22,4 +22,4 @@ def entries(body: bytes, head: bytes = b"REDIS0011", piece: int = 1 << 20) -> li
         del data[: len(taken)]
         return taken
 
-    return list(read_file(Reader(b"", more)))
+    return list(read_file(RdbReader(b"", more)))

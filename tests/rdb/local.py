@@ -7,7 +7,7 @@ from typing import Any
 
 from pyraft_fast.errors import RaftException
 from pyraft_fast.moving.files import copy_file
-from pyraft_fast.moving.target import Target
+from pyraft_fast.moving.target import ImportTarget
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.databases import inside
 from pyraft_fast.worker.words import text
@@ -41,7 +41,7 @@ class LocalClient:
         return replies
 
 
-class LocalTarget(Target):
+class LocalTarget(ImportTarget):
     """At level 2, since imports must also work for clusters of release 0.2."""
 
     def __init__(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast.errors import BadPayload
-from pyraft_fast.rdb.files import Key, Library
+from pyraft_fast.rdb.files import Key, RdbLibrary
 from tests.rdb.files import entries, named
 
 
@@ -21,7 +21,7 @@ def test_metadata_between_keys_is_read_or_skipped() -> None:
     )  # fmt: skip
     value = ("string", "v")
     expected = [
-        Library("code"), Key(0, "a", 5000, value, ""), Key(0, "b", 9000, value, ""),
+        RdbLibrary("code"), Key(0, "a", 5000, value, ""), Key(0, "b", 9000, value, ""),
         Key(0, "x", None, ("string", ""), "it has a module's data type"),
         Key(3, "c", None, value, ""),
     ]  # fmt: skip

@@ -12,7 +12,7 @@ from pyraft_fast._rdb import crc64, unpack
 from pyraft_fast.errors import BadPayload
 from pyraft_fast.limits import BULK_BYTES_MAX
 from pyraft_fast.rdb.packed import intset, listpack, ziplist, zipmap
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.rdb.values import read_value
 from pyraft_fast.rdb.writing import length, write_value
 from tests.twins.rdb_twin import encode_listpack
@@ -53,7 +53,7 @@ def blob(data: bytes) -> bytes:
 
 
 def read(form: int, data: bytes) -> tuple[Any, str]:
-    reader = Reader(data)
+    reader = RdbReader(data)
     value = read_value(reader, form)
     assert reader.is_over
     return value[1], reader.trouble
@@ -61,8 +61,8 @@ def read(form: int, data: bytes) -> tuple[Any, str]:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_lists_in_one_text_give_back_their_elements(seed: int) -> None:
-    dice = random.Random(seed)
-    words = words_of(dice, dice.choice([0, 1, 2, 50]))
+    rng = random.Random(seed)
+    words = words_of(rng, rng.choice([0, 1, 2, 50]))
     raws = [word.encode("utf-8", "surrogateescape") for word in words]
     assert ziplist(ziplist_of(raws)) == words
     assert listpack(encode_listpack(words)) == words
@@ -107,7 +107,7 @@ def test_newer_forms_are_read_or_named() -> None:
 def test_a_text_that_is_too_long_is_passed_over() -> None:
     size = BULK_BYTES_MAX + 1
     pieces = [b"\x02" + length(size), *([bytes(2**20)] * 64), b"\0" + b"\x01a" + b"\x00\x01b"]
-    reader = Reader(b"", lambda size: pieces.pop(0) if pieces else b"")
+    reader = RdbReader(b"", lambda size: pieces.pop(0) if pieces else b"")
     read_value(reader, 1)
     assert "a string of 67,108,865 bytes" in reader.trouble
     reader.begin()
@@ -145,5 +145,5 @@ def test_written_values_are_read_back() -> None:
         ("hash", dict.fromkeys(EDGES, "x" * 70)),
     ):  # fmt: skip
         data = write_value(value)
-        reader = Reader(data)
+        reader = RdbReader(data)
         assert read_value(reader, reader.byte()) == value

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast._digest import Keyspace, Notes
+from pyraft_fast._digest import Keyspace, KeyTracker
 from pyraft_fast.errors import CommandError
 from pyraft_fast.replay import states
 from pyraft_fast.replay.showing import difference, pack_value
@@ -52,7 +52,7 @@ def test_the_first_difference_between_two_values_is_found(
 
 
 def test_changed_keys_are_told_apart_from_keys_that_were_only_read() -> None:
-    notes = Notes()
+    notes = KeyTracker()
     data = Keyspace(notes)
     data.update(text="a", one=[1], other=[2], gone=3)
     notes.begin()

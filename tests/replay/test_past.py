@@ -9,8 +9,8 @@ import pytest
 from pyraft_fast._entry import header
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.replay.past import Past
-from pyraft_fast.storage.segments import HardState
+from pyraft_fast.replay.past import NodeHistory
+from pyraft_fast.storage.segments import StoredHardState
 from pyraft_fast.storage.snapshot import Meta, snapshot_path, write_snapshot
 from tests.storage.model import CLUSTER, INCARNATION, NID, SEGMENT_BYTES, record
 
@@ -24,7 +24,7 @@ def log_in(folder: Path) -> Wal:
 
 def append(wal: Wal, first: int, last: int, term: int = 1, commit: int = 0) -> None:
     for index in range(first, last + 1):
-        wal.append(HardState(term, "", commit), [record(index, term, b"x" * 100)])
+        wal.append(StoredHardState(term, "", commit), [record(index, term, b"x" * 100)])
     wal.sync()
 
 
@@ -33,7 +33,7 @@ def snapshot(folder: Path, index: int, cluster: int = CLUSTER) -> None:
     write_snapshot(snapshot_path(str(folder), NID, 1000 + index, index), meta, [])
 
 
-def entries(past: Past, behind: int = 0) -> list[tuple[int, int]]:
+def entries(past: NodeHistory, behind: int = 0) -> list[tuple[int, int]]:
     return [(header(one).index, header(one).term) for one in past.entries(behind)]
 
 
@@ -42,7 +42,7 @@ def test_entries_come_once_in_the_order_of_the_log(tmp_path: Path) -> None:
     append(wal, 1, 90)
     append(wal, 70, 120, term=2, commit=69)  # a new leader replaces uncommitted entries
     wal.close()
-    past = Past([str(tmp_path)])
+    past = NodeHistory([str(tmp_path)])
     wanted = [(index, 1 if index < 70 else 2) for index in range(1, 121)]
     assert entries(past) == wanted
     assert entries(past, 100) == wanted[100:]
@@ -55,11 +55,11 @@ def test_the_log_goes_on_from_those_snapshots_that_it_reaches(tmp_path: Path) ->
     for index in (20, 200, 250):
         snapshot(tmp_path, index)
     snapshot(tmp_path, 260, cluster=5)
-    assert [place.index for place in Past([str(tmp_path)]).places()] == [0, 20, 200, 250]
+    assert [place.index for place in NodeHistory([str(tmp_path)]).places()] == [0, 20, 200, 250]
     wal.compact(201)
     wal.delete_old()
     wal.close()
-    past = Past([str(tmp_path)])
+    past = NodeHistory([str(tmp_path)])
     assert [place.index for place in past.places()] == [200, 250]
     assert [index for index, _ in entries(past, 250)] == list(range(251, 301))
 
@@ -68,12 +68,14 @@ def test_entries_from_before_a_reset_of_the_log_are_ignored(tmp_path: Path) -> N
     wal = log_in(tmp_path)
     append(wal, 1, 30, commit=10)
     kept = {path: path.read_bytes() for path in tmp_path.glob("*.log")}
-    wal.reset(500, 2, HardState(2, "", 500))
+    wal.reset(500, 2, StoredHardState(2, "", 500))
     append(wal, 501, 510, term=2, commit=505)
     wal.close()
     for path, data in kept.items():  # a crash came before these were deleted
         path.write_bytes(data)
-    assert [index for index, _ in entries(Past([str(tmp_path)]), 10)] == list(range(501, 511))
+    assert [index for index, _ in entries(NodeHistory([str(tmp_path)]), 10)] == list(
+        range(501, 511)
+    )
 
 
 def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> None:
@@ -85,7 +87,7 @@ def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> No
     at = data.rindex(b"x" * 100)
     data[at:] = bytes(len(data) - at)
     path.write_bytes(data)
-    past = Past([str(path)])
+    past = NodeHistory([str(path)])
     assert [index for index, _ in entries(past)] == list(range(1, 10))
     assert "is incomplete" in past.ended
 
@@ -93,7 +95,7 @@ def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> No
 def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:
     wal = log_in(tmp_path)
     append(wal, 1, 200)
-    past = Past([str(tmp_path)])
+    past = NodeHistory([str(tmp_path)])
     append(wal, 201, 210)  # entries that a running node adds later are not awaited
     wal.close()
     for path in tmp_path.iterdir():
@@ -104,7 +106,7 @@ def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:
 def test_files_that_are_none_of_one_node_are_refused(tmp_path: Path) -> None:
     for names in ([str(tmp_path / "nothing")], [str(tmp_path)]):
         with pytest.raises(ConfigError):
-            Past(names)
+            NodeHistory(names)
     log_in(tmp_path).close()
     with pytest.raises(ConfigError, match="node other"):
-        Past([str(tmp_path)], "other")
+        NodeHistory([str(tmp_path)], "other")

@@ -324,7 +324,7 @@ def test_a_jump_of_the_clock_expires_no_key_that_a_holder_still_shows(cluster: C
     strict.call("set", "k", "brief", "ex", 60)
     reader = holding(cluster, node)
     cluster.pause(node, which="consensus")
-    leader.raft.hear_time(leader.raft.clock_ms + 100_000)
+    leader.raft.observe_time(leader.raft.clock_ms + 100_000)
     assert (strict.call("get", "k"), reader.call("get", "k")) == ("brief", "brief")
     cluster.run(LEASE_SECONDS + TICK_SECONDS)
     assert strict.call("get", "k") is None

@@ -162,7 +162,7 @@ def test_histories_of_lease_reads_are_linearizable(fault: str) -> None:
             cluster.run(0.8)
             cluster.resume()
             leader.start()  # unless it runs
-        assert all(node.facts["reads_lease"] > 0 for node in cluster.nodes)
+        assert all(node.info["reads_lease"] > 0 for node in cluster.nodes)
 
 
 def test_catch_up_makes_a_local_read_current_or_fails() -> None:

@@ -30,7 +30,7 @@ def test_a_restarted_voter_is_ready_only_once_it_may_vote(cluster: Cluster) -> N
     started = cluster.now
     client = cluster.client(node)
     assert client.call("set", "key", "value") == "OK"
-    assert "votes only after an election timeout" in node.facts["unready"]
+    assert "votes only after an election timeout" in node.info["unready"]
     assert client.info()["raft_ready"] == "0"
     cluster.wait_ready(node)
     assert ELECTION_SECONDS_MIN <= cluster.now - started < ELECTION_SECONDS_MIN + 0.1
@@ -42,7 +42,7 @@ def test_a_node_that_is_cut_off_is_not_ready(cluster: Cluster, role: str) -> Non
     node = getattr(cluster, role)()
     cluster.cut(node)
     cluster.run_until(lambda: not node.is_ready, ELECTION_SECONDS_MAX + HEARTBEAT_SECONDS)
-    assert node.facts["unready"] == "no leader is known or reachable"
+    assert node.info["unready"] == "no leader is known or reachable"
     cluster.heal()
     cluster.wait_ready()
 
@@ -83,13 +83,13 @@ def test_nothing_counts_on_a_node_that_replays_its_log(monkeypatch: pytest.Monke
         cluster.start(node)
         progress = r"replaying its log: entry \d+ of 1\d\d \(\d+ %\)"
         cluster.run(1.5)
-        assert re.search(progress, node.facts["unready"])
+        assert re.search(progress, node.info["unready"])
         assert re.match(f"LOADING .*{progress}", cluster.client(node).send("get", "key").error)
         assert re.match(f"TRYAGAIN .*not ready: {node.nid};", client.send("raft", "shutdown").error)
         replicas = client.call("sentinel", "replicas", "mymaster")
         assert [node.host_ip in one for one in replicas if "s_down" in str(one)] == [True]
         cluster.stop(leader)
-        assert cluster.leader() is fit and node.facts["replaying"]
+        assert cluster.leader() is fit and node.info["replaying"]
         slow.clear()
         cluster.start(leader)
         cluster.wait_ready()

@@ -84,4 +84,4 @@ def test_a_consumer_that_takes_all_entries_wakes_alone(cluster: Cluster, writer:
         writer.call("xadd", "jobs", f"{number}-2", "n", 0)
         writer.call("exec")
         assert ids(reply) == [f"{number}-1", f"{number}-2"]
-        assert node.facts["waiting_clients"] == 3 - number
+        assert node.info["waiting_clients"] == 3 - number

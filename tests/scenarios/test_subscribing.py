@@ -57,7 +57,7 @@ def test_a_node_without_a_leader_delivers_what_it_still_applies(has_bug: bool) -
         cluster.cut(node)
         cluster.run(2)
         # A process that wakes may look at its pipe, and learn the new role, before its ring.
-        node.serving.deferred.sort(key=lambda event: event.function == node.child._hear)
+        node.serving.deferred.sort(key=lambda event: event.function == node.child._receive)
         cluster.resume(node)
         cluster.run(0.1)
         assert texts(listener) == ([] if has_bug else ["late"])

@@ -87,7 +87,7 @@ def leave_while_served(cluster: Cluster, taking: tuple[Any, ...], giving: tuple[
     cluster.run(0.01)
     cluster.resume()
     cluster.run(0.5)
-    assert node.facts["waiting_clients"] == 0
+    assert node.info["waiting_clients"] == 0
 
 
 def test_an_element_that_was_taken_for_a_departed_client_is_put_back(cluster: Cluster) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.security import kept
-from pyraft_fast.security.kept import Kept
+from pyraft_fast.security.kept import Reloadable
 from pyraft_fast.security.secrets import Secret, read_secret
 
 FIRST, SECOND = "the first secret of all", "the second secret of all"
@@ -17,10 +17,10 @@ FIRST, SECOND = "the first secret of all", "the second secret of all"
 def test_a_changed_file_counts_and_a_broken_one_does_not(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kept, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(kept, "POLL_SECONDS", 0.0)
     file, lines = tmp_path / "secret", list[str]()
     file.write_text(f"\n {FIRST} \n")
-    secret = Kept(
+    secret = Reloadable(
         "secret", lambda: read_secret(None, str(file)), Secret.check_successor,
         lambda: [str(file)], lines.append,
     )  # fmt: skip
@@ -29,17 +29,17 @@ def test_a_changed_file_counts_and_a_broken_one_does_not(
         assert secret.get().accepted == secret.get().accepted == [FIRST.encode()]
     file.unlink()
     assert secret.get().accepted == [FIRST.encode()]
-    assert "No such file" in str(secret.facts()["problem"])
+    assert "No such file" in str(secret.info()["problem"])
     assert ["the old one stays in use" in line for line in lines] == [True] * 3
     file.write_text(FIRST)
-    assert secret.facts() == {"name": "secret", "changes": 0, "problem": ""}
+    assert secret.info() == {"name": "secret", "changes": 0, "problem": ""}
     file.write_text(f"{SECOND}\n{FIRST}")
     assert secret.get().accepted == [SECOND.encode(), FIRST.encode()]
-    assert (len(lines), secret.facts()["changes"]) == (4, 1)
+    assert (len(lines), secret.info()["changes"]) == (4, 1)
 
 
 def test_refused_files_are_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kept, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(kept, "POLL_SECONDS", 0.0)
     monkeypatch.setattr(kept, "RETRY_SECONDS", 0.0)
     file, lines, reasons = tmp_path / "certificate", list[str](), ["not valid yet"] * 2
 
@@ -48,7 +48,7 @@ def test_refused_files_are_tried_again(tmp_path: Path, monkeypatch: pytest.Monke
             raise ConfigError(reasons.pop())
 
     file.write_text("old")
-    value = Kept("certificate", file.read_text, check, lambda: [str(file)], lines.append)
+    value = Reloadable("certificate", file.read_text, check, lambda: [str(file)], lines.append)
     file.write_text("newer")
     assert [value.get() for _ in range(3)] == ["old", "old", "newer"]
     assert len(lines) == 2

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast.link.loop import new_loop
-from pyraft_fast.security.lobby import Lobby
-from pyraft_fast.security.tunnel import Tunnel, is_tls, make_room
+from pyraft_fast.security.lobby import PendingHandshakes
+from pyraft_fast.security.tunnel import Tunnel, is_tls, make_buffer
 from tests.certificates import Authority
 
 WAIT_SECONDS = 20.0
@@ -25,7 +25,7 @@ class Echo(asyncio.BufferedProtocol):
     """Echoes what it receives. After `stops_at` bytes, it pauses reading until it is resumed."""
 
     def __init__(self, stops_at: int = 0) -> None:
-        self.room = memoryview(bytearray(7000))  # less than a TLS record
+        self.buffer = memoryview(bytearray(7000))  # less than a TLS record
         self.heard = 0
         self.stops_at = stops_at
         self.ends: list[Exception | None] = []
@@ -35,13 +35,13 @@ class Echo(asyncio.BufferedProtocol):
         self.transport = transport
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return self.room
+        return self.buffer
 
     def buffer_updated(self, nbytes: int) -> None:
         self.heard += nbytes
         if self.stops_at and self.heard >= self.stops_at:
             self.transport.pause_reading()
-        self.transport.write(bytes(self.room[:nbytes]))
+        self.transport.write(bytes(self.buffer[:nbytes]))
 
     def eof_received(self) -> bool:
         self.transport.write(b"end")
@@ -60,22 +60,22 @@ class World:
         self.context.load_cert_chain(*self.authority.sign("server"))
         self.echo = Echo()
         self.failures: list[Exception | None] = []
-        self.lobby: Lobby
+        self.handshakes: PendingHandshakes
         self.server: asyncio.Server
         self.port = 0
         self.accepted = 0
         self.writers: list[asyncio.StreamWriter] = []
 
-    async def serve(self, guests_max: int = 4, seconds: float = WAIT_SECONDS) -> None:
+    async def serve(self, connections_max: int = 4, seconds: float = WAIT_SECONDS) -> None:
         loop = asyncio.get_running_loop()
-        self.lobby = Lobby(loop, guests_max, seconds)
-        room = make_room()
+        self.handshakes = PendingHandshakes(loop, connections_max, seconds)
+        buffer = make_buffer()
 
         def made() -> Tunnel:
             self.accepted += 1
             return Tunnel(
-                self.echo, self.context, room,
-                is_server=True, lobby=self.lobby, failed=self.failures.append,
+                self.echo, self.context, buffer,
+                is_server=True, handshakes=self.handshakes, failed=self.failures.append,
             )  # fmt: skip
 
         self.server = await loop.create_server(made, "127.0.0.1", 0)
@@ -131,7 +131,7 @@ def test_data_pass_both_ways_and_a_half_close_is_answered(runs: Runs, tmp_path: 
         reader, writer = await world.connect()
         writer.write(sent)
         assert await reader.readexactly(len(sent)) == sent
-        assert len(world.lobby) == 0
+        assert len(world.handshakes) == 0
         with socket.socket(fileno=os.dup(writer.get_extra_info("socket").fileno())) as sock:
             sock.shutdown(socket.SHUT_WR)  # no TLS shutdown, as when a client is killed
         assert await reader.read() == b"end"
@@ -165,13 +165,13 @@ def test_silent_strangers_have_to_go_and_others_get_in(runs: Runs, tmp_path: Pat
     world = World(tmp_path)
 
     async def test() -> None:
-        await world.serve(guests_max=4, seconds=0.5)
+        await world.serve(connections_max=4, seconds=0.5)
         strangers = [await asyncio.open_connection("127.0.0.1", world.port) for _ in range(10)]
         await until(lambda: len(world.failures) >= 6)
-        assert len(world.lobby) <= 4
+        assert len(world.handshakes) <= 4
         # Only the strangers get the short limit: a stall must not end the real client's handshake.
-        await until(lambda: len(world.failures) + len(world.lobby) == 10)
-        world.lobby._seconds = WAIT_SECONDS
+        await until(lambda: len(world.failures) + len(world.handshakes) == 10)
+        world.handshakes._seconds = WAIT_SECONDS
         _, writer = await world.connect()
         writer.write(b"x")
         await until(lambda: world.echo.heard == 1)
@@ -179,7 +179,7 @@ def test_silent_strangers_have_to_go_and_others_get_in(runs: Runs, tmp_path: Pat
             with contextlib.suppress(ConnectionError):
                 assert await reader.read() == b""
             stranger.close()
-        await until(lambda: len(world.failures) == 10 and not len(world.lobby))
+        await until(lambda: len(world.failures) == 10 and not len(world.handshakes))
         writer.close()
 
     runs(world, test())

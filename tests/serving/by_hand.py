@@ -99,13 +99,13 @@ class Children:
             return 0, 0
         return pid, child.status
 
-    def work(self, dice: Random, may_fail: bool = True) -> None:
+    def work(self, rng: Random, may_fail: bool = True) -> None:
         """Let the oldest child exit, usually after it has written its file."""
         if not self.alive:
             return
         child = self.alive.pop(0)
-        child.is_slow_to_end = dice.random() < 0.3
-        fate = dice.random() if may_fail else 1.0
+        child.is_slow_to_end = rng.random() < 0.3
+        fate = rng.random() if may_fail else 1.0
         if fate < 0.1:
             child.end(b"", signal.SIGKILL)
         elif fate < 0.2:
@@ -115,17 +115,17 @@ class Children:
             child.end(snapshot.DONE, 0)
 
 
-def small_slices(patch: pytest.MonkeyPatch, dice: Random) -> Callable[[], float]:
+def small_slices(patch: pytest.MonkeyPatch, rng: Random) -> Callable[[], float]:
     """Make loads and drains take many turns of random length. Returns the clock for them."""
     now = 0.0
-    longest = dice.choice([0.0, 0.004, 0.02, 0.02])  # the most that the clock advances per call
+    longest = rng.choice([0.0, 0.004, 0.02, 0.02])  # the most that the clock advances per call
 
     def monotonic() -> float:
         nonlocal now
-        now += dice.random() * longest
+        now += rng.random() * longest
         return now
 
-    patch.setattr(shard, "SLICE_SECONDS", dice.choice([0.0, 0.01]))
-    patch.setattr(shard, "TAKE_BYTES", dice.choice([1, 300, 1 << 20]))
-    patch.setattr(apply, "ITEMS_PER_SLICE", dice.choice([1, 1, 3, 1000]))
+    patch.setattr(shard, "SLICE_SECONDS", rng.choice([0.0, 0.01]))
+    patch.setattr(shard, "TAKE_BYTES", rng.choice([1, 300, 1 << 20]))
+    patch.setattr(apply, "ITEMS_PER_SLICE", rng.choice([1, 1, 3, 1000]))
     return monotonic

@@ -24,11 +24,11 @@ import pytest
 from pyraft_fast import _entry
 from pyraft_fast._system import steady_ms
 from pyraft_fast.errors import InvariantError
-from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.link.pipe import Ready, RoleStatus
 from pyraft_fast.serving.process.engine import Engine
-from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.process.service import NodeService
 from pyraft_fast.serving.replica import propose, reads
-from pyraft_fast.serving.replica.consensus_link import Events, Request
+from pyraft_fast.serving.replica.consensus_link import ConsensusEvents, ConsensusRequest
 from pyraft_fast.serving.replica.propose import Shortcut
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker
@@ -47,13 +47,13 @@ class FakeLog:
         self.term = 1  # for new entries
         self.time_ms = 1_000_000
         self.starts = 0
-        self.role = RoleFact("leader", 0, "1", "127.0.0.1:1", True)  # in a term with no entries
+        self.role = RoleStatus("leader", 0, "1", "127.0.0.1:1", True)  # in a term with no entries
         self.fault: Callable[[int, int], str] = lambda start, batch: ""
         self.proposals: list[tuple[int, int]] = []
         self.reads: list[int] = []
         self.by_lease: list[bool] = []  # for each of these reads
         self.lease: tuple[int, int, int] | None = (0, 0, 0)  # the lease that serving sees
-        self.requests: list[Request] = []
+        self.requests: list[ConsensusRequest] = []
         self.notes: list[tuple[str, bytes]] = []  # sent by guards
         self.snapshots: list[tuple[str, int, int]] = []
         self.consensus: FakeConsensus | None = None
@@ -96,7 +96,9 @@ class FakeConsensus:
     pid = 4242
     shortcut: Shortcut | None = None
 
-    def __init__(self, log: FakeLog, loop: asyncio.AbstractEventLoop, events: Events) -> None:
+    def __init__(
+        self, log: FakeLog, loop: asyncio.AbstractEventLoop, events: ConsensusEvents
+    ) -> None:
         self.log = log
         self.loop = loop
         self.events = events
@@ -105,8 +107,8 @@ class FakeConsensus:
         self.queue: deque[bytes] = deque()
         self.taken = 0
         self.held: list[bytearray] = []  # records that were taken and not released
-        self.asleep = False  # the serving side is waiting for the bell
-        self.attends = False
+        self.asleep = False  # the serving side is waiting for the wakeup
+        self.has_waiters = False
         self.batches: dict[int, bytes] = {}
         self.dead = self.closed = False
         log.consensus = self
@@ -168,7 +170,7 @@ class FakeConsensus:
                     0, 0, context, 0, b"",
                 )
             )  # fmt: skip
-            self.ring_bell()
+            self.send_wakeup()
 
     def lease(self) -> tuple[int, int, int] | None:
         return self.log.lease
@@ -195,9 +197,9 @@ class FakeConsensus:
         while self.published < len(self.log.records):
             self.queue.append(self.log.records[self.published])
             self.published += 1
-        self.ring_bell()
+        self.send_wakeup()
 
-    def ring_bell(self) -> None:
+    def send_wakeup(self) -> None:
         """Wake the serving side if it is asleep. Otherwise it checks the ring by itself."""
         if self.asleep and self.queue:
             self.asleep = False
@@ -210,13 +212,13 @@ class FakeConsensus:
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
-    def attend(self, is_so: bool) -> None:
-        self.attends = is_so
+    def set_has_waiters(self, is_so: bool) -> None:
+        self.has_waiters = is_so
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         self.log.snapshots.append((path, index, term))
 
-    def request(self, request_id: int, request: Request) -> None:
+    def request(self, request_id: int, request: ConsensusRequest) -> None:
         if request.name == "status":
             status = {
                 "members": [],
@@ -317,8 +319,8 @@ class FakeNode:
     def data(self) -> dict[str, Any]:
         return self.store.data
 
-    def info_facts(self) -> dict[str, Any]:
-        return self.engine.facts()
+    def info_fields(self) -> dict[str, Any]:
+        return self.engine.info()
 
     def reset_stats(self) -> None:
         self.engine.reset_stats()
@@ -426,7 +428,7 @@ def running(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterat
         node.engine.stop()
 
 
-def service(node: FakeNode) -> Service:
+def service(node: FakeNode) -> NodeService:
     """The serving loop of a running node."""
     found = node.engine._service
     assert found is not None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyraft_fast import _entry
 from pyraft_fast.core.membership import Member, Membership
-from pyraft_fast.serving.divergence.digests import Answer, Ask, Report, encode
+from pyraft_fast.serving.divergence.digests import DigestReply, DigestReport, DigestRequest, encode
 from tests.serving.fake import FakeLog, FakeNode
 
 MEMBERS = Membership(
@@ -17,5 +17,5 @@ def of_three(log: FakeLog) -> None:
     log.append(MEMBERS, 0, kind=_entry.KIND_CONFIG)
 
 
-def hear(node: FakeNode, nid: str, note: Report | Ask | Answer) -> None:
+def receive(node: FakeNode, nid: str, note: DigestReport | DigestRequest | DigestReply) -> None:
     node.in_loop(lambda: node.consensus().events.digests(nid, encode(note)))

@@ -1,6 +1,6 @@
 """Runs one node through a random order of everything that can happen to it, and checks it.
 
-`Scene` has a real `Service` with its sockets, driven by hand (`by_hand`, `late_consensus`), and
+`Scene` has a real `NodeService` with its sockets, driven by hand (`by_hand`, `late_consensus`), and
 clients that record each command, its timing and its reply. `judge` compares those records with a
 model of the log (`log_model`).
 """
@@ -20,9 +20,9 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import ANSWER_SECONDS_MAX
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.clients.calls import Call
-from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.process.service import NodeService
 from pyraft_fast.serving.process.system import ServingSystem
-from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.serving.replica.consensus_link import ConsensusRequest
 from tests.serving.by_hand import Children, small_slices
 from tests.serving.fake import FakeNode
 from tests.serving.interleaving_client import UNANSWERED, Client, Op
@@ -47,25 +47,25 @@ class Scene:
     """A node, its cluster and its clients."""
 
     def __init__(self, seed: int, folder: Path, patch: pytest.MonkeyPatch) -> None:
-        dice = self.dice = Random(seed)
+        rng = self.rng = Random(seed)
         self.loop = HandLoop()
-        self.log = LateLog(dice, folder)
+        self.log = LateLog(rng, folder)
         self.children = Children(patch, lambda: not self.node.failures)
         system = ServingSystem(
-            monotonic=small_slices(patch, dice), steady_ns=lambda: int(self.loop.now * 1e9)
+            monotonic=small_slices(patch, rng), steady_ns=lambda: int(self.loop.now * 1e9)
         )
-        log_max = dice.choice([1_000_000, 5, 5])
-        digests = dice.choice(["off", "sampled"])
+        log_max = rng.choice([1_000_000, 5, 5])
+        digests = rng.choice(["off", "sampled"])
         self.node = FakeNode(folder, self.log, log_max=log_max, digests=digests)
         self.callbacks = Callbacks(self.node)
-        self.service = Service(
+        self.service = NodeService(
             self.node, self.node.engine.settings, self.callbacks, self.loop,
             lambda loop, events: LateConsensus(self.log, loop, events), system,
         )  # fmt: skip
         self.node.engine._service = self.service
-        if dice.random() < 0.6:  # usually, expect these writes to change nothing
+        if rng.random() < 0.6:  # usually, expect these writes to change nothing
             for name in ("setnx", "lpop", "del"):
-                self.service.shard.rows.find(name).idle_score = 48  # type: ignore[union-attr]
+                self.service.shard.rows.find(name).noop_score = 48  # type: ignore[union-attr]
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind("")  # the kernel picks an abstract address
         self.listener.listen(64)
@@ -94,10 +94,10 @@ class Scene:
 
     def op(self) -> Op:
         """A random command."""
-        dice = self.dice
+        rng = self.rng
         self.serial += 1
-        token, n = f"t{self.serial}", dice.randrange(3)
-        words = dice.choice(
+        token, n = f"t{self.serial}", rng.randrange(3)
+        words = rng.choice(
             [
                 ["set", f"k{n}", token], ["append", f"a{n}", token], ["rpush", f"l{n}", token],
                 ["lpop", f"l{n}"], ["setnx", f"n{n}", token], ["del", f"n{n}"], ["incr", f"c{n}"],
@@ -114,7 +114,7 @@ class Scene:
             return
         client = Client(self.address)
         self.clients.append(client)
-        if self.dice.random() < 0.3:
+        if self.rng.random() < 0.3:
             client.is_local = True
             client.send([Op(["client", "consistency", "local"], "", 0, self.loop.now)])
 
@@ -122,17 +122,17 @@ class Scene:
         if not self.clients:
             self.connect()
         if self.clients:
-            client = self.dice.choice(self.clients)
-            ops = [self.op() for _ in range(self.dice.choice([1, 1, 2, 5]))]
+            client = self.rng.choice(self.clients)
+            ops = [self.op() for _ in range(self.rng.choice([1, 1, 2, 5]))]
             if client.is_local:  # it may read old data, but none older than the node has applied
                 for op in ops:
                     op.low = self.log.model.states[self.service.shard.applier.index].place
-            client.send(ops, together=self.dice.random() < 0.2)
+            client.send(ops, together=self.rng.random() < 0.2)
 
     def leave(self) -> None:
         """A client disconnects, even if it is waiting for replies."""
         if self.clients:
-            client = self.clients.pop(self.dice.randrange(len(self.clients)))
+            client = self.clients.pop(self.rng.randrange(len(self.clients)))
             self.look()
             client.socket.close()
             self.forsaken.append(client)
@@ -165,11 +165,11 @@ class Scene:
         if name == "checkpoint":
             self.service.shard.saving.want(future, None)
         else:
-            self.service.shard.ask(future, Request(name, ["promote", "2", ""]))
+            self.service.shard.ask(future, ConsensusRequest(name, ["promote", "2", ""]))
 
     def other_node(self) -> None:
         """Clients of another node write. Their replies are not visible here."""
-        ops = [self.op() for _ in range(self.dice.choice([1, 1, 3]))]
+        ops = [self.op() for _ in range(self.rng.choice([1, 1, 3]))]
         writes = [op.words for op in ops if op.words[0] not in READS]
         if writes:
             self.log.other_node(*writes)
@@ -189,17 +189,17 @@ class Scene:
         """The node is told that it was removed. After consensus restarts, it is a member again."""
         if self.may_die and self.consensus.is_ready:
             removed = self.log.role._replace(role="removed", leader_nid="", serving=False)
-            self.consensus.say(lambda events: events.role(removed))
+            self.consensus.log_event(lambda events: events.role(removed))
             self.die()
 
     def want_snapshot(self) -> None:
         """Consensus asks for a snapshot, because it has none to send to peers."""
         if self.consensus.is_ready:
-            self.consensus.say(lambda events: events.snapshot())
+            self.consensus.log_event(lambda events: events.snapshot())
 
     def burst(self) -> None:
         """Many entries arrive at once, perhaps with a snapshot at or just before their end."""
-        for _ in range(self.dice.randint(1, 2)):
+        for _ in range(self.rng.randint(1, 2)):
             self.some(self.other_node, 4)
             while self.consensus.publish():
                 continue
@@ -221,44 +221,44 @@ class Scene:
             self.look()
 
     def some(self, action: Callable[[], object], most: int = 6) -> None:
-        for _ in range(self.dice.randint(1, most)):
+        for _ in range(self.rng.randint(1, most)):
             action()
 
     def actions(self) -> dict[Callable[[], object], float]:
         """The possible events and their weights in this scene. Some are common, some very rare."""
-        log, dice = self.log, self.dice
+        log, rng = self.log, self.rng
         usual: list[tuple[float, Callable[[], object]]] = [
             (15, self.loop.turn),
             (25, lambda: self.some(self.consensus.work)),
             (25, lambda: self.some(self.consensus.publish)),
             (15, lambda: self.some(self.consensus.deliver, 3)),
-            (20, lambda: self.consensus.hear()),
-            (10, lambda: self.pass_time(dice.choice([0.0, 0.001, 0.05, 0.3]))),
+            (20, lambda: self.consensus.receive()),
+            (10, lambda: self.pass_time(rng.choice([0.0, 0.001, 0.05, 0.3]))),
             (0.5, lambda: self.pass_time(3.0)),
             (12, self.send), (6, self.call), (3, self.connect), (2, self.leave),
             (6, self.other_node), (3, self.burst), (3, log.come_out),
-            (3, lambda: log.elect(dice.choice(["leader", "leader", "follower", "learner", ""]))),
+            (3, lambda: log.elect(rng.choice(["leader", "leader", "follower", "learner", ""]))),
             (2, lambda: self.consensus.resend()), (2, self.die), (0.5, self.remove),
-            (8, log.install), (1, lambda: log.config(MEMBERS[: dice.randint(1, 2)])),
+            (8, log.install), (1, lambda: log.config(MEMBERS[: rng.randint(1, 2)])),
             (2, lambda: self.ask("checkpoint")), (2, lambda: self.ask("change")),
-            (4, lambda: self.children.work(dice)),
+            (4, lambda: self.children.work(rng)),
             (1, self.want_snapshot),
         ]  # fmt: skip
-        return {action: weight * dice.choice([0.3, 1, 1, 2]) for weight, action in usual}
+        return {action: weight * rng.choice([0.3, 1, 1, 2]) for weight, action in usual}
 
     def step(self) -> None:
         """Run one random event."""
-        self.dice.choices(self.kinds, self.weights)[0]()
+        self.rng.choices(self.kinds, self.weights)[0]()
         self.look()
 
     def move(self) -> bool:
         """Let every component do its pending work. Returns False if there was none."""
         consensus = self.consensus
         moved = [
-            consensus.work(), consensus.publish(), consensus.deliver(), consensus.hear(),
+            consensus.work(), consensus.publish(), consensus.deliver(), consensus.receive(),
             self.loop.turn(), bool(self.children.alive),
         ]  # fmt: skip
-        self.children.work(self.dice, may_fail=False)
+        self.children.work(self.rng, may_fail=False)
         self.look()
         return any(moved)
 
@@ -278,7 +278,7 @@ class Scene:
         log.calm = True
         while log.limbo:
             log.come_out()
-        log.elect(self.dice.choice(["leader", "follower"]))
+        log.elect(self.rng.choice(["leader", "follower"]))
 
     def stop(self) -> None:
         """Stop the node, with or without help from its consensus process."""
@@ -288,7 +288,7 @@ class Scene:
         for _ in range(800):
             if self.service.stopped.done():
                 break
-            if self.dice.random() < 0.5:
+            if self.rng.random() < 0.5:
                 self.move()
             self.loop.pass_time(0.01)
         assert self.service.stopped.done()

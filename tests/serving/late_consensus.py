@@ -1,8 +1,8 @@
 """A fake consensus process that exchanges messages with serving only when a test tells it to.
 
-As in a real node, there are two ordered pipes, a slot in which a batch waits and grows, a ring of
-bounded size, and a bell that rings only for a sleeping reader. There is no ordering between these
-channels. `LateLog` is the cluster behind it, with its log, its leader and its snapshots.
+As in a real node, there are two ordered pipes, a mailbox in which a batch waits and grows, a ring
+of bounded size, and a wakeup that is sent only to a sleeping reader. There is no ordering between
+these channels. `LateLog` is the cluster behind it, with its log, its leader and its snapshots.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from random import Random
 from typing import Any
 
 from pyraft_fast import _entry
-from pyraft_fast.link.pipe import Ready, RoleFact
-from pyraft_fast.serving.replica.consensus_link import Events, Request
+from pyraft_fast.link.pipe import Ready, RoleStatus
+from pyraft_fast.serving.replica.consensus_link import ConsensusEvents, ConsensusRequest
 from pyraft_fast.storage.snapshot import read_items, verify_snapshot
 from pyraft_fast.worker.data.codes import thaw
 from tests.serving.fake import INCARNATION, FakeConsensus, FakeLog
@@ -28,9 +28,9 @@ MEMBERS = [["1", "127.0.0.1:1", INCARNATION, "voter"], ["2", "127.0.0.1:2", OTHE
 class LateLog(FakeLog):
     """The committed log and the current leader. Once `calm` is set, nothing is lost."""
 
-    def __init__(self, dice: Random, folder: Path) -> None:
+    def __init__(self, rng: Random, folder: Path) -> None:
         super().__init__()
-        self.dice = dice
+        self.rng = rng
         self.folder = folder
         self.model = LogModel()
         self.calm = False
@@ -39,22 +39,22 @@ class LateLog(FakeLog):
         self.limbo: list[tuple[bytes, int, int, int]] = []  # batches that may arrive later
         self.owes_resend = False
         self.others = 0  # batches from the other node
-        self.ring_bytes = dice.choice([300, 2000, 1 << 20])
-        self.loss = dice.choice([0.0, 0.1, 0.3])
-        self.config(MEMBERS[:1] if dice.random() < 0.5 else MEMBERS)
+        self.ring_bytes = rng.choice([300, 2000, 1 << 20])
+        self.loss = rng.choice([0.0, 0.1, 0.3])
+        self.config(MEMBERS[:1] if rng.random() < 0.5 else MEMBERS)
         self.other_node(
-            *(["set", f"x{number}", "0"] for number in range(dice.choice([3, 15, 40, 100])))
+            *(["set", f"x{number}", "0"] for number in range(rng.choice([3, 15, 40, 100])))
         )
 
     def append(
         self, payload: bytes, count: int, start: int = 0, batch: int = 0, kind: int = 0
     ) -> None:
-        self.time_ms += self.dice.randrange(3)
+        self.time_ms += self.rng.randrange(3)
         super().append(payload, count, start, batch, kind)
         self.model.take(self.records[-1])
 
     def happens(self, probability: float) -> bool:
-        return self.dice.random() < probability
+        return self.rng.random() < probability
 
     # Events in the cluster
 
@@ -70,7 +70,7 @@ class LateLog(FakeLog):
             batch.add(words, 0)
         count, payload = batch.count, batch.take()
         self.others += 1
-        self.time_ms += self.dice.choice([0, 0, 50])
+        self.time_ms += self.rng.choice([0, 0, 50])
         for _ in range(2 if self.happens(0.2) else 1):
             record = _entry.seal(
                 _entry.KIND_COMMANDS, len(self.records) + 1, self.term, self.time_ms, OTHER,
@@ -82,7 +82,7 @@ class LateLog(FakeLog):
     def come_out(self) -> None:
         """A delayed batch reaches the leader after all."""
         if self.limbo:
-            payload, count, start, batch = self.limbo.pop(self.dice.randrange(len(self.limbo)))
+            payload, count, start, batch = self.limbo.pop(self.rng.randrange(len(self.limbo)))
             self.append(payload, count, start, batch)
 
     def elect(self, role: str = "") -> None:
@@ -90,7 +90,7 @@ class LateLog(FakeLog):
         self.term += 1
         addr = "" if not role else "127.0.0.1:1" if role == "leader" else "127.0.0.1:2"
         leader = "" if not role else "1" if role == "leader" else "2"
-        self.role = RoleFact(role or "candidate", self.term, leader, addr, bool(role))
+        self.role = RoleStatus(role or "candidate", self.term, leader, addr, bool(role))
         if role:
             self.append(b"", 0, kind=_entry.KIND_NOOP)
         if self.consensus is not None:
@@ -102,7 +102,7 @@ class LateLog(FakeLog):
         last = len(self.records)
         if last <= max(done, self.snapshot_index):
             return
-        index = self.dice.randint(max(done, self.snapshot_index) + 1, last)
+        index = self.rng.randint(max(done, self.snapshot_index) + 1, last)
         path = str(self.folder / f"raft_1_{1000 + index}_{index}.dat")
         self.model.write_snapshot(path, index)
         self.newest(path, index)
@@ -116,7 +116,7 @@ class LateLog(FakeLog):
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
-    def attend(self, is_so: bool) -> None:
+    def set_has_waiters(self, is_so: bool) -> None:
         """Ignored, since this fake never holds back notifications."""
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
@@ -132,7 +132,7 @@ class LateLog(FakeLog):
         assert due == state.deadlines, index
         if index > self.snapshot_index:
             self.newest(path, index)
-            self.first = max(self.first, self.dice.randint(1, index + 1))
+            self.first = max(self.first, self.rng.randint(1, index + 1))
 
 
 class LateConsensus(FakeConsensus):
@@ -140,13 +140,13 @@ class LateConsensus(FakeConsensus):
 
     log: LateLog
 
-    def __init__(self, log: LateLog, loop: Any, events: Events) -> None:
+    def __init__(self, log: LateLog, loop: Any, events: ConsensusEvents) -> None:
         self.inbox: deque[tuple[Callable[..., None], tuple[Any, ...]]] = deque()
         self.outbox: deque[Callable[[], None]] = deque()
-        self.slot: tuple[int, int, list[int], list[bytes]] | None = None
+        self.mailbox: tuple[int, int, list[int], list[bytes]] | None = None
         self.unread = 0  # batches in the inbox
         self.answers: deque[bytes] = deque()  # read answers waiting for the ring
-        self.is_rung = self.is_ready = False
+        self.is_woken = self.is_ready = False
         super().__init__(log, loop, events)
         self.inbox.append((self._begin, ()))
         loop.ready.pop()  # keep the base class from becoming ready by itself
@@ -165,17 +165,17 @@ class LateConsensus(FakeConsensus):
         if self.dead:
             return False
         self.numbered(start, batch, payload)
-        if self.slot is None and not self.unread and self.log.happens(0.6):
-            self.slot = (start, batch, [count], [payload])
+        if self.mailbox is None and not self.unread and self.log.happens(0.6):
+            self.mailbox = (start, batch, [count], [payload])
             return True
         self.unread += 1
         self.inbox.append((self._proposed, (start, batch, count, payload)))
         return False
 
     def add(self, count: int, payload: bytes) -> bool:
-        if self.slot is None or self.dead:
+        if self.mailbox is None or self.dead:
             return False
-        _, batch, counts, parts = self.slot
+        _, batch, counts, parts = self.mailbox
         counts.append(count)
         parts.append(payload)
         self.batches[batch] = b"".join(parts)
@@ -193,13 +193,13 @@ class LateConsensus(FakeConsensus):
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
-    def attend(self, is_so: bool) -> None:
+    def set_has_waiters(self, is_so: bool) -> None:
         """Ignored, since this fake never holds back notifications."""
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         self.inbox.append((self.log.snapshot_taken, (path, index, term)))
 
-    def request(self, request_id: int, request: Request) -> None:
+    def request(self, request_id: int, request: ConsensusRequest) -> None:
         self.inbox.append((self._requested, (request_id, request.name)))
 
     def shutdown(self) -> None:
@@ -208,11 +208,11 @@ class LateConsensus(FakeConsensus):
     # Called by tests
 
     def work(self) -> bool:
-        """Process the batch in the slot, or else one message."""
+        """Process the batch in the mailbox, or else one message."""
         if self.dead:
             return False
-        if self.slot is not None and self.is_ready:
-            self._take_slot()
+        if self.mailbox is not None and self.is_ready:
+            self._take_mailbox()
             return True
         if not self.inbox:
             return False
@@ -220,13 +220,13 @@ class LateConsensus(FakeConsensus):
         function(*arguments)
         return True
 
-    def _take_slot(self) -> None:
-        if self.slot is not None:
-            (start, batch, counts, parts), self.slot = self.slot, None
+    def _take_mailbox(self) -> None:
+        if self.mailbox is not None:
+            (start, batch, counts, parts), self.mailbox = self.mailbox, None
             self._commit(start, batch, sum(counts), b"".join(parts))
 
     def _proposed(self, start: int, batch: int, count: int, payload: bytes) -> None:
-        self._take_slot()
+        self._take_mailbox()
         self.unread -= 1
         self._commit(start, batch, count, payload)
 
@@ -289,19 +289,19 @@ class LateConsensus(FakeConsensus):
             self.queue.append(self.answers.popleft())
         else:
             return False
-        self.ring_bell()
+        self.send_wakeup()
         return True
 
-    def ring_bell(self) -> None:
+    def send_wakeup(self) -> None:
         if self.asleep:
             self.asleep = False
-            self.is_rung = True
+            self.is_woken = True
 
-    def hear(self) -> bool:
-        """The serving side hears the bell."""
-        if self.dead or not self.is_rung:
+    def receive(self) -> bool:
+        """The serving side wakes up."""
+        if self.dead or not self.is_woken:
             return False
-        self.is_rung = False
+        self.is_woken = False
         self.events.records()
         return True
 
@@ -327,7 +327,7 @@ class LateConsensus(FakeConsensus):
             self.log.owes_resend = False
             self.outbox.append(lambda: self.events.resend())
 
-    def say(self, message: Callable[[Events], None]) -> None:
+    def log_event(self, message: Callable[[ConsensusEvents], None]) -> None:
         """Queue any other message for the serving side, in order."""
         if not self.dead:
             self.outbox.append(lambda: message(self.events))

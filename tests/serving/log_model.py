@@ -67,7 +67,7 @@ class LogModel:
             members = {member[2] for member in _entry.unpackb(self.membership)[1]}
             self.sessions = {who: at for who, at in self.sessions.items() if who in members}
         elif head.kind == _entry.KIND_COMMANDS and self._is_next(head) and head.count:
-            for _, words in _entry.Commands(record).take(head.count):
+            for _, words in _entry.CommandDecoder(record).take(head.count):
                 self.place += 1
                 reply = self._carry_out(words, head.time_ms)
                 self.done.append(Done(self.place, tuple(words), reply))
@@ -80,14 +80,14 @@ class LogModel:
         )  # fmt: skip
 
     def _is_next(self, head: Any) -> bool:
-        if not head.origin:
+        if not head.incarnation:
             return True
-        start, last = self.sessions.get(head.origin, (0, 0))
+        start, last = self.sessions.get(head.incarnation, (0, 0))
         if (head.start, head.batch) != (start, last + 1) and (
             head.start <= start or head.batch > 1
         ):
             return False
-        self.sessions[head.origin] = (head.start, head.batch)
+        self.sessions[head.incarnation] = (head.start, head.batch)
         return True
 
     def _put(self, key: str, value: Any) -> None:

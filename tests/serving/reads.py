@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.replica.reads import ReadQueue
 from tests.serving.fake import FakeNode, service
 
-NO_LEADER = RoleFact("candidate", 2, "", "", False)
-LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
+NO_LEADER = RoleStatus("candidate", 2, "", "", False)
+LEADER = RoleStatus("leader", 2, "1", "127.0.0.1:1", True)
 
 
 def gate(node: FakeNode) -> ReadQueue:
     return service(node).shard.read_queue
 
 
-def facts(node: FakeNode) -> dict[str, Any]:
-    found: dict[str, Any] = node.in_loop(node.engine.facts)
+def info(node: FakeNode) -> dict[str, Any]:
+    found: dict[str, Any] = node.in_loop(node.engine.info)
     return found
 
 

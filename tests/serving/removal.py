@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from tests.serving.fake import FakeNode
 
-OUT = RoleFact("removed", 3, "", "", False)
+OUT = RoleStatus("removed", 3, "", "", False)
 REFUSED = (
     "-CLUSTERDOWN this node was removed from the cluster; the command was not executed, ask "
     "another node"

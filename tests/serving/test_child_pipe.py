@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._slot import Slot
-from pyraft_fast.limits import SLOT_BYTES
-from pyraft_fast.link.ring import Ring, make_bell
+from pyraft_fast._slot import Mailbox
+from pyraft_fast.limits import MAILBOX_BYTES
+from pyraft_fast.link.ring import Ring, make_wakeup
 from pyraft_fast.link.system import System
 from pyraft_fast.serving.process.child import ConsensusChild
 
 RING_BYTES = 4096
-BATCH = bytes(SLOT_BYTES + 1)  # too large for the slot
+BATCH = bytes(MAILBOX_BYTES + 1)  # too large for the mailbox
 
 
 class Ends:
@@ -29,10 +29,14 @@ class Ends:
         self.theirs.setblocking(False)
         self.ring = Ring.create(RING_BYTES)
         self.writers: list[Callable[[], None]] = []
-        self.slot = Slot.create()
-        self.bell = make_bell()
+        self.mailbox = Mailbox.create()
+        self.wakeup = make_wakeup()
         started = SimpleNamespace(
-            pipe=ours, reader=self.ring, slot=self.slot, to_serving=0, to_consensus=self.bell
+            pipe=ours,
+            reader=self.ring,
+            mailbox=self.mailbox,
+            to_serving=0,
+            to_consensus=self.wakeup,
         )
         system = System(start_child=lambda *_, **__: started)
         loop: Any = SimpleNamespace(
@@ -44,10 +48,10 @@ class Ends:
         events: Any = None
         self.serving = ConsensusChild(settings, 0, 0, loop, events, system)
 
-    def is_rung(self) -> bool:
-        """Whether the bell has rung since the last check."""
+    def is_woken(self) -> bool:
+        """Whether a wakeup has come since the last check."""
         try:
-            return os.eventfd_read(self.bell) > 0
+            return os.eventfd_read(self.wakeup) > 0
         except BlockingIOError:
             return False
 
@@ -58,7 +62,7 @@ class Ends:
             try:
                 count += len(self.theirs.recv(1 << 20))
             except BlockingIOError:
-                self.ring.hear(count)
+                self.ring.add_received(count)
                 return count
 
 
@@ -69,8 +73,8 @@ def ends() -> Iterator[Ends]:
     made.serving._pipe.close()
     made.theirs.close()
     made.ring.close()
-    made.slot.close()
-    os.close(made.bell)
+    made.mailbox.close()
+    os.close(made.wakeup)
 
 
 def test_the_pipe_is_behind_until_sent_messages_are_read(ends: Ends) -> None:
@@ -95,26 +99,26 @@ def test_a_full_pipe_is_behind_until_its_rest_is_read_too(ends: Ends) -> None:
     assert not ends.serving.is_behind()
 
 
-def test_a_batch_in_the_slot_causes_one_notification(ends: Ends) -> None:
+def test_a_batch_in_the_mailbox_causes_one_notification(ends: Ends) -> None:
     ends.read()
     assert ends.serving.propose(1, 1, 1, b"one")
-    assert ends.is_rung()
+    assert ends.is_woken()
     assert ends.serving.add(1, b"two")
-    assert ends.slot.take() == (1, 1, 2, b"onetwo")
+    assert ends.mailbox.take() == (1, 1, 2, b"onetwo")
     assert not ends.serving.add(1, b"three")
     assert ends.serving.propose(1, 2, 1, b"three")
-    assert not ends.is_rung()  # the reader has not yet found the slot empty
+    assert not ends.is_woken()  # the reader has not yet found the mailbox empty
     assert ends.read() == 0
 
 
 def test_no_batch_passes_by_a_larger_one_in_the_pipe(ends: Ends) -> None:
     ends.read()
     assert ends.serving.propose(1, 1, 1, b"one")
-    assert not ends.serving.propose(1, 2, 1, b"two")  # the slot is full
-    assert ends.slot.take() == (1, 1, 1, b"one")
+    assert not ends.serving.propose(1, 2, 1, b"two")  # the mailbox is full
+    assert ends.mailbox.take() == (1, 1, 1, b"one")
     assert not ends.serving.propose(1, 3, 1, b"three")  # two is in the pipe
     assert ends.read() > 0
-    assert ends.slot.take() is None
+    assert ends.mailbox.take() is None
     assert ends.serving.propose(1, 4, 1, b"four")
 
 

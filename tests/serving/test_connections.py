@@ -182,7 +182,7 @@ def test_too_many_clients_are_told(tmp_path: Path) -> None:
             assert three.reply() == "-ERR max number of clients reached"
             assert three.ended()
         assert one.ask("PING") == "PONG"
-        assert node.engine.facts()["connections_rejected"] == 1
+        assert node.engine.info()["connections_rejected"] == 1
 
 
 def test_a_client_that_does_not_read_is_paused_then_cut(

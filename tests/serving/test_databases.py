@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.serving.clients.watching import Watching
+from pyraft_fast.serving.clients.watching import ClientWatches
 from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.worker.types import RedisSet
 from tests.serving.comparable_clients import talkers
@@ -35,26 +35,26 @@ READS = [
 ]  # fmt: skip
 
 
-def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:
+def scene(rng: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:
     """Yield random pairs of client number and command."""
 
     def line(lines: list[str]) -> str:
-        return dice.choice(lines).format(n=dice.randrange(100), d=dice.randrange(4), e=2)
+        return rng.choice(lines).format(n=rng.randrange(100), d=rng.randrange(4), e=2)
 
     for _ in range(steps):
-        who, kind = dice.randrange(clients), dice.random()
+        who, kind = rng.randrange(clients), rng.random()
         if kind < 0.2:
-            yield who, f"SELECT {dice.randrange(4)}"
+            yield who, f"SELECT {rng.randrange(4)}"
         elif kind < 0.25:
-            yield who, dice.choice(["WATCH k s", "WATCH l c", "UNWATCH", "FLUSHALL", "RESET"])
+            yield who, rng.choice(["WATCH k s", "WATCH l c", "UNWATCH", "FLUSHALL", "RESET"])
         elif kind < 0.35:
             yield who, "MULTI"
-            for _ in range(dice.randrange(6)):
-                select = f"SELECT {dice.randrange(4)}"
-                yield who, select if dice.random() < 0.3 else line(WRITES + READS)
+            for _ in range(rng.randrange(6)):
+                select = f"SELECT {rng.randrange(4)}"
+                yield who, select if rng.random() < 0.3 else line(WRITES + READS)
             yield who, "EXEC"
         else:
-            yield who, line(WRITES if dice.random() < 0.6 else READS)
+            yield who, line(WRITES if rng.random() < 0.6 else READS)
 
 
 def state(node: FakeNode) -> Any:
@@ -65,7 +65,7 @@ def state(node: FakeNode) -> Any:
 def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
     tmp_path: Path, redis_client: Any, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # so it logs no entries
+    monkeypatch.setattr(ClientWatches, "second_passed", lambda self: None)  # so it logs no entries
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]
     log = FakeLog()
@@ -175,7 +175,7 @@ def test_nodes_of_an_older_release_are_named(
 ) -> None:
     with running(tmp_path) as node, node.client() as client:
         monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
-        monkeypatch.setitem(service(node).shard.versions._heard, "2", (LEGACY, 0.0))
+        monkeypatch.setitem(service(node).shard.versions._received, "2", (LEGACY, 0.0))
         client.ask("SET k v")
         answers = client.ask("SELECT 1", "FLUSHDB", "SELECT 0", "COPY k k DB 1", "GET k")
         refused = "-TRYAGAIN 'select 1' was not executed: some nodes run an older release (2)"
@@ -201,7 +201,7 @@ def test_writes_that_change_nothing_need_no_log_in_any_database(tmp_path: Path) 
 def test_reads_that_one_node_runs_make_no_difference(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Watching, "second_passed", lambda self: None)
+    monkeypatch.setattr(ClientWatches, "second_passed", lambda self: None)
     log = FakeLog()
     look = "redis.call('select',1);return(redis.call('smembers','s'))"
     with (

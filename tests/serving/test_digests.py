@@ -16,10 +16,10 @@ from pyraft_fast.errors import ProtocolError
 from pyraft_fast.serving.divergence.digests import (
     PAIRS_MAX,
     WAITING_MAX,
-    Answer,
-    Ask,
+    DigestReply,
+    DigestReport,
+    DigestRequest,
     Judge,
-    Report,
     decode,
     encode,
     first_command,
@@ -71,19 +71,19 @@ class Machine:
             index = self.track.index + 1
             if self.track.every and index % self.track.every == 0:
                 self.track.begin()
-                self.track.noted(self.row).function(None, ["put", value])
+                self.track.digested(self.row).function(None, ["put", value])
                 self.track.end(index)
             self.track.index = index
         self.judge.applied()
 
-    def report(self) -> Report:
+    def report(self) -> DigestReport:
         note = decode(encode(self.judge.report()))
-        assert isinstance(note, Report)
+        assert isinstance(note, DigestReport)
         return note
 
-    def hear(self, *others: Machine) -> None:
+    def receive(self, *others: Machine) -> None:
         for other in others:
-            self.judge.heard(other.nid, other.report())
+            self.judge.receive(other.nid, other.report())
 
 
 def three(mode: str = ALL) -> tuple[Machine, Machine, Machine]:
@@ -94,9 +94,9 @@ def test_equal_nodes_agree() -> None:
     one, two, three_ = three()
     for machine in (one, two, three_):
         machine.do("a", "b", "c")
-    one.hear(two)
+    one.receive(two)
     assert (one.judge.agreed(), one.judge.agreed_by_all()) == (3, 0)
-    one.hear(three_)
+    one.receive(three_)
     assert one.judge.agreed_by_all() == 3
     assert one.judge.verdict() is None and not one.judge.differing()
 
@@ -105,14 +105,14 @@ def test_the_minority_node_must_stop_and_the_others_go_on() -> None:
     one, two, odd = three()
     for machine, value in ((one, "b"), (two, "b"), (odd, "c")):
         machine.do("a", value, "a")
-    one.hear(odd)
+    one.receive(odd)
     assert one.judge.verdict() is None, "node 2 may agree"
-    one.hear(two)
+    one.receive(two)
     assert one.judge.verdict() is None
     assert [(nid, peer.differs) for nid, peer in one.judge.differing().items()] == [("3", 2)]
-    odd.hear(one)
+    odd.receive(one)
     assert odd.judge.verdict() is None, "node 2 may agree"
-    odd.hear(two)
+    odd.receive(two)
     verdict = odd.judge.verdict()
     assert verdict is not None
     assert (verdict.index, verdict.exact, verdict.others, verdict.known) == (2, True, ["1", "2"], 1)
@@ -123,7 +123,7 @@ def test_all_nodes_stop_if_all_differ() -> None:
     for machine in machines:
         machine.do(machine.nid)
     for machine in machines:
-        machine.hear(*(other for other in machines if other is not machine))
+        machine.receive(*(other for other in machines if other is not machine))
         assert machine.judge.verdict() is not None
 
 
@@ -131,7 +131,7 @@ def test_both_nodes_stop_if_two_differ() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     one.do("a")
     two.do("b")
-    one.hear(two)
+    one.receive(two)
     verdict = one.judge.verdict()
     assert verdict is not None and not verdict.known, "one of two is no majority"
 
@@ -141,9 +141,9 @@ def test_a_learner_is_judged_and_does_not_judge() -> None:
     learner = Machine("3", voters="12", learners="3")
     for machine, value in zip([*voters, learner], "aab", strict=True):
         machine.do(value)
-    learner.hear(voters[0])
+    learner.receive(voters[0])
     assert learner.judge.verdict() is not None, "the other voter alone is no majority"
-    voters[0].hear(learner)
+    voters[0].receive(learner)
     assert voters[0].judge.verdict() is None
     assert list(voters[0].judge.differing()) == ["3"]
 
@@ -154,8 +154,8 @@ def test_reports_that_come_early_wait_for_the_entry(mode: str) -> None:
     for number in range(40):
         one.do(number)
         two.do(number)
-        odd.judge.heard("1", one.report())
-        odd.judge.heard("2", two.report())
+        odd.judge.receive("1", one.report())
+        odd.judge.receive("2", two.report())
     assert odd.judge.verdict() is None and odd.judge.agreed() == 0
     odd.do(*range(15), "other", *range(16, 33))
     verdict = odd.judge.verdict()
@@ -166,12 +166,12 @@ def test_a_lost_report_shows_in_the_sums() -> None:
     one, two, odd = three()
     for machine in (one, two, odd):
         machine.do("a")
-    odd.hear(one, two)
+    odd.receive(one, two)
     for machine, value in ((one, "b"), (two, "b"), (odd, "c")):
         machine.do(value)
         machine.report()  # which is lost
         machine.do("a")
-    odd.hear(one, two)
+    odd.receive(one, two)
     verdict = odd.judge.verdict()
     assert verdict is not None
     assert (verdict.agreed, verdict.index, verdict.exact) == (1, 3, False)
@@ -181,19 +181,19 @@ def test_modes_compare_what_they_share() -> None:
     sampled, every = Machine("1", SAMPLED, "12"), Machine("2", ALL, "12")
     for machine in (sampled, every):
         machine.do(*range(20))
-    sampled.hear(every)
-    every.hear(sampled)
+    sampled.receive(every)
+    every.receive(sampled)
     assert sampled.judge.agreed_by_all() == every.judge.agreed_by_all() == 20
     assert sampled.judge.is_asked_for_all
     every.do(20, "other")
     sampled.do(20, 21)
-    every.hear(sampled)
+    every.receive(sampled)
     assert every.judge.verdict() is None, "entry 22 is not sampled"
     for machine, values in ((sampled, range(22, 31)), (every, range(22, 31))):
         machine.do(*values)
     every.do("other")
     sampled.do("one")
-    every.hear(sampled)
+    every.receive(sampled)
     verdict = every.judge.verdict()
     assert verdict is not None and verdict.index == 32
 
@@ -202,9 +202,9 @@ def test_a_node_that_digests_nothing_cannot_object() -> None:
     every, off = Machine("1", ALL, "12"), Machine("2", OFF, "12")
     every.do("a")
     assert every.judge.agreed() == 0
-    every.hear(off)
+    every.receive(off)
     assert every.judge.agreed() == 1
-    off.hear(every)
+    off.receive(every)
     assert off.judge.verdict() is None
 
 
@@ -214,12 +214,12 @@ def test_sums_outlive_a_restart_from_a_snapshot() -> None:
         machine.do("a", value)
     again = Machine("3")
     again.track.replace(2, odd.track.saved())
-    again.hear(one, two)
+    again.receive(one, two)
     verdict = again.judge.verdict()
     assert verdict is not None and not verdict.exact
     cured = Machine("3")
     cured.track.replace(2, one.track.saved())
-    cured.hear(one, two)
+    cured.receive(one, two)
     assert cured.judge.verdict() is None and cured.judge.agreed_by_all() == 2
 
 
@@ -228,20 +228,20 @@ def test_sums_with_other_beginnings_are_compared_from_the_first_common_index(mod
     one, two = Machine("1", mode, "12"), Machine("2", mode, "12")
     one.do(*range(100))
     two.track.replace(100, ())  # a snapshot without sums
-    one.hear(two)
+    one.receive(two)
     assert one.judge.agreed_by_all() == 100
     for machine in (one, two):
         machine.do(*range(100, 120))
     one.report()
     two.report()
-    one.hear(two)
-    two.hear(one)
+    one.receive(two)
+    two.receive(one)
     assert one.judge.agreed_by_all() == two.judge.agreed_by_all() == 120
     one.do(*range(120, 140))
     two.do(*range(120, 127), "other", *range(128, 140))
     one.report()  # which is lost
     two.report()
-    one.hear(two)
+    one.receive(two)
     assert one.judge.verdict() is not None
 
 
@@ -252,7 +252,7 @@ def test_a_snapshot_of_another_mode_keeps_what_both_have() -> None:
     every.track.replace(40, sampled.track.saved())
     assert every.track.sampled == sampled.track.sampled
     assert every.track.all == Sum(40, 0)
-    every.hear(sampled)
+    every.receive(sampled)
     assert every.judge.agreed_by_all() == 40
 
 
@@ -260,16 +260,16 @@ def test_a_node_that_is_set_up_anew_is_believed_again() -> None:
     one, two, odd = three()
     for machine, value in ((one, "a"), (two, "a"), (odd, "b")):
         machine.do(value)
-    one.hear(two, odd)
+    one.receive(two, odd)
     assert list(one.judge.differing()) == ["3"]
     one.members("123", reborn="3")
     assert not one.judge.differing()
-    one.hear(odd)
+    one.receive(odd)
     fresh = Machine("3")
     fresh.track.replace(1, one.track.saved())
     fresh.do("c")
     one.do("c")
-    one.hear(fresh)
+    one.receive(fresh)
     assert not one.judge.differing(), "its sums agree from the beginning of the log"
 
 
@@ -277,8 +277,8 @@ def test_strangers_and_old_entries_are_ignored() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     one.do(*range(ENTRIES_MAX + 100))
     two.do("other")
-    one.judge.heard("9", two.report())
-    one.hear(two)
+    one.judge.receive("9", two.report())
+    one.receive(two)
     assert one.judge.verdict() is None, "entry 1 is long forgotten"
     assert one.judge.agreed() == 0
 
@@ -287,16 +287,18 @@ def test_the_history_of_digests_is_bounded() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     for number in range(2 * ENTRIES_MAX):
         two.do(number)
-        one.hear(two)
+        one.receive(two)
     (peer,) = one.judge._peers.values()
     assert len(peer.early) == ENTRIES_MAX and len(peer.waiting) == WAITING_MAX
     assert len(two.track._known) == ENTRIES_MAX
-    assert len(encode(Report(ALL, 1, Sum(0, 2**64 - 1), None, [(2**64 - 1,) * 2] * PAIRS_MAX)))
+    assert len(
+        encode(DigestReport(ALL, 1, Sum(0, 2**64 - 1), None, [(2**64 - 1,) * 2] * PAIRS_MAX))
+    )
     track = one.track
     for index in range(1, 40):
         track.begin()
         for _ in range(4096):
-            track.noted(one.row).function(None, ["put", 1])
+            track.digested(one.row).function(None, ["put", 1])
         track.end(index)
     assert sum(len(log) // 2 for log in track._details.values()) <= COMMANDS_MAX
     assert track.details(39) is not None and track.details(1) is None
@@ -312,8 +314,8 @@ def test_a_handler_that_is_replaced_while_it_is_looked_up_runs_no_more() -> None
         assert row is not None
         if replaced:  # by another thread
             worker.handler["set"] = [lambda node, words: None, "we", 2, 2]
-        rows.note("set", track.noted(row), version)
-        assert list(rows.noted) == ([] if replaced else ["set"])
+        rows.cache_digested("set", track.digested(row), version)
+        assert list(rows.digested) == ([] if replaced else ["set"])
 
 
 def test_expired_keys_count() -> None:
@@ -324,7 +326,7 @@ def test_expired_keys_count() -> None:
         machine.store.begin(10)
         machine.track.end(1)
         machine.track.index = 1
-    one.hear(two)
+    one.receive(two)
     assert one.judge.verdict() is not None
 
 
@@ -332,7 +334,7 @@ def test_expired_keys_count() -> None:
 def test_reports_come_back_as_they_were(
     mode: str, index: int, sampled: Sum, every: Sum | None, pairs: list[tuple[int, int]]
 ) -> None:
-    report = Report(mode, index, sampled, every, pairs)
+    report = DigestReport(mode, index, sampled, every, pairs)
     assert decode(encode(report)) == report
 
 
@@ -340,7 +342,7 @@ def test_reports_come_back_as_they_were(
 def test_questions_and_answers_come_back_as_they_were(
     low: int, high: int, pairs: list[tuple[int, int]], commands: list[int]
 ) -> None:
-    for note in (Ask(low, high), Answer(low, high, pairs, commands)):
+    for note in (DigestRequest(low, high), DigestReply(low, high, pairs, commands)):
         assert decode(encode(note)) == note
 
 

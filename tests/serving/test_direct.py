@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 
 from pyraft_fast.errors import CommandError, HandlerError, TryAgain
-from pyraft_fast.future import Answered, Future
+from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.read_level import parse_level
 from pyraft_fast.serving.clients import direct
 from tests.serving.fake import FakeNode, eventually, running, service
-from tests.serving.reads import NO_LEADER, Clock, facts, show_lease
+from tests.serving.reads import NO_LEADER, Clock, info, show_lease
 
 FOR_LONG_MS = 1_000_000
 
@@ -47,7 +47,7 @@ class Bench:
         answer = self.read(level)
         answer.get(60)
         self.node.in_loop(lambda: None)  # the serving thread has let go of its locks
-        return isinstance(answer, Answered)
+        return isinstance(answer, CompletedFuture)
 
     def read_directly(self) -> Future:
         """The serving thread has timers, so it may hold a lock at any moment."""
@@ -65,9 +65,9 @@ def bench(tmp_path: Path) -> Iterator[Bench]:
 
 def test_a_lease_read_runs_in_its_callers_thread_and_is_counted(bench: Bench) -> None:
     bench.body = threading.get_ident
-    before, asked = facts(bench.node)["reads_lease"], len(bench.node.log.reads)
+    before, asked = info(bench.node)["reads_lease"], len(bench.node.log.reads)
     assert bench.read_directly().get(0) == threading.get_ident()
-    assert facts(bench.node)["reads_lease"] == before + 1
+    assert info(bench.node)["reads_lease"] == before + 1
     assert len(bench.node.log.reads) == asked
 
 
@@ -126,7 +126,7 @@ def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: Bench) -> N
     bench.node.engine.submit(["set", "k", "2"])
     answer = bench.read()
     may_go_on.set()
-    assert not isinstance(answer, Answered)
+    assert not isinstance(answer, CompletedFuture)
 
 
 @pytest.mark.parametrize("obstacle", ["diverged", "undecided", "stopping", "leaderless"])

@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from tests.serving.fake import FakeLog, eventually, running, service
 
-FOLLOWER = RoleFact("follower", 1, "2", "127.0.0.1:2", True)
-CUT_OFF = RoleFact("candidate", 1, "", "", False)
+FOLLOWER = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
+CUT_OFF = RoleStatus("candidate", 1, "", "", False)
 LOCK = "acl setuser op on >pw ~* &* +@all", "acl setuser default off"
 FORBIDDEN = (
     "set salary 2", "get salary", "client consistency local", "config set timeout 1", "monitor",
@@ -48,7 +48,7 @@ def test_strangers_get_nothing_while_a_node_catches_up(tmp_path, folder):
     catch_up = withhold(log, FOLLOWER)
     with running(tmp_path / folder, log) as node, node.client() as stranger:
         assert codes(stranger.ask(*FORBIDDEN)) <= {"-LOADING", "-NOAUTH"}
-        assert not node.engine.may_look("default", "")
+        assert not node.engine.may_view("default", "")
         catch_up(node)
         assert codes(stranger.ask(*FORBIDDEN)) == {"-NOAUTH"}
         assert stranger.ask("auth op pw", "get salary") == ["OK", "1"]
@@ -60,7 +60,7 @@ def test_operators_can_inspect_a_node_that_finds_no_majority(tmp_path):
     with running(tmp_path, log) as node, node.client() as client:
         assert codes(client.ask(*FORBIDDEN)) <= {"-CLUSTERDOWN", "-NOAUTH"}
         assert client.ask("auth op pw", "config get timeout") == ["OK", ["timeout", "0"]]
-        assert node.engine.may_look("op", "pw")
+        assert node.engine.may_view("op", "pw")
         catch_up(node)
         assert client.ask("get salary") == "1"
 
@@ -82,7 +82,7 @@ def test_a_crash_right_after_a_change_of_users_leaves_no_open_copy(tmp_path, mon
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("ping") == "PONG"
-        monkeypatch.setattr(service(node).door, "save", lambda: None)
+        monkeypatch.setattr(service(node).startup_guard, "save", lambda: None)
         assert client.ask(*LOCK) == ["OK", "OK"]
     withhold(log, CUT_OFF)
     with running(tmp_path, log) as node, node.client() as stranger:

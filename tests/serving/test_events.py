@@ -68,7 +68,7 @@ def test_a_failing_notification_does_not_fail_its_command(
 ) -> None:
     """Otherwise a script would stop halfway on this node only."""
 
-    def fail(look: events.Look, reply: Any) -> Iterator[events.Event]:
+    def fail(look: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
         yield events.GENERIC, "del", look.words[99]
 
     monkeypatch.setitem(vars(SPECS["del"]), "events", events.Rule(fail))

@@ -12,15 +12,15 @@ import pytest
 
 from pyraft_fast import _entry
 from pyraft_fast.errors import ClusterDown, TryAgain
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.clients import calls
 from pyraft_fast.serving.process import engine
 from pyraft_fast.serving.replica import propose
 from pyraft_fast.serving.replica.bounds import bounds
 from tests.serving.fake import INCARNATION, FakeLog, FakeNode, running, service, time_out_after
 
-NO_LEADER = RoleFact("follower", 1, "", "", False)
-LEADER = RoleFact("leader", 2, "1", "127.0.0.1:1", True)
+NO_LEADER = RoleStatus("follower", 1, "", "", False)
+LEADER = RoleStatus("leader", 2, "1", "127.0.0.1:1", True)
 
 
 @contextmanager

@@ -64,7 +64,7 @@ def test_a_long_unsubscribe_keeps_its_place_among_the_answers(tmp_path, monkeypa
 def test_outdated_users_are_not_left_on_a_full_disk(tmp_path, monkeypatch):
     with running(tmp_path) as node, node.client() as client:
         client.ask("SET key 1")
-        path = service(node).door._path
+        path = service(node).startup_guard._path
         assert door.read_small(path)
         monkeypatch.setattr(door, "write_small", lambda *_: False)
         assert client.ask("ACL SETUSER default >pw") == "OK"

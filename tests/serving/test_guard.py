@@ -8,26 +8,26 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast.errors import StartError
-from pyraft_fast.serving.divergence.digests import Answer, Ask, Report, decode
+from pyraft_fast.serving.divergence.digests import DigestReply, DigestReport, DigestRequest, decode
 from pyraft_fast.serving.divergence.diverged import mark_diverged
 from pyraft_fast.serving.divergence.guard import EXIT_DIVERGED
 from pyraft_fast.serving.divergence.running_digest import ALL, Sum
 from tests.process.cluster import eventually
 from tests.serving.fake import FakeLog, FakeNode, running, service
-from tests.serving.fake_peers import hear, of_three
+from tests.serving.fake_peers import of_three, receive
 
 
-def twin(node: FakeNode, wrong: bool = False) -> Report:
+def twin(node: FakeNode, wrong: bool = False) -> DigestReport:
     """The report that a peer would send. With `wrong`, that peer has different data."""
     guard = service(node).shard.guard
     track = guard.track
     every = track.all
     assert every is not None
     if not wrong:
-        return Report(ALL, track.index, track.sampled, every, [])
+        return DigestReport(ALL, track.index, track.sampled, every, [])
     other = Sum(every.since, every.total ^ 1)
     pairs = [(track.index, (track.digest_of(track.index) or 0) ^ 1)]
-    return Report(ALL, track.index, track.sampled, other, pairs)
+    return DigestReport(ALL, track.index, track.sampled, other, pairs)
 
 
 @pytest.fixture
@@ -50,9 +50,9 @@ def test_in_mode_all_an_answer_waits_for_the_majority(tmp_path: Path) -> None:
         with pytest.raises(TimeoutError):
             client.socket.recv(1)
         client.socket.settimeout(10)
-        hear(node, "2", node.in_loop(lambda: twin(node)))
+        receive(node, "2", node.in_loop(lambda: twin(node)))
         assert client.socket.recv(100) == b"+OK\r\n"
-        assert service(node).shard.guard.facts()["digests_agreed"] == 2
+        assert service(node).shard.guard.info()["digests_agreed"] == 2
 
 
 def test_an_answer_that_nobody_confirms_never_leaves(tmp_path: Path) -> None:
@@ -81,13 +81,13 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path, patien
         eventually(lambda: node.data.get("number") == "1")
         wrong = node.in_loop(lambda: twin(node, wrong=True))
         index = wrong.index
-        hear(node, "2", wrong)
-        hear(node, "3", wrong)
+        receive(node, "2", wrong)
+        receive(node, "3", wrong)
         assert client.ended(), "no answer left"
         asked = [decode(note) for nid, note in node.log.notes if nid]
-        assert asked == [Ask(index, index)] * 2
+        assert asked == [DigestRequest(index, index)] * 2
         details = service(node).shard.guard.track.details(index)
-        hear(node, "3", Answer(index, index, [], [*details.digests[:-1], 5]))
+        receive(node, "3", DigestReply(index, index, [], [*details.digests[:-1], 5]))
         end_wait(node)
         ((text, status),) = node.failures
         name, place = details.names[-1], len(details.names)
@@ -105,8 +105,8 @@ def test_without_an_answer_all_handlers_of_the_entry_are_named(tmp_path: Path) -
         node.in_loop(node.consensus().pump)
         eventually(lambda: "list" in node.data)
         wrong = node.in_loop(lambda: twin(node, wrong=True))
-        hear(node, "2", wrong)
-        hear(node, "3", wrong)
+        receive(node, "2", wrong)
+        receive(node, "3", wrong)
         eventually(lambda: node.failures)
         assert "one of its handlers 'lpush', 'set' had a different result" in node.failures[0][0]
 
@@ -120,12 +120,12 @@ def test_an_inexact_difference_is_narrowed_down(tmp_path: Path, patient: None) -
         node.in_loop(node.consensus().pump)
         eventually(lambda: node.data.get("key") == "4")
         wrong = node.in_loop(lambda: twin(node, wrong=True))._replace(pairs=[])
-        hear(node, "2", wrong)
-        hear(node, "3", wrong)
+        receive(node, "2", wrong)
+        receive(node, "3", wrong)
         known = service(node).shard.guard.track.between(1, 6, 10)
         theirs = [(index, digest if index < 4 else 5) for index, digest in known]
-        hear(node, "2", Answer(1, 6, theirs, []))
-        hear(node, "2", Answer(4, 4, [], [7]))
+        receive(node, "2", DigestReply(1, 6, theirs, []))
+        receive(node, "2", DigestReply(4, 4, [], [7]))
         end_wait(node)
         assert "since entry 4: handler 'set' (command 1 of" in node.failures[0][0]
 
@@ -139,9 +139,9 @@ def test_a_node_in_the_majority_names_the_odd_one_once(tmp_path: Path) -> None:
         eventually(lambda: "key" in node.data)
         good = node.in_loop(lambda: twin(node))
         wrong = node.in_loop(lambda: twin(node, wrong=True))
-        hear(node, "2", good)
-        hear(node, "3", wrong)
-        hear(node, "3", wrong)
+        receive(node, "2", good)
+        receive(node, "3", wrong)
+        receive(node, "3", wrong)
         lines = [line for line in node.lines if "node 3 has differed" in line]
         assert len(lines) == 1 and "since entry 2" in lines[0]
         assert not node.failures
@@ -155,12 +155,12 @@ def test_a_question_is_answered_from_what_is_known(tmp_path: Path) -> None:
         node.in_loop(node.consensus().pump)
         eventually(lambda: "key" in node.data)
         for low, high in ((1, 2), (2, 2), (50, 50)):
-            hear(node, "3", Ask(low, high))
+            receive(node, "3", DigestRequest(low, high))
         notes = [decode(note) for nid, note in node.log.notes if nid == "3"]
         wide, narrow, unknown = notes
-        assert isinstance(wide, Answer) and [index for index, _ in wide.pairs] == [1, 2]
-        assert isinstance(narrow, Answer) and len(narrow.commands) == 1
-        assert unknown == Answer(50, 50, [], [])
+        assert isinstance(wide, DigestReply) and [index for index, _ in wide.pairs] == [1, 2]
+        assert isinstance(narrow, DigestReply) and len(narrow.commands) == 1
+        assert unknown == DigestReply(50, 50, [], [])
         node.in_loop(lambda: node.consensus().events.digests("3", b"\xc1"))
         assert not node.failures, "nonsense is ignored"
 

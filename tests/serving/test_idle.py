@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 
 from pyraft_fast.errors import RaftException
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.worker.idle import idle
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
-NO_LEADER = RoleFact("follower", 2, "", "", False)
+NO_LEADER = RoleStatus("follower", 2, "", "", False)
 # Commands that change nothing once the ones before them have run, and their answers.
 IDLE = {
     "SADD s a b": 0, "SREM s z y": 0, "SREM none a": 0, "SPOP none": None, "LPOP none": None,
@@ -43,7 +43,7 @@ def rows(node: FakeNode) -> dict[str, Any]:
 def look_again(node: FakeNode) -> None:
     """Make the node check for idle writes again, however rarely that has paid off."""
     for row in rows(node).values():
-        row.idle_rest, row.idle_score = 0, 48
+        row.noop_rest, row.noop_score = 0, 48
 
 
 @pytest.mark.parametrize("level", ["linearizable", "lease", "local"])
@@ -307,9 +307,9 @@ def expected(data: dict[str, Any], words: list[str]) -> Any:
     return value
 
 
-def drawn(dice: random.Random) -> list[str]:
-    n = str(dice.randrange(3))
-    return dice.choice(
+def drawn(rng: random.Random) -> list[str]:
+    n = str(rng.randrange(3))
+    return rng.choice(
         [
             ["SETNX", "k" + n, n], ["SETNX", "k" + n, n], ["DEL", "k" + n], ["GET", "k" + n],
             ["SADD", "s", n], ["SADD", "s", n], ["SREM", "s", n], ["SCARD", "s"],
@@ -325,18 +325,18 @@ def test_pipelines_are_answered_as_one_by_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, batch_max: int, level: str
 ) -> None:
     monkeypatch.setattr(bounds, "batch_commands_max", batch_max)
-    dice = random.Random(f"idle {seed} {batch_max} {level}")
+    rng = random.Random(f"idle {seed} {batch_max} {level}")
     log = FakeLog()
-    log.fault = lambda start, batch: dice.choice(["", "", "late", "twice", "late"])
+    log.fault = lambda start, batch: rng.choice(["", "", "late", "twice", "late"])
     data: dict[str, Any] = {}
     with running(tmp_path, log, reads=level) as node, node.client() as client:
         for _ in range(120):
-            commands = [drawn(dice) for _ in range(dice.choice([1, 2, 5, 12]))]
+            commands = [drawn(rng) for _ in range(rng.choice([1, 2, 5, 12]))]
             for row in rows(node).values():
-                row.idle_rest = min(row.idle_rest, dice.randrange(2))
-                row.idle_score = max(row.idle_score, dice.choice([0, 40]))
+                row.noop_rest = min(row.noop_rest, rng.randrange(2))
+                row.noop_score = max(row.noop_score, rng.choice([0, 40]))
             lines = [" ".join(words) for words in commands]
-            cut = dice.randrange(len(lines) + 1)
+            cut = rng.randrange(len(lines) + 1)
             client.send(*lines[:cut])
             client.send(*lines[cut:])
             answers = [client.reply() for _ in commands]

@@ -85,7 +85,7 @@ def fail(scene: Scene, how: str) -> None:
         elif how == "fatal" and number % 10 == 0:
             scene.burst()
         if how == "fatal" and scene.service.shard._loading is not None and not scene.consensus.dead:
-            scene.consensus.say(lambda events: events.fatal(3, "it is over"))
+            scene.consensus.log_event(lambda events: events.fatal(3, "it is over"))
             while scene.consensus.deliver():
                 continue
     for _ in range(60):
@@ -98,7 +98,7 @@ def run(seed: int, folder: Path, patch: pytest.MonkeyPatch) -> Scene:
     """Run the interleaving for one seed."""
     scene = Scene(seed, folder, patch)
     try:
-        ending = scene.dice.choice(["settle"] * 6 + ["stop", "stop", "fatal", "lack"])
+        ending = scene.rng.choice(["settle"] * 6 + ["stop", "stop", "fatal", "lack"])
         for _ in range(STEPS):
             scene.step()
         assert scene.node.failures == []

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast.link.ring import SOLE_VOTER
 from tests.serving.fake import FakeLog, eventually, running
-from tests.serving.reads import LEADER, NO_LEADER, Clock, facts, gate, show_lease
+from tests.serving.reads import LEADER, NO_LEADER, Clock, gate, info, show_lease
 
 
 def test_a_read_by_the_lease_that_shows_asks_nobody(tmp_path: Path) -> None:
@@ -19,7 +19,7 @@ def test_a_read_by_the_lease_that_shows_asks_nobody(tmp_path: Path) -> None:
         show_lease(node, clock, len(log.records), 100)
         assert client.ask("GET k", "GET k") == ["1", "1"]
         assert log.by_lease == []
-        assert facts(node)["reads_lease"] == 2
+        assert info(node)["reads_lease"] == 2
         clock.pass_ms(99)
         assert client.ask("GET k") == "1"
         assert log.by_lease == []
@@ -94,4 +94,4 @@ def test_a_linearizable_read_trusts_only_the_lease_of_a_sole_voter(tmp_path: Pat
         assert (client.ask("GET k"), log.by_lease) == ("1", [False])
         show_lease(node, clock, len(log.records), 10)
         assert (client.ask("GET k"), log.by_lease) == ("1", [False, False])
-        assert facts(node)["reads_linearizable"] == 3
+        assert info(node)["reads_linearizable"] == 3

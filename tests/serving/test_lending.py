@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
+from pyraft_fast._slot import ADDED_WAKE, NOT_ADDED
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.replica import propose
 from pyraft_fast.serving.replica.propose import Shortcut
 from tests.serving.fake import FakeConsensus, FakeNode, eventually, running, service
@@ -37,7 +37,7 @@ class Slot:
             return NOT_ADDED
         self.numbers.append(number)
         self._batch = start, number, count, payload
-        return ADDED_TELL
+        return ADDED_WAKE
 
     def wake(self) -> None:
         consensus = self.node.consensus()
@@ -51,7 +51,7 @@ class Slot:
     def submit(self, *words: Any) -> Future:
         return self.node.engine.submit(words)
 
-    def lend(self) -> None:
+    def get_for_update(self) -> None:
         """Write until the proposer is lent. The node's own first writes may get in between."""
         proposer = service(self.node).shard.proposer
         write = partial(self.submit, "append", "warm", "x")
@@ -73,7 +73,7 @@ def slot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Slot]:
     monkeypatch.setattr(FakeConsensus, "shortcut", Shortcut(slot.put, slot.wake))
     monkeypatch.setattr(FakeConsensus, "propose", propose_after_slot)
     with running(tmp_path) as slot.node:
-        slot.lend()
+        slot.get_for_update()
         yield slot
 
 
@@ -84,7 +84,7 @@ def test_lone_writes_take_the_shortcut_and_are_counted(slot: Slot) -> None:
     assert [slot.submit("incr", "k").get(60) for _ in range(3)] == [2, 3, 4]
     assert len(slot.numbers) == 3
     assert stats.commands == before + 3
-    assert service(slot.node).shard.rows.tallies["incr"].calls == 4
+    assert service(slot.node).shard.rows.command_stats["incr"].calls == 4
     assert service(slot.node).front.calls.count == 0
 
 
@@ -133,7 +133,7 @@ def test_a_write_without_a_leader_is_certainly_not_executed(
     slot: Slot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.1)
-    no_leader = RoleFact("candidate", 2, "", "", False)
+    no_leader = RoleStatus("candidate", 2, "", "", False)
     slot.node.in_loop(partial(slot.node.consensus().events.role, no_leader))
     with pytest.raises(ClusterDown):
         slot.submit("append", "k", "1").get(60)

@@ -16,7 +16,7 @@ import pytest
 from pyraft_fast import common
 from pyraft_fast.errors import StartError, StorageError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.process import engine, startup
 from pyraft_fast.serving.replica import shard
 from pyraft_fast.serving.snapshots import snapshot
@@ -70,8 +70,8 @@ def test_callbacks_run_in_order_after_the_change(tmp_path: Path) -> None:
     node.engine.start()
     eventually(lambda: "on_ready" in node.events)
     assert node.events[0] == "on_start"
-    node.in_loop(lambda: node.consensus().events.role(RoleFact("follower", 2, "2", "h:1", True)))
-    node.in_loop(lambda: node.consensus().events.role(RoleFact("candidate", 3, "", "", False)))
+    node.in_loop(lambda: node.consensus().events.role(RoleStatus("follower", 2, "2", "h:1", True)))
+    node.in_loop(lambda: node.consensus().events.role(RoleStatus("candidate", 3, "", "", False)))
     node.engine.stop()
     assert states == ["leader"]
     assert node.events == [
@@ -81,7 +81,7 @@ def test_callbacks_run_in_order_after_the_change(tmp_path: Path) -> None:
 
 def test_a_leader_shows_as_one_when_it_has_applied_the_log_up_to_its_term(tmp_path: Path) -> None:
     log = FakeLog()
-    log.role = RoleFact("leader", 1, "1", "127.0.0.1:1", True)
+    log.role = RoleStatus("leader", 1, "1", "127.0.0.1:1", True)
     with running(tmp_path, log) as node, node.client() as client:
         eventually(lambda: "on_ready" in node.events)
         assert node.engine.role != "leader"
@@ -240,11 +240,11 @@ def test_the_writing_process_gives_way(tmp_path: Path, monkeypatch: pytest.Monke
 def test_an_orphan_writes_no_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
     exits: list[int] = []
     monkeypatch.setattr(os, "_exit", exits.append)
-    look = snapshot.parent_watch()
-    look()
+    check_abort = snapshot.parent_watch()
+    check_abort()
     assert exits == []
     monkeypatch.setattr(os, "getppid", lambda: 1)
-    look()
+    check_abort()
     assert exits == [1]
 
 
@@ -279,8 +279,8 @@ def test_a_writing_process_that_is_killed_leaves_nothing_behind(
     """For example, it may run out of memory. Each attempt uses a different file name."""
     write = snapshot.write_snapshot
 
-    def die(path: str, meta: Any, items: Any, look: Any) -> None:
-        write(path, meta, items, look=lambda: os.kill(os.getpid(), signal.SIGKILL))
+    def die(path: str, meta: Any, items: Any, check_abort: Any) -> None:
+        write(path, meta, items, check_abort=lambda: os.kill(os.getpid(), signal.SIGKILL))
 
     monkeypatch.setattr(snapshot, "write_snapshot", die)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
@@ -367,7 +367,7 @@ def test_an_installed_snapshot_replaces_the_data(
         def install() -> None:
             other.records = list(log.records)
             node.consensus().name(path, index, 1)
-            node.consensus().ring_bell()
+            node.consensus().send_wakeup()
 
         node.in_loop(install)
         eventually(lambda: node.engine.applied_index == index)
@@ -388,7 +388,7 @@ def test_keys_expire_through_the_log_on_an_idle_leader(tmp_path: Path) -> None:
 
 def test_reads_hide_expired_keys_before_the_log_removes_them(tmp_path: Path) -> None:
     log = FakeLog()
-    log.role = RoleFact("follower", 1, "2", "127.0.0.1:2", True)
+    log.role = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("SET k v PX 1000", "GET k") == ["OK", "v"]
         log.time_ms += 2000

@@ -14,8 +14,8 @@ def test_a_long_dump_holds_up_only_its_own_client(tmp_path, monkeypatch, databas
     with running(tmp_path) as node, redis.Redis("127.0.0.1", node.engine.port, database) as other:
         other.eval("for i = 1, 250 do redis.call('xadd', 's', i, 'f', i) end", 0)
         (at_once,) = other.pipeline().dump("s").execute()
-        chores, woken = node.store.chores, []
-        wake, chores.wake = chores.wake, lambda: woken.append(True)
+        background_jobs, woken = node.store.background_jobs, []
+        wake, background_jobs.wake = background_jobs.wake, lambda: woken.append(True)
         with node.client() as client:
             assert client.ask(f"select {database}") == "OK"
             client.send("dump s", "xlen s")

@@ -10,9 +10,9 @@ import pytest
 
 from pyraft_fast.errors import OutOfMemory, TryAgain
 from pyraft_fast.limits import MIB
-from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.replica.evicting import Evicting
-from pyraft_fast.serving.replica.fill import Fill
+from pyraft_fast.link.pipe import RoleStatus
+from pyraft_fast.serving.replica.evicting import Evictor
+from pyraft_fast.serving.replica.fill import MemoryStatus
 from pyraft_fast.serving.upgrades.agreeing import Program, encode
 from pyraft_fast.worker.commands.eviction import Policy
 from pyraft_fast.worker.data.footprint import Footprint
@@ -176,29 +176,29 @@ def test_the_leader_counts_for_all_and_a_fuller_node_for_the_leader(
     tmp_path: Path, usage: Usage
 ) -> None:
     log = FakeLog()
-    log.role = RoleFact("follower", 0, "2", "127.0.0.1:1", True)
+    log.role = RoleStatus("follower", 0, "2", "127.0.0.1:1", True)
     with running(tmp_path, log) as node, node.client() as client:
         usage.node = node
         eventually(lambda: client.ask("SET a 1") == "OK")
 
-        def tell(fill: Fill) -> None:
+        def tell(fill: MemoryStatus) -> None:
             note = encode(Program(2, {}, None, fill))
             node.in_loop(lambda: node.consensus().events.digests("2", note))
 
-        tell(Fill(True, 0))
+        tell(MemoryStatus(True, 0))
         assert client.ask("SET a 1") == OOM
-        tell(Fill(False, 0))
+        tell(MemoryStatus(False, 0))
         assert client.ask("SET a 1") == "OK"
         fill(node, 1000)
         client.ask("CONFIG SET maxmemory 24mb maxmemory-policy allkeys-random")
         node.in_loop(
-            lambda: node.consensus().events.role(RoleFact("leader", 1, "1", "127.0.0.1:1", True))
+            lambda: node.consensus().events.role(RoleStatus("leader", 1, "1", "127.0.0.1:1", True))
         )
         log.append(b"", 0, kind=0)
         node.in_loop(node.consensus().pump)
         eventually(lambda: service(node).shard.role.role == "leader")
         assert len(node.store.data) == 1001, "there is room here"
-        tell(Fill(False, 1000))
+        tell(MemoryStatus(False, 1000))
         eventually(lambda: len(node.store.data) < 960)
 
 
@@ -229,7 +229,7 @@ def test_nodes_of_the_last_release_remove_the_same_keys(
     store.data["a"] = "1"
     store.set_deadline("a", 10**15)
     error = TryAgain("some nodes are older") if is_old else None
-    evicting = Evicting(store, written, lambda level, name: error, 1)  # type: ignore[arg-type]
+    evicting = Evictor(store, written, lambda level, name: error, 1)  # type: ignore[arg-type]
     evicting.remove(Policy.of(policy), 0.5, 5, None, lambda: None)
     evicting.remove(Policy.of(policy), 0.5, 5, None, lambda: None)
     assert written.commands == wanted

@@ -11,7 +11,7 @@ from pyraft_fast.errors import CommandError, Uncertain
 from pyraft_fast.limits import MONITORS_MAX, SUBSCRIBER_BYTES_MAX
 from pyraft_fast.serving.clients.shown import quoted, shortened, without_secrets
 from pyraft_fast.serving.replica import timing
-from pyraft_fast.serving.replica.timing import Stopwatch, Tally, Times
+from pyraft_fast.serving.replica.timing import CommandStats, Stopwatch, Times
 from tests.serving.fake import FakeNode, eventually, running
 
 MS = 1_000_000
@@ -83,31 +83,31 @@ def test_percentiles_follow_the_recorded_times() -> None:
 
 
 def test_one_run_in_64_is_timed_after_the_first_64() -> None:
-    stopwatch, tally = Stopwatch(), Tally()
+    stopwatch, stats = Stopwatch(), CommandStats()
     timed = 0
     for _ in range(64 + 640):
         stopwatch.start()
-        began = tally.rest == 0
+        began = stats.rest == 0
         timed += began
-        tally.rest -= 1
+        stats.rest -= 1
         if began:
-            stopwatch.end(tally, 1, 1, [], None)
+            stopwatch.end(stats, 1, 1, [], None)
     assert timed == 64 + 10
-    assert tally.times.count == 64 + 640
+    assert stats.times.count == 64 + 640
 
 
 def test_errors_are_counted_by_code_and_the_codes_are_bounded() -> None:
-    tally = Tally()
-    tally.fail(CommandError("x"))
-    tally.fail(Uncertain("x"), 3)
-    tally.refuse(CommandError("y"))
-    assert (tally.failed, tally.refused) == (4, 1)
-    assert tally.errors == {"ERR": 2, "UNCERTAIN": 3}
+    stats = CommandStats()
+    stats.fail(CommandError("x"))
+    stats.fail(Uncertain("x"), 3)
+    stats.refuse(CommandError("y"))
+    assert (stats.failed, stats.refused) == (4, 1)
+    assert stats.errors == {"ERR": 2, "UNCERTAIN": 3}
     for number in range(2 * timing.CODES_MAX):
         error = CommandError("x")
         error.code = f"E{number}"
-        tally.fail(error)
-    assert len(tally.errors) == timing.CODES_MAX
+        stats.fail(error)
+    assert len(stats.errors) == timing.CODES_MAX
 
 
 # On a node

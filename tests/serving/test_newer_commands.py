@@ -65,7 +65,7 @@ def test_write_that_only_reads_a_key_leaves_its_watch(client: Client, line: str)
 def test_new_write_waits_for_older_nodes(node: FakeNode, monkeypatch: Any, line: str) -> None:
     versions = service(node).shard.versions
     monkeypatch.setattr(versions, "_older", lambda level: ["2"] if level > 3 else [])
-    monkeypatch.setitem(versions._heard, "2", (LEGACY._replace(level=3), 0.0))
+    monkeypatch.setitem(versions._received, "2", (LEGACY._replace(level=3), 0.0))
     monkeypatch.setattr(versions, "_next", lambda agreement: None)
     node.in_loop(lambda: node.store.agree(Agreement(3)))
     with node.client() as client:
@@ -80,7 +80,7 @@ def test_field_that_expires_ends_a_watch_and_a_cached_copy(node: FakeNode, clien
     client.ask("hset h f 1 g 2", "hexpire h 1000 fields 1 f", "watch h")
     with redis.Redis(port=node.engine.port, protocol=3, cache_config=CacheConfig()) as caching:
         assert [caching.hget("h", "f") for _ in range(3)] == [b"1"] * 3
-        assert service(node).shard.rows.tallies["hget"].calls == 1
+        assert service(node).shard.rows.command_stats["hget"].calls == 1
         node.log.time_ms += 1_001_000
         client.ask("set other 1")
         eventually(lambda: caching.hget("h", "f") is None)

@@ -219,7 +219,7 @@ def test_sessions_and_their_stored_replies_are_bounded(
     assert writers[0].write(2, "INCR n") == 4
     monkeypatch.setattr(once, "ANSWER_BYTES_MAX", 5000)
     monkeypatch.setattr(once, "ANSWERS_BYTES_MAX", 6000)
-    monkeypatch.setattr(once, "LOOK_BYTES", 0)
+    monkeypatch.setattr(once, "CHECK_BYTES", 0)
     for writer, size in zip(writers, (4000, 4001, 6000), strict=False):
         assert writer.line.ask(f"SET {writer.name} {'x' * size}") == "OK"
         assert len(writer.write(5, f"GETDEL {writer.name}")) == size
@@ -272,7 +272,7 @@ def test_nodes_of_an_older_release_are_named(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
-    monkeypatch.setitem(service(node).shard.versions._heard, "2", (LEGACY, 0.0))
+    monkeypatch.setitem(service(node).shard.versions._received, "2", (LEGACY, 0.0))
     node.in_loop(lambda: node.store.agree(Agreement()))
     refused = "-TRYAGAIN 'raft.once' was not executed: some nodes run an older release (2)"
     assert Writer(node).write(1, "INCR n").startswith(refused)

@@ -12,14 +12,14 @@ import pytest
 
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.replica import reads
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
-NO_LEADER = RoleFact("follower", 2, "", "", False)
+NO_LEADER = RoleStatus("follower", 2, "", "", False)
 
 
 def test_a_random_read_does_not_affect_the_next_write(tmp_path: Path) -> None:

@@ -19,11 +19,11 @@ def test_only_a_long_time_without_a_leader_is_reported() -> None:
         (False, 61),
         (True, 62),
     ):
-        outage.look(is_serving, now)
+        outage.check(is_serving, now)
     assert not host.mock_calls
     for now in range(100, 170):
-        outage.look(False, now)
-    outage.look(True, 170)
+        outage.check(False, now)
+    outage.check(True, 170)
     assert [(name, text.partition(":")[0]) for name, (text,), _ in host.mock_calls] == [
         ("log_warn", "no leader for 2 s"),
         ("log_warn", "no leader for 62 s"),

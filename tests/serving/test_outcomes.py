@@ -16,13 +16,13 @@ import pytest
 from pyraft_fast import Machine, _entry, write
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.purity import pure
-from pyraft_fast.serving.divergence.digests import Report
+from pyraft_fast.serving.divergence.digests import DigestReport
 from pyraft_fast.serving.divergence.running_digest import SAMPLED, Sum
 from pyraft_fast.storage.outcomes import RECORD_BYTES
 from pyraft_fast.worker.commands import scripts, strings
 from pyraft_fast.worker.data.agreement import AGREE, SYSTEM_OFFSET, Agreement
 from tests.serving.fake import FakeLog, FakeNode, eventually, service
-from tests.serving.fake_peers import hear, of_three
+from tests.serving.fake_peers import of_three, receive
 
 OUTSIDE = {"fee": 1}  # stands for a setting that the source check does not see
 LARGE = 1000
@@ -296,9 +296,9 @@ def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
     assert 20 <= kept < 40
 
 
-def report_of(node: FakeNode, wrong: int = 0) -> Report:
+def report_of(node: FakeNode, wrong: int = 0) -> DigestReport:
     track = service(node).shard.guard.track
-    return Report(SAMPLED, track.index, Sum(0, track.sampled.total ^ wrong), None, [])
+    return DigestReport(SAMPLED, track.index, Sum(0, track.sampled.total ^ wrong), None, [])
 
 
 def test_two_nodes_that_differ_serve_nobody_until_the_third_decides(tmp_path: Path) -> None:
@@ -306,10 +306,10 @@ def test_two_nodes_that_differ_serve_nobody_until_the_third_decides(tmp_path: Pa
     of_three(log)
     with started(tmp_path, log) as node, node.client() as client:
         assert client.ask("GET key") == "value"
-        hear(node, "2", node.in_loop(lambda: report_of(node, wrong=1)))
+        receive(node, "2", node.in_loop(lambda: report_of(node, wrong=1)))
         eventually(lambda: any("too few voters are running" in line for line in node.lines))
         assert node.in_loop(service(node).readiness.why_not).startswith("the node's data differ")
         client.send("GET key")
         eventually(lambda: service(node).shard.gate.loading)
-        hear(node, "3", node.in_loop(lambda: report_of(node)))
+        receive(node, "3", node.in_loop(lambda: report_of(node)))
         assert client.reply() == "value" and not node.failures

@@ -297,16 +297,16 @@ def test_a_slow_reader_does_not_shorten_the_deadlines_of_other_clients() -> None
 def test_piggybacked_reads_between_waiting_writes_stay_within_their_limit() -> None:
     """The remaining reads stay queued on their connection, as do the commands after them."""
     bench = Bench()
-    rides_left, origin = limits.BATCH_READS_MAX, Told()
-    waiting(bench, origin, "w" + "r" * 3 * rides_left + "wrw", 0.0)
+    piggybacks_left, origin = limits.BATCH_READS_MAX, Told()
+    waiting(bench, origin, "w" + "r" * 3 * piggybacks_left + "wrw", 0.0)
     bench.proposer.propose_queued(origin)
-    assert len(bench.proposer.open.ops) == 1 + rides_left
-    assert [row.write for _, row, _ in origin.reads] == [False] * 2 * rides_left + [
+    assert len(bench.proposer.open.ops) == 1 + piggybacks_left
+    assert [row.write for _, row, _ in origin.reads] == [False] * 2 * piggybacks_left + [
         True,
         False,
         True,
     ]
-    assert (origin.idle_writes, origin.waiting) == (2, 3 * rides_left + 4)
+    assert (origin.noop_writes, origin.waiting) == (2, 3 * piggybacks_left + 4)
 
 
 def test_a_write_that_waited_at_the_gate_keeps_part_of_its_time() -> None:

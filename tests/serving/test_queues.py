@@ -16,8 +16,8 @@ def test_an_element_does_not_make_every_waiter_check_its_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks: list[int] = []
-    look = waiting._room
-    monkeypatch.setattr(waiting, "_room", lambda *words: looks.append(1) or look(*words))
+    look = waiting._capacity
+    monkeypatch.setattr(waiting, "_capacity", lambda *words: looks.append(1) or look(*words))
     with running(tmp_path) as node, node.client() as client:
         clients = [node.client() for _ in range(CLIENTS)]
         for number, waiter in enumerate(clients):

@@ -21,7 +21,7 @@ from tests.serving.fake import (
     service,
     time_out_after,
 )
-from tests.serving.reads import LEADER, NO_LEADER, Clock, facts, gate
+from tests.serving.reads import LEADER, NO_LEADER, Clock, gate, info
 
 
 def answer_read(node: FakeNode, at: int, index: int, time_ms: int) -> None:
@@ -195,7 +195,7 @@ def test_reads_of_a_turn_share_a_round_per_level(tmp_path: Path) -> None:
                 node.engine.submit(("get", "k"))
 
         node.in_loop(many)
-        eventually(lambda: facts(node)["reads_lease"] == 7)
+        eventually(lambda: info(node)["reads_lease"] == 7)
         assert log.by_lease == [True]
 
 
@@ -417,7 +417,7 @@ def test_a_read_that_turns_stale_in_a_pipeline_keeps_its_place(tmp_path: Path) -
         eventually(lambda: log.reads)
         node.in_loop(lambda: setattr(gate(node), "fresh_ns", clock.ns))
         client.send("GET b", "PING")  # fresh, but behind a read that waits
-        eventually(lambda: facts(node)["reads_max-age"] == 1)
+        eventually(lambda: info(node)["reads_max-age"] == 1)
         node.in_loop(lambda: log.append_commands(["mset", "a", "1", "b", "2"]))
         answer_read(node, 0, 1, log.time_ms)
         node.in_loop(node.consensus().pump)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast.consensus.readiness import FRESH_SECONDS, PeerReadiness
-from pyraft_fast.link.readiness import Report
+from pyraft_fast.link.readiness import ReadinessReport
 from pyraft_fast.serving.divergence import digests
 from pyraft_fast.worker.admin.shutdown import objection
 from tests.serving.fake import eventually, running, service
@@ -29,7 +29,7 @@ def test_a_node_is_behind_only_if_it_stays_behind(tmp_path: Path, source: str) -
 
 def test_a_report_lasts_until_the_member_falls_silent_or_reconnects() -> None:
     ready: dict[str, bool] = {}
-    peers, note = PeerReadiness(ready), Report(True, 7).encode()
+    peers, note = PeerReadiness(ready), ReadinessReport(True, 7).encode()
     assert digests.decode(note) is None, "a node of the last release ignores it"
     assert not peers.received("2", b"another note", 0.0)
     assert peers.received("2", note, 0.0) and peers.received("3", note, 2.0)

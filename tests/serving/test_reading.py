@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._digest import Reading
+from pyraft_fast._digest import ReadHandler
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.idle import idle
 from pyraft_fast.worker.redis_worker import RedisWorker
@@ -180,6 +180,6 @@ def test_built_in_reads_change_no_data() -> None:
     lines = [line.split() for row in rows for line in row.split("|") if line]
     node.store.begin_read(node.store.now_ms)
     for words in lines:
-        Reading(reads[words[0]], node.store.notes, node.store.data)(node, words)
+        ReadHandler(reads[words[0]], node.store.tracker, node.store.data)(node, words)
     assert seen(node) == before
     assert {words[0] for words in lines} == set(reads) - {"raft.state"}  # runs as a machine's read

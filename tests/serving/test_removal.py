@@ -12,7 +12,7 @@ import pytest
 from pyraft_fast import _entry
 from pyraft_fast.core.membership import VOTER, Member, Membership
 from pyraft_fast.errors import ClusterDown
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from tests.serving.fake import Client, FakeLog, FakeNode, running
 from tests.serving.removal import OUT, REFUSED, leave
 
@@ -62,7 +62,7 @@ def test_pending_commands_are_answered_on_removal(tmp_path: Path) -> None:
 def test_unsent_writes_surely_did_not_happen(tmp_path: Path) -> None:
     log = with_members()
     with running(tmp_path, log) as node, node.client() as client:
-        no_leader = RoleFact("follower", 2, "", "", False)
+        no_leader = RoleStatus("follower", 2, "", "", False)
         node.in_loop(lambda: node.consensus().events.role(no_leader))
         client.send("SET key value")
         ping(node)

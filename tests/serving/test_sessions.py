@@ -51,10 +51,10 @@ def test_sessions_of_members_that_left_are_forgotten() -> None:
 
 
 def test_any_shuffle_with_duplicates_applies_a_prefix_in_order() -> None:
-    dice = random.Random(5)
+    rng = random.Random(5)
     for _ in range(300):
-        stream = [number for number in range(1, 9) for _ in range(dice.randint(1, 3))]
-        dice.shuffle(stream)
+        stream = [number for number in range(1, 9) for _ in range(rng.randint(1, 3))]
+        rng.shuffle(stream)
         sessions, taken = Sessions(), []
         for number in stream:
             if sessions.judge(1, 1, number) == FRESH:

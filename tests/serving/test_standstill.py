@@ -6,20 +6,20 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast.serving.upgrades.programs import lacking
-from pyraft_fast.serving.upgrades.standstill import Standstill
+from pyraft_fast.serving.upgrades.standstill import ApplyStall
 from pyraft_fast.worker.data.agreement import Meaning
 from tests.simulator.loop import HandLoop
 
 
 class Scene:
-    """A standstill, with a clock that is advanced by hand."""
+    """An apply stall, with a clock that is advanced by hand."""
 
     def __init__(self, has_others: bool) -> None:
         self.loop = HandLoop()
         self.said: list[str] = []
         self.done: list[Any] = []
         self.versions: Any = SimpleNamespace(
-            look=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
+            refresh=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
         )
         host: Any = SimpleNamespace(
             log_warn=self.said.append, log_error=self.said.append, store=SimpleNamespace(level=2)
@@ -29,8 +29,8 @@ class Scene:
             fetch=self.done.append,
             fail=lambda text, _: self.said.append(text),
         )
-        self.standstill = Standstill(host, self.loop, self.versions, owner)
-        self.standstill.begin(lacking(50, "price", self.versions.foreign["price"]))
+        self.stall = ApplyStall(host, self.loop, self.versions, owner)
+        self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
 
 
 def test_a_stalled_node_resumes_when_the_program_has_the_handler() -> None:

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.process.stopping import QUIET_SECONDS
 from tests.serving.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
 REFUSED = "-TRYAGAIN the node is stopping; the command was not executed"
-NO_LEADER = RoleFact("follower", 2, "", "", False)
+NO_LEADER = RoleStatus("follower", 2, "", "", False)
 
 
 def stopping(node: FakeNode) -> threading.Thread:

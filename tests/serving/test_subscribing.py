@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.clients import connection, subscribing
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 from tests.serving.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -62,13 +62,13 @@ def told(ears: list[Ear], who: int, line: str) -> list[list[bytes]]:
 def test_subscribers_get_the_same_replies_as_from_redis(
     tmp_path: Path, redis_client: Any, seed: int
 ) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
     with running(tmp_path) as node, contextlib.ExitStack() as clients:
         ours = [clients.enter_context(Ear(node.engine.port)) for _ in range(4)]
         theirs = [clients.enter_context(Ear(port)) for _ in range(4)]
         for _ in range(400):
-            who, line = dice.randrange(4), dice.choice(LINES)
+            who, line = rng.randrange(4), rng.choice(LINES)
             wanted, found = told(theirs, who, line), told(ours, who, line)
             if line.startswith("HELLO"):  # its reply has the connection id and the version
                 found = [[VARYING.sub(b"n", one) for one in lines] for lines in found]
@@ -128,7 +128,7 @@ def test_a_client_may_subscribe_without_a_leader(
     """The exception is a node that has yet to catch up on messages from before its start."""
     monkeypatch.setattr("pyraft_fast.serving.replica.reads.ANSWER_SECONDS", 0.1)
     log = FakeLog()
-    leader, log.role = log.role, RoleFact("candidate", 2, "", "", False)
+    leader, log.role = log.role, RoleStatus("candidate", 2, "", "", False)
     with running(tmp_path, log) as node, node.client() as ear, node.client() as client:
         assert ear.ask("SUBSCRIBE a").startswith("-CLUSTERDOWN ")
         node.in_loop(lambda: node.consensus().events.role(leader))
@@ -174,8 +174,8 @@ def test_subscribers_are_disconnected_when_a_snapshot_skips_messages(tmp_path: P
 
 def test_messages_of_one_entry_come_in_its_order(tmp_path: Path) -> None:
     """This holds whichever channels other clients subscribe to, and in either protocol."""
-    dice = random.Random(1)
-    said = [(dice.choice("aaaaabc"), str(number)) for number in range(500)]
+    rng = random.Random(1)
+    said = [(rng.choice("aaaaabc"), str(number)) for number in range(500)]
     with running(tmp_path) as node, node.client() as client, contextlib.ExitStack() as ears:
         heard = []
         for protocol in (2, 2, 3):

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.clients.switching import SentinelEvents
-from pyraft_fast.serving.replica.members import Member
-from pyraft_fast.worker.notifications.channels import PATTERN, Channels, Message
+from pyraft_fast.serving.replica.members import MemberInfo
+from pyraft_fast.worker.notifications.channels import PATTERN, Channels, PubSubMessage
 
-ONE, TWO, THREE = (Member(str(n), f"127.0.0.1:50{n}0", n, "voter") for n in (1, 2, 3))
+ONE, TWO, THREE = (MemberInfo(str(n), f"127.0.0.1:50{n}0", n, "voter") for n in (1, 2, 3))
 
 
 class Ear:
     def __init__(self) -> None:
         self.heard: list[tuple[str, str]] = []
 
-    def hear(self, message: Message) -> None:
+    def receive(self, message: PubSubMessage) -> None:
         words = message.encode(2).decode().split("\r\n")
         self.heard.append((words[6], words[8]))
 
@@ -23,8 +23,8 @@ class Ear:
         return heard
 
 
-def follows(member: Member, term: int) -> RoleFact:
-    return RoleFact("follower", term, member.nid, member.addr, True)
+def follows(member: MemberInfo, term: int) -> RoleStatus:
+    return RoleStatus("follower", term, member.nid, member.addr, True)
 
 
 def seconds(node: SentinelEvents, count: int) -> None:
@@ -41,15 +41,15 @@ def test_a_node_publishes_the_events_that_sentinel_clients_wait_for() -> None:
     seconds(node, 2)
     assert ear.take() == []  # nothing has changed since clients could ask
 
-    node.role_changed(RoleFact("candidate", 2, "", "", False))
+    node.role_changed(RoleStatus("candidate", 2, "", "", False))
     node.role_changed(follows(TWO, 3))
     seconds(node, 2)
     assert ear.take() == []  # the same leader again
 
-    node.role_changed(RoleFact("candidate", 4, "1", ONE.addr, False))
+    node.role_changed(RoleStatus("candidate", 4, "1", ONE.addr, False))
     seconds(node, 2)
     assert ear.take() == []  # it does not have all data yet
-    node.role_changed(RoleFact("leader", 4, "1", ONE.addr, True))
+    node.role_changed(RoleStatus("leader", 4, "1", ONE.addr, True))
     seconds(node, 1)
     assert ear.take() == []  # clients are still connecting to it
     seconds(node, 1)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.clients import tracking
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 from pyraft_fast.worker.base_worker import BaseWorker
@@ -40,21 +40,21 @@ SETTINGS = [
 
 @pytest.mark.parametrize("seed", range(3))
 def test_clients_choose_as_in_redis(tmp_path: Path, redis_client: Any, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
     redis_client.flushall()
     with running(tmp_path) as node, Cacher(node.engine.port) as ours, Cacher(port) as theirs:
         for _ in range(300):
-            line = dice.choice(SETTINGS)
+            line = rng.choice(SETTINGS)
             found, wanted = ours.ask(line), theirs.ask(line)
             if not line.startswith("HELLO"):  # its reply has the connection id
                 assert found == wanted, line
 
 
-def deal(dice: random.Random, number: int) -> list[str]:
+def deal(rng: random.Random, number: int) -> list[str]:
     """Random commands, whose writes really change their keys."""
-    a, b = dice.choice("abcd"), dice.choice("abcd")
-    return dice.choice(
+    a, b = rng.choice("abcd"), rng.choice("abcd")
+    return rng.choice(
         [
             [f"GET {a}"], [f"GET {a}"], [f"MGET {a} {b}"], [f"EXISTS {a}"], [f"STRLEN {b}"],
             [f"LRANGE l{a} 0 -1"], [f"SMEMBERS s{a}"], [f"SINTER s{a} s{b}"], [f"GETRANGE {a} 0 1"],
@@ -70,7 +70,7 @@ def deal(dice: random.Random, number: int) -> list[str]:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
     redis_client.flushall()
     modes = ["ON", "ON OPTIN", "ON OPTOUT", "ON BCAST", "ON BCAST NOLOOP PREFIX a PREFIX s", "OFF"]
@@ -84,7 +84,7 @@ def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, s
         )
         history: list[Any] = []
         for number in range(500):
-            who, lines = dice.randrange(len(modes)), deal(dice, number)
+            who, lines = rng.randrange(len(modes)), deal(rng, number)
             if "NOLOOP" in modes[who] and lines[0].startswith("EVAL"):
                 continue  # Redis treats a client's script as a different client
             history.append((who, lines))
@@ -101,20 +101,20 @@ def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, s
 @pytest.mark.parametrize("seed", range(4))
 def test_no_client_caches_a_stale_value(tmp_path: Path, seed: int) -> None:
     """Several clients have reads and writes in flight at the same time."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     keys = [f"k{number}" for number in range(6)]
     with running(tmp_path) as node, contextlib.ExitStack() as clients:
-        node.log.fault = lambda start, batch: dice.choice(["", "", "late"])
+        node.log.fault = lambda start, batch: rng.choice(["", "", "late"])
         keepers = [clients.enter_context(Keeper(node.engine.port)) for _ in range(3)]
         writer = clients.enter_context(node.client())
         for number in range(150):
-            lines = [f"SET {dice.choice(keys)} {number}" for _ in range(dice.randint(1, 20))]
+            lines = [f"SET {rng.choice(keys)} {number}" for _ in range(rng.randint(1, 20))]
             writer.send(*lines)
             for keeper in keepers:
-                keeper.read(dice.sample(keys, 3), dice.random() < 0.5)
+                keeper.read(rng.sample(keys, 3), rng.random() < 0.5)
             for _ in lines:
                 writer.reply()
-            if dice.random() < 0.3:
+            if rng.random() < 0.3:
                 now = dict(zip(keys, writer.ask("MGET " + " ".join(keys)), strict=True))
                 for keeper in keepers:
                     keeper.ask("PING")
@@ -200,7 +200,7 @@ def test_nothing_is_kept_of_clients_that_are_gone(tmp_path: Path) -> None:
         front = service(node).front
 
         def known() -> int:
-            tracked = [one for one in gc.get_objects() if type(one) is tracking.Tracked]
+            tracked = [one for one in gc.get_objects() if type(one) is tracking.TrackedClient]
             return sum(one.connection.front is front for one in tracked)
 
         with Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON", "GET a"):
@@ -212,7 +212,7 @@ def test_nothing_is_kept_of_clients_that_are_gone(tmp_path: Path) -> None:
 def test_the_oldest_keys_are_invalidated_past_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(tracking, "TRACKED_BYTES_MAX", 3 * (tracking.NOTED_BYTES + 1))
+    monkeypatch.setattr(tracking, "TRACKED_BYTES_MAX", 3 * (tracking.TRACKED_BYTES + 1))
     with running(tmp_path) as node:
         reads = [f"GET {key}" for key in "abcde"]
         with Cacher(node.engine.port, "HELLO 3", "CLIENT TRACKING ON", *reads) as cacher:
@@ -227,7 +227,7 @@ def test_all_keys_are_invalidated_when_a_node_may_miss_entries(tmp_path: Path) -
         node.in_loop(lambda: service(node).shard._load(path, lambda: None))
         eventually(lambda: not service(node).front.gate.loading)
         assert cacher.take() == [["invalidate", None]]
-        lost = RoleFact("candidate", 2, "", "", False)
+        lost = RoleStatus("candidate", 2, "", "", False)
         node.in_loop(lambda: node.consensus().events.role(lost))
         assert cacher.take() == [["invalidate", None]]
 

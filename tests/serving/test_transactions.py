@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast.limits import TRANSACTION_COMMANDS_MAX
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 from pyraft_fast.serving.clients import transactions
 from pyraft_fast.serving.replica import propose
 from pyraft_fast.serving.replica.bounds import bounds
@@ -30,15 +30,15 @@ LINES = [
 
 @pytest.mark.parametrize("seed", range(4))
 def test_transactions_answer_as_redis_does(tmp_path: Path, redis_client: Any, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]
     with running(tmp_path) as node, node.client() as ours, Client(port) as theirs:
         for _ in range(150):
-            lines = dice.choices(LINES, k=dice.randrange(1, 12))
+            lines = rng.choices(LINES, k=rng.randrange(1, 12))
             theirs.send(*lines)
             wanted = [theirs.reply() for _ in lines]
-            if dice.random() < 0.5:
+            if rng.random() < 0.5:
                 ours.send(*lines)
                 assert [ours.reply() for _ in lines] == wanted, lines
             else:
@@ -166,7 +166,9 @@ def test_a_transaction_without_a_leader_fails_as_a_whole_with_one_error(
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         client.ask("SET k 1")
-        node.in_loop(lambda: node.consensus().events.role(RoleFact("candidate", 2, "", "", False)))
+        node.in_loop(
+            lambda: node.consensus().events.role(RoleStatus("candidate", 2, "", "", False))
+        )
         told = client.ask("MULTI", "GET k", "SET k 2", "EXEC", "PING")
         assert told[3].startswith("-CLUSTERDOWN ")
         assert told[4] == "PONG"
@@ -320,7 +322,7 @@ def test_a_client_that_leaves_before_exec_leaves_nothing(tmp_path: Path) -> None
         assert connection.transaction is None
 
 
-def test_a_node_that_stops_refuses_more_than_a_batch_has_room_for(
+def test_a_node_that_stops_refuses_more_than_a_batch_has_space_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Commands that move up the queue when others are refused must not be sent."""

@@ -264,7 +264,7 @@ def test_acl_log_records_refusals(node: FakeNode) -> None:
     assert admin.ask("ACL LOG RESET", "ACL LOG") == ["OK", []]
 
 
-def test_a_program_looks_after_users_too(node: FakeNode) -> None:
+def test_a_program_manages_users_too(node: FakeNode) -> None:
     def ask(*words: str) -> Any:
         return node.engine.submit(words).get(10)
 

@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 
 from pyraft_fast.errors import ClusterDown
-from pyraft_fast.serving.divergence.holding import Holder
+from pyraft_fast.serving.divergence.holding import HeldReplies
 from tests.serving.fake import Client, FakeNode, eventually, running, service
 
 
@@ -82,7 +82,7 @@ def test_an_element_that_arrives_while_a_reply_is_held_is_not_missed(tmp_path: P
     agreed = 0
     with running(tmp_path) as node, node.client() as waiter, node.client() as client:
         front = service(node).front
-        holder = Holder(service(node).loop, lambda: 1, lambda: agreed, lambda: None)
+        holder = HeldReplies(service(node).loop, lambda: 1, lambda: agreed, lambda: None)
         front.reader.holder = holder
         waiter.send("BLPOP queue 0")
         eventually(lambda: not holder.idle)

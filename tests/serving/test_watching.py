@@ -15,7 +15,7 @@ import redis
 from pyraft_fast import _entry
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.limits import WATCH_BYTES_MAX
-from pyraft_fast.serving.clients.watching import Watching
+from pyraft_fast.serving.clients.watching import ClientWatches
 from pyraft_fast.serving.upgrades.agreeing import LEGACY
 from pyraft_fast.serving.upgrades.programs import Unable
 from pyraft_fast.serving.upgrades.standstill import check_known
@@ -44,28 +44,28 @@ WATCHES = ["WATCH s", "WATCH u h", "WATCH l z", "WATCH t v", "WATCH w", "WATCH n
 ENDS = ["UNWATCH", "DISCARD", "EXEC x", "RESET"]
 
 
-def scene(dice: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:
+def scene(rng: random.Random, steps: int, clients: int) -> Iterator[tuple[int, str]]:
     """Yield random pairs of client number and command. Most transactions are completed."""
     for number in range(1, steps):
-        who = dice.randrange(clients)
-        kind = dice.random()
+        who = rng.randrange(clients)
+        kind = rng.random()
         if kind < 0.3:
-            yield who, dice.choice(WATCHES)
+            yield who, rng.choice(WATCHES)
         elif kind < 0.5:
-            yield who, dice.choice(CHANGES).format(n=number, d=dice.randrange(4))
+            yield who, rng.choice(CHANGES).format(n=number, d=rng.randrange(4))
         elif kind < 0.97:
             yield who, "MULTI"
-            for _ in range(dice.randrange(4)):
-                line = dice.choice(CHANGES if dice.random() < 0.4 else LOOKS)
-                yield who, line.format(n=number, d=dice.randrange(4))
+            for _ in range(rng.randrange(4)):
+                line = rng.choice(CHANGES if rng.random() < 0.4 else LOOKS)
+                yield who, line.format(n=number, d=rng.randrange(4))
             yield who, "EXEC"
         else:
-            yield who, dice.choice(ENDS)
+            yield who, rng.choice(ENDS)
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_verdicts_are_those_of_redis(tmp_path: Path, request: Any, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     redis_client = request.getfixturevalue("newer_client" if seed == 5 else "redis_client")
     redis_client.flushall()
     port = redis_client.connection_pool.connection_kwargs["port"]
@@ -77,7 +77,7 @@ def test_verdicts_are_those_of_redis(tmp_path: Path, request: Any, seed: int) ->
         ours[0].ask("RAFT.UPGRADE")
         seen = {True: 0, False: 0}
         before: list[Any] = []
-        for who, line in scene(dice, 800, 4):
+        for who, line in scene(rng, 800, 4):
             wanted, found = theirs[who].ask(line), ours[who].ask(line)
             before.append((who, line, wanted))
             if line == "EXEC":
@@ -150,7 +150,7 @@ def state(node: FakeNode) -> Any:
 def test_watch_gives_the_same_result_after_a_snapshot_or_a_replay(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Watching, "second_passed", lambda self: None)  # no periodic cleanup
+    monkeypatch.setattr(ClientWatches, "second_passed", lambda self: None)  # no periodic cleanup
     log = FakeLog()
     with running(tmp_path / "a", log) as node, talkers(node.engine.port, 4) as clients:
         writer = clients[3]
@@ -281,7 +281,7 @@ def test_nodes_of_an_older_release_are_named(
 ) -> None:
     with running(tmp_path) as node, talkers(node.engine.port, 1) as (client,):
         monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
-        monkeypatch.setitem(service(node).shard.versions._heard, "2", (LEGACY, 0.0))
+        monkeypatch.setitem(service(node).shard.versions._received, "2", (LEGACY, 0.0))
         node.in_loop(lambda: node.store.agree(Agreement()))
         refused = "-'watch' was not executed: some nodes run an older release (2)"
         assert client.ask("WATCH k").startswith(refused)

@@ -9,10 +9,10 @@ from pyraft_fast.sharding import chunks
 from pyraft_fast.sharding.codec import encode
 from pyraft_fast.sharding.entries import apply_entry
 from pyraft_fast.sharding.guards import guarded
-from pyraft_fast.sharding.router import Router, Touched
-from pyraft_fast.sharding.shared import Shared, content_of
+from pyraft_fast.sharding.router import DirtyKeys, Router
+from pyraft_fast.sharding.shared import SharedState, content_of
 from pyraft_fast.sharding.slots import Slots
-from pyraft_fast.sharding.state import ENTRY, LEVEL, Listing, Member
+from pyraft_fast.sharding.state import ENTRY, LEVEL, GroupMember, Listing
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.storage.snapshot import Meta, write_snapshot
 from pyraft_fast.worker.data.agreement import Agreement
@@ -29,7 +29,7 @@ class Group:
         self.store.begin(now_ms)
         self.node = SimpleNamespace(store=self.store, random=Random(1))
         self.router = Router(self.store, lambda: None)
-        self.listing = Listing(f"g{number}", [Member(str(number), f"127.0.0.1:{number + 1}")])
+        self.listing = Listing(f"g{number}", [GroupMember(str(number), f"127.0.0.1:{number + 1}")])
         self.log("begin", number, 1, self.listing)
         self.state = self.router.state
 
@@ -55,13 +55,13 @@ def moving():
     """A source and a target, in the middle of attempt 1. The key "a" has been copied."""
     source, target = Group(0, 1000), Group(1, 500_000)
     source.log("register", 1, target.listing, True)
-    target.log("adopt", encode(Shared(source.state.directory, content_of(source.store))))
+    target.log("adopt", encode(SharedState(source.state.directory, content_of(source.store))))
     for group in (source, target):
-        group.router.topology.hear(0, Report(source.listing.members))
-        group.router.topology.hear(1, Report(target.listing.members))
+        group.router.topology.receive(0, Report(source.listing.members))
+        group.router.topology.receive(1, Report(target.listing.members))
     source.log("plan", [(1, UPPER)])
     source.log("export")
-    source.router.touched = Touched()
+    source.router.touched = DirtyKeys()
     target.log("import", source.state.export)
     source.run("set a 1 px 100")
     source.run("set b 1")

@@ -7,7 +7,7 @@ import pytest
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.sharding import chunks, edits
 from pyraft_fast.sharding.codec import encode
-from pyraft_fast.sharding.router import Touched
+from pyraft_fast.sharding.router import DirtyKeys
 from pyraft_fast.sharding.state import KEY, STORE
 from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.codes import STREAM, freeze
@@ -40,7 +40,7 @@ COPIED = ["del H", "rename L L", "pexpire S 3", "sunionstore S S S", "copy Z Z r
 def groups(moving, monkeypatch):
     for group in moving:
         group.store.agree(Agreement(edits.LEVEL))
-    moving[0].router.touched = edits.Editor()
+    moving[0].router.touched = edits.EditRecorder()
     moving[0].store.data.pack(-1)  # these values stand for large ones, which are never packed
     monkeypatch.setattr(chunks, "WHOLE_ITEMS_MAX", 50)
     monkeypatch.setattr(chunks, "SMALL_BYTES", 0)
@@ -88,36 +88,36 @@ def fill(source):
                 source.run(f"{name} {{a}}{key}{number} {rest}")
 
 
-def write(source, dice, lines):
+def write(source, rng, lines):
     def filled(word):
         if len(word) == 1 and word.isupper():
-            return f"{{a}}{word}{dice.randrange(2)}"
-        return word.replace("@", f"m{dice.randrange(150)}").replace("#", str(dice.randrange(9)))
+            return f"{{a}}{word}{rng.randrange(2)}"
+        return word.replace("@", f"m{rng.randrange(150)}").replace("#", str(rng.randrange(9)))
 
-    source.store.begin(source.store.now_ms + dice.randrange(3))
+    source.store.begin(source.store.now_ms + rng.randrange(3))
     try:
-        source.run(" ".join(map(filled, dice.choice(lines).split())))
+        source.run(" ".join(map(filled, rng.choice(lines).split())))
     except RaftException as error:
         assert "arguments" not in str(error) and "syntax" not in str(error)
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_keys_arrive_as_they_are_whatever_is_written_meanwhile(groups, monkeypatch, seed):
-    (source, target), dice = groups, Random(seed)
+    (source, target), rng = groups, Random(seed)
     monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
     monkeypatch.setattr(edits, "PIECE_BYTES", (100, 10_000)[seed // 2])
     fill(source)
     source.router.touched.meets_busy_keys = True
     for _ in range(800):
-        write(source, dice, COPIED if dice.random() < 0.01 else EDITED)
-        if dice.random() < 0.4:
+        write(source, rng, COPIED if rng.random() < 0.01 else EDITED)
+        if rng.random() < 0.4:
             send(source, target)
     finish(source, target)
     assert contents(target) == contents(source, AHEAD_MS)
 
 
 def test_a_key_is_copied_once_however_it_is_edited(groups):
-    (source, target), dice = groups, Random(1)
+    (source, target), rng = groups, Random(1)
     assert {line.split()[0] for line in EDITED} >= {
         name for name, one in SPECS.items() if one.repeatable
     }
@@ -126,7 +126,7 @@ def test_a_key_is_copied_once_however_it_is_edited(groups):
     while send(source, target):
         pass
     for line in EDITED:
-        write(source, dice, [line])
+        write(source, rng, [line])
         assert set(source.router.touched.keys) <= {"{a}none", "{a}out"}, line
     finish(source, target)
     assert contents(target) == contents(source, AHEAD_MS)
@@ -164,7 +164,7 @@ def test_a_field_outlives_its_deadline_while_the_extension_is_on_its_way(groups)
 
 def test_fields_that_expire_do_not_move_to_an_older_group(groups):
     source = groups[0]
-    source.router.touched = Touched()
+    source.router.touched = DirtyKeys()
     source.run("hsetex {a}h ex 100 fields 1 f v")
     with pytest.raises(CommandError, match=r"send RAFT\.UPGRADE"):
         source.changes()
@@ -205,7 +205,7 @@ def test_a_failed_attempt_leaves_no_parts(groups):
 
 def test_groups_below_the_level_get_whole_keys(groups):
     source, _ = groups
-    source.router.touched = Touched()
+    source.router.touched = DirtyKeys()
     fill(source)
     chunk = source.changes()
     assert len(chunk.keys) == 14 and not chunk.edits

@@ -11,12 +11,12 @@ from pyraft_fast._routing import CROSS_SLOT, NO_SLOT, slot_of
 from pyraft_fast.errors import ClusterDown, CommandError, ConfigError, Moved, ReplyError, TryAgain
 from pyraft_fast.moving.rebalance import plan
 from pyraft_fast.sharding import chunks, keys
-from pyraft_fast.sharding.backups import Parts
-from pyraft_fast.sharding.edits import Editor
+from pyraft_fast.sharding.backups import BackupParts
+from pyraft_fast.sharding.edits import EditRecorder
 from pyraft_fast.sharding.guards import guarded
 from pyraft_fast.sharding.router import Router
 from pyraft_fast.sharding.slots import ALL, NONE, Slots
-from pyraft_fast.sharding.state import Listing, Member
+from pyraft_fast.sharding.state import GroupMember, Listing
 from pyraft_fast.sharding.topology import Report
 from pyraft_fast.storage.snapshot import read_items
 from pyraft_fast.worker.data.agreement import Agreement
@@ -57,11 +57,11 @@ def test_an_address_is_named_only_once_its_group_has_confirmed_it(moving):
     restarted = Router(source.store, lambda: None)
     restarted.load()
     assert isinstance(restarted.refusal(slot_of("a")), ClusterDown)
-    moved = [Member("1", "127.0.0.1:9")]
+    moved = [GroupMember("1", "127.0.0.1:9")]
     source.log("register", 1, Listing("g1", moved), False)
     for router in (source.router, restarted):
         assert isinstance(router.refusal(slot_of("a")), ClusterDown)
-        router.topology.hear(1, Report(moved))
+        router.topology.receive(1, Report(moved))
         assert str(router.refusal(slot_of("a"))).endswith("127.0.0.1:9")
 
 
@@ -134,7 +134,7 @@ def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
     before, whole = [source.save(tmp_path / "0"), target.save(tmp_path / "1")], str(tmp_path / "w")
 
     def backed_up(*paths):
-        parts = Parts()
+        parts = BackupParts()
         for path in paths:
             parts.add(path)
         if parts.wanted():
@@ -175,12 +175,12 @@ def test_scripts_stay_in_their_slot_however_often_they_call_a_command(moving):
 
 
 def test_routes_agree_with_the_keys_of_commands_that_count_them():
-    dice, table = Random(1), bytearray(16384)
+    rng, table = Random(1), bytearray(16384)
     names = [name for name, one in SPECS.items() if one.keys.count_at and keys.has_keys(name)]
     pool = ["0", "1", "1", "2", "3", "9", "10", "01", "-1", "", "é", 1, b"1", "{k}a", "{k}b", "x"]
     assert {"evalsha", "lmpop", "zunionstore"} <= set(names)
     for _ in range(20_000):
-        words = [dice.choice(names), *dice.choices(pool, k=dice.randrange(7))]
+        words = [rng.choice(names), *rng.choices(pool, k=rng.randrange(7))]
         slots = set(map(slot_of, keys.keys_of(words[0], words))) or {NO_SLOT}
         expected = slots.pop() if len(slots) == 1 else CROSS_SLOT
         assert keys.make_route(words[0], table).slot(words) == expected, words
@@ -207,9 +207,9 @@ def test_every_command_on_data_has_a_rule():
 
 
 def test_slots_of_keys_follow_the_specification():
-    dice = Random(1)
+    rng = Random(1)
     for _ in range(3000):
-        key = bytes(dice.choices(b"{}ab\0\xc3\xa9", k=dice.randrange(8)))
+        key = bytes(rng.choices(b"{}ab\0\xc3\xa9", k=rng.randrange(8)))
         tag, closed, _ = key.partition(b"{")[2].partition(b"}")
         slot = binascii.crc_hqx(tag if tag and closed else key, 0) % 16384
         assert slot_of(key) == slot_of(key.decode("utf-8", "surrogateescape")) == slot
@@ -268,7 +268,7 @@ def test_fields_keep_their_time_whatever_a_handler_has_stored_in_them(moving):
     source, target = moving
     for group in moving:
         group.store.agree(Agreement(4))
-    source.router.touched = Editor()
+    source.router.touched = EditRecorder()
     source.run("hsetex {a}h px 100 fields 1 f v")
     source.store.find("{a}h")["f"] = (1, 2)
     take(source, target)

@@ -55,7 +55,7 @@ def test_groups_flag_divides_an_existing_cluster(tmp_path):
         eventually(lambda: len(ask(node, "CLUSTER", "SLOTS")) == 2, what=node.text)
         with redis.RedisCluster(node.host, node.port + 2, decode_responses=True) as client:
             assert client.mget_nonatomic(KEYS) == KEYS
-        # If the serving loop stalls, the page shows the last facts that it got.
+        # If the serving loop stalls, the page shows the last figures that it got.
         eventually(lambda: 'pyraft_group_slots{group="1"} 8192' in metrics(http + 2))
         with urllib.request.urlopen(f"http://127.0.0.1:{http + 2}/status.json") as page:
             (move,) = json.load(page)["moves"]

@@ -38,7 +38,7 @@ HARNESS: Final = re.compile(r"(Attribute|Name|Type|Key|Index|Value|Overflow|Unbo
 SHOWN: Final = "an error a client may see"  # the rule that a handler's exception breaks
 RULE: Final = re.compile(r".*(?:Broken: |invariant broken: )")
 
-FACTS: Final = re.compile(r":? \(")
+DETAILS: Final = re.compile(r":? \(")
 
 
 class Hunt(NamedTuple):
@@ -90,7 +90,7 @@ def hunt_all(names: list[str], seeds_max: int, jobs: int) -> Iterator[Hunt]:
 def shown(text: str) -> str:
     """Return the broken rule without its details or, if a node stopped, its last message."""
     text = RULE.sub("", text)
-    rule = FACTS.split(text, maxsplit=1)[0]
+    rule = DETAILS.split(text, maxsplit=1)[0]
     return text[:TEXT_MAX] if rule == STOPPED else rule
 
 

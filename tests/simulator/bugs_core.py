@@ -7,13 +7,13 @@ from typing import Final
 from tests.simulator.bug import Bug, bug
 
 _RAFT: Final = "core.raft:Raft."
-_STATE: Final = "core.state:State."
-_LOG: Final = "core.log:RaftLog."
+_STATE: Final = "core.state:RaftState."
+_LOG: Final = "core.log:EntryLog."
 _ELECTION: Final = "core.election:"
 _REPLICATION: Final = "core.replication:"
 _FOLLOWING: Final = "core.following:"
 _READS: Final = "core.reads:Reads."
-_LEASE: Final = "core.leases:Lease."
+_LEASE: Final = "core.leases:LeaderLease."
 _LENDER: Final = "core.loans:Lender."
 _BORROWER: Final = "core.loans:Borrower."
 _CHANGE: Final = "core.change:"
@@ -66,7 +66,7 @@ ELECTION: Final[list[Bug]] = [
             "raft.votes[message.sender + len(raft.votes) * '+'] = message.flag",
         ),
         (
-            f"{_ELECTION}_tally",
+            f"{_ELECTION}_count_votes",
             "[raft.votes[member.nid] for member in voters if member.nid in raft.votes]",
             "[*raft.votes.values()]",
         ),
@@ -101,7 +101,7 @@ ELECTION: Final[list[Bug]] = [
         "half-is-a-majority",
         "off by one: two of four, or one of two, decide",
         (
-            f"{_ELECTION}_tally",
+            f"{_ELECTION}_count_votes",
             "vote_result(granted, len(answers) - granted, len(voters))",
             "vote_result(granted, len(answers) - granted, len(voters) - 1 or 1)",
         ),
@@ -138,7 +138,7 @@ REPLICATION: Final[list[Bug]] = [
         "a leader that no majority answers goes on leading (no CheckQuorum)",
         (
             f"{_REPLICATION}tick",
-            "if raft.ticks - _majority_heard_tick(raft) >= raft.config.election_ticks_max:",
+            "if raft.ticks - _majority_contact_tick(raft) >= raft.config.election_ticks_max:",
             "if False:",
         ),
         seeds=40,
@@ -350,7 +350,7 @@ LEASES: Final[list[Bug]] = [
         "lease-longer-than-promise",
         "a lease lasts as long as the longest election timeout",
         (
-            "core.work:Config.lease_ms",
+            "core.work:RaftConfig.lease_ms",
             "max(0, (ticks - 3) * 8)",
             "self.election_ticks_max * 10",
         ),
@@ -359,7 +359,7 @@ LEASES: Final[list[Bug]] = [
     bug(
         "lease-without-margin",
         "a lease leaves no room for clocks that differ",
-        ("core.work:Config.lease_ms", "(ticks - 3) * 8", "(ticks - 3) * 10"),
+        ("core.work:RaftConfig.lease_ms", "(ticks - 3) * 8", "(ticks - 3) * 10"),
     ),
     bug(
         "lease-forgotten-at-restart",
@@ -372,7 +372,7 @@ LEASES: Final[list[Bug]] = [
         "followers vote for whoever asks, though they hear a leader",
         (
             f"{_LEASE}forbids_vote",
-            "if raft.ticks - self.heard_tick >= raft.config.election_ticks_min:",
+            "if raft.ticks - self.contact_tick >= raft.config.election_ticks_min:",
             "if True:",
         ),
         seeds=300,
@@ -422,7 +422,11 @@ LOANS: Final[list[Bug]] = [
     bug(
         "loan-outlasts-lease",
         "a loan runs on after the lease that it is part of",
-        (f"{_READS}lend", "lend(raft, until_ms,", "lend(raft, until_ms + raft.config.lease_ms,"),
+        (
+            f"{_READS}get_for_update",
+            "get_for_update(raft, until_ms,",
+            "get_for_update(raft, until_ms + raft.config.lease_ms,",
+        ),
         seeds=40,
     ),
     bug(
@@ -552,7 +556,11 @@ MEMBERSHIP: Final[list[Bug]] = [
     bug(
         "older-files-believed",
         "a node counts though its files were put back and have forgotten what it promised",
-        ("consensus.witness:Witness.judge", "elif life.before < seen.start", "elif False"),
+        (
+            "consensus.witness:RollbackDetector.judge",
+            "elif start_info.before < seen.start",
+            "elif False",
+        ),
         seeds=300,
     ),
 ]
@@ -575,8 +583,8 @@ LONG_MESSAGES: Final[list[Bug]] = [
         "bytes that leave for a peer count as its answer to a heartbeat",
         (
             f"{_REPLICATION}on_partial_message",
-            "peer.heard_tick = raft.ticks",
-            "peer.heard_tick, peer.answered_ms = raft.ticks, raft.steady_ms",
+            "peer.contact_tick = raft.ticks",
+            "peer.contact_tick, peer.answered_ms = raft.ticks, raft.steady_ms",
         ),
         seeds=300,
     ),

@@ -199,7 +199,11 @@ ANSWERS: Final[list[Bug]] = [
     bug(
         "stopped-at-once",
         "a node that is told to stop does not wait for what is under way",
-        ("serving.process.stopping:Stopping._finish", "if may_wait and", "if not may_wait and"),
+        (
+            "serving.process.stopping:ShutdownSequence._finish",
+            "if may_wait and",
+            "if not may_wait and",
+        ),
         seeds=300,
     ),
     bug(
@@ -227,7 +231,7 @@ ANSWERS: Final[list[Bug]] = [
     bug(
         "dice-of-the-process",
         "random commands draw from the node's own dice, not from the entry's",
-        (f"{_APPLIER}dice", "self._dice.seed(seed)", "self._dice.seed(seed ^ self.incarnation)"),
+        (f"{_APPLIER}rng", "self._rng.seed(seed)", "self._rng.seed(seed ^ self.incarnation)"),
         seeds=10,
     ),
 ]

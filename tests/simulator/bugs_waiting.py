@@ -48,7 +48,7 @@ MESSAGES: Final[list[Bug]] = [
     bug(
         "passed-by-in-silence",
         "a node that loads a snapshot keeps subscribers that have missed messages",
-        ("serving.process.service:Service.entries_skipped", "close_all(", "(lambda *_: None)("),
+        ("serving.process.service:NodeService.entries_skipped", "close_all(", "(lambda *_: None)("),
         seeds=40,
     ),
     bug(
@@ -68,7 +68,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "exec-by-own-memory",
         "a node looks whether a watch is whole only where its own client waits for the verdict",
         (
-            "serving.clients.watching:Watching._execute",
+            "serving.clients.watching:ClientWatches._execute",
             "is_whole = all(",
             "is_whole = transaction is None or all(",
         ),
@@ -78,7 +78,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "watch-made-whole-again",
         "a second WATCH of a client mends a watch that is broken",
         (
-            "serving.clients.watching:Watching.watch",
+            "serving.clients.watching:ClientWatches.watch",
             "is_new = number not in known.databases",
             "is_new = 1",
         ),
@@ -93,7 +93,7 @@ TRANSACTIONS: Final[list[Bug]] = [
     ),
 ]
 
-_GROUP: Final = "worker.types.streams:Group."
+_GROUP: Final = "worker.types.streams:ConsumerGroup."
 _FORGET: Final = "known.consumer.pending.discard(entry_id)"
 
 STREAMS: Final[list[Bug]] = [

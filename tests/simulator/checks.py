@@ -19,12 +19,12 @@ from pyraft_fast.consensus.driver import Driver
 from pyraft_fast.consensus.wal import Wal
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Role, Work
+from pyraft_fast.core.work import RaftWork, Role
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.restarts import DEATHS_MAX
-from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.commands.once import WRAPPED_AT
 from pyraft_fast.worker.data.codes import freeze
 from pyraft_fast.worker.data.watches import EXEC
 from tests.core.invariants import Broken, Invariants, require
@@ -114,9 +114,9 @@ def loud(check: Callable[..., None]) -> Callable[..., None]:
     """Make a failed check end the simulation, even if the code under test catches the error."""
 
     @wraps(check)
-    def checked(self: Checks, *facts: Any) -> None:
+    def checked(self: Checks, *details: Any) -> None:
         try:
-            check(self, *facts)
+            check(self, *details)
         except (Broken, InvariantError) as error:
             self.simulation.world.broken(error)
             raise
@@ -144,14 +144,14 @@ class Checks:
     # The core, once per turn
 
     @loud
-    def took(self, raft: CheckedRaft, work: Work) -> None:
+    def took(self, raft: CheckedRaft, work: RaftWork) -> None:
         rules = self.rules
         self.steps.took(raft)
         if raft.role is Role.LEADER:
             if raft.led_term != raft.term and raft.is_term_durable:
                 raft.led_term = raft.term
                 self.elections += 1
-                self.simulation.say(raft.nid, "leads term %d", raft.term)
+                self.simulation.log_event(raft.nid, "leads term %d", raft.term)
                 rules.election_safety(raft)
                 self.steps.elected(raft)
                 self.loans.none_runs(raft, "no leader is elected during a loan")
@@ -172,7 +172,7 @@ class Checks:
             floor = raft.floors.pop(state.context, 0)
             require(state.index >= floor, "linearizable reads", raft.nid, state, floor)
 
-    def _leader_appends(self, raft: CheckedRaft, work: Work) -> None:
+    def _leader_appends(self, raft: CheckedRaft, work: RaftWork) -> None:
         """Check that a leader never overwrites its own log."""
         first = work.entries[0].index
         term, last = raft.lead
@@ -331,7 +331,7 @@ class Checks:
         keys: dict[Any, None] = {}  # paired with their database's offset, unless that is 0
         commands = _entry.decode_record(record)
         for offset, words in commands:
-            words = words[CARRIED:] if words[0] == ONCE else words
+            words = words[WRAPPED_AT:] if words[0] == ONCE else words
             writes = words[2] if words[0] == EXEC else [words]
             names = [one for write in writes for one in write[1:2] if isinstance(one, str | int)]
             keys.update(((offset, name) if offset < 0 else name, None) for name in names)
@@ -426,7 +426,7 @@ class CheckedRaft(Raft):
         if message.kind in STEPPED:
             NOW[-1].steps.stepped(self, message)
 
-    def take(self) -> Work:
+    def take(self) -> RaftWork:
         work = super().take()
         NOW[-1].took(self, work)
         return work

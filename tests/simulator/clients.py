@@ -42,7 +42,7 @@ ASIDE = (
     (-1, "set", "brief", "x", "px", "40"), ("swapdb", "1", "2"),
     ("acl", "setuser", "robot", "+@all", "~*"), ("acl", "setuser", "robot", "-spop"),
     ("acl", "deluser", "robot"), ("raft.as", "robot", "eval", SCRIPT, "1", "bag", "e"),
-)  # fmt: skip  # time and dice: only that all nodes come to the same is judged
+)  # fmt: skip  # time and randomness: only that all nodes come to the same is judged
 
 
 class Pending:
@@ -211,13 +211,13 @@ class Clients:
         pending.may_be_doubt = True
         if pending.kind in LOCKING and self.random.random() < 0.5:
             row = service.front.rows.find_at(0, pending.kind)
-            row.idle_score = 48  # guess that such writes change nothing, rightly or not
+            row.noop_score = 48  # guess that such writes change nothing, rightly or not
         self.entered += 1
         if pending.kind == "get" and self.entered % 2 and self._read_directly(pending, future):
             return
         call = SimCall(words, 0, future)
         call.pending = pending
-        call.level = service.shard.read_queue.level(parse_level(pending.level))
+        call.read_mode = service.shard.read_queue.level(parse_level(pending.level))
         if self.entered % 2 and service.shard.proposer.is_lent and service.send_lent(call):
             self.simulation.count("direct write")
             return
@@ -252,7 +252,7 @@ class Clients:
             self._over(pending, Outcome.UNKNOWN, None)
         elif isinstance(value, RaftException):
             require(value.code in FAILURES, "an error a client may see", pending.kind, value)
-            self.simulation.say(pending.machine.nid, "refuses: %s", value)
+            self.simulation.log_event(pending.machine.nid, "refuses: %s", value)
             self._over(pending, Outcome.FAILED, None)
         else:
             if pending.kind == "get":
@@ -303,7 +303,7 @@ class Clients:
             self.history.append(operation)
         self.results[outcome.value] = self.results.get(outcome.value, 0) + 1
         self.doubts += outcome is Outcome.UNKNOWN and pending.may_be_doubt
-        self.simulation.say(pending.machine.nid, "client %s", operation)
+        self.simulation.log_event(pending.machine.nid, "client %s", operation)
         if pending.client is not None:
             self._later(pending.client)
 

@@ -80,7 +80,7 @@ class Program(RaftNode):
 
     def log_info(self, msg: str) -> None:
         self._node.log += f"{msg}\n"
-        self._node.say("says: %s", msg)
+        self._node.log_event("says: %s", msg)
         self._node.simulation.diverging.said(self._node, msg)
 
     log_warn = log_error = log_info
@@ -126,30 +126,30 @@ class Node(Machine):
             self.kill()
 
     @property
-    def facts(self) -> dict[str, Any]:
+    def info(self) -> dict[str, Any]:
         """What INFO is made from. Reading it takes no time, and works on a paused node too."""
         if not self.is_up or self.host is None:
             return {}
         self.world.current = self.serving
         try:
-            return self.host.info_facts()
+            return self.host.info_fields()
         finally:
             self.world.current = self.world.harness
 
     @property
     def role(self) -> str:
         """The role that INFO shows, or "" if the node is down."""
-        return self.facts.get("role", "")
+        return self.info.get("role", "")
 
     @property
     def voters(self) -> list[str]:
         """The ids of the voters, as far as this node knows."""
-        return self.facts.get("voters", [])
+        return self.info.get("voters", [])
 
     @property
     def addresses(self) -> dict[str, str]:
         """The members' addresses by id, as far as this node knows."""
-        return {member["nid"]: member["addr"] for member in self.facts.get("members", [])}
+        return {member["nid"]: member["addr"] for member in self.info.get("members", [])}
 
     @property
     def is_ready(self) -> bool:
@@ -467,13 +467,13 @@ class Cluster:
     def pause(self, *nodes: Node, which: str = "both") -> None:
         """SIGSTOP the "serving" process, the "consensus" process or "both"."""
         for node in nodes:
-            node.say("is paused (%s)", which)
+            node.log_event("is paused (%s)", which)
             node.pause(which)
 
     def resume(self, *nodes: Node) -> None:
         """SIGCONT these nodes, or else all."""
         for node in nodes or self.running():
-            node.say("is resumed")
+            node.log_event("is resumed")
             for process in node.pause("both"):
                 process.go_on()
 
@@ -481,7 +481,7 @@ class Cluster:
         """Cut these nodes off from all others. Clients still reach them."""
         for one, other in self._paths(nodes):
             self.simulation.network.cut(one.host_ip, other.host_ip)
-        self.simulation.say("", "cut off: %s", nodes)
+        self.simulation.log_event("", "cut off: %s", nodes)
 
     def _paths(self, nodes: tuple[Node, ...]) -> Iterator[tuple[Node, Node]]:
         for inside in nodes:
@@ -494,4 +494,4 @@ class Cluster:
         network = self.simulation.network
         for ends in [ends for ends, way in network.ways.items() if way.is_cut]:
             network.mend(*ends)
-        self.simulation.say("", "healed")
+        self.simulation.log_event("", "healed")

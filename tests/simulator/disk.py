@@ -438,7 +438,7 @@ class FakeDisk:
         self.random.shuffle(found)
         return found
 
-    def room(self, folder: str) -> int:
+    def free_bytes(self, folder: str) -> int:
         if self.is_dead:
             raise PowerLoss
         if self.capacity is None:

@@ -49,7 +49,7 @@ class Diverging:
         self.drawn.append(index)
         if self.is_due(index):
             self.struck = self.world.now
-            machine.say("gets another result in entry %d", index)
+            machine.log_event("gets another result in entry %d", index)
         return self.struck is not None
 
     def said(self, machine: Machine, text: str) -> None:

@@ -18,7 +18,7 @@ from functools import cache
 from types import CodeType, FunctionType
 from typing import Any
 
-ROOM = "pyraft_fast."
+PACKAGE = "pyraft_fast."
 
 
 class Misfit(Exception):
@@ -43,7 +43,7 @@ class Edit:
 def find(name: str) -> FunctionType:
     """Return the function for a name like "core.raft:Raft.step", or a property's getter."""
     module, path = name.split(":")
-    found: Any = importlib.import_module(ROOM + module)
+    found: Any = importlib.import_module(PACKAGE + module)
     for part in path.split("."):
         found = inspect.getattr_static(found, part, None)
     if isinstance(found, property):

@@ -129,7 +129,7 @@ class Pair:
     def __init__(self, seed):
         self.world, self.random = World(seed), Random(seed)
         self.groups = [Group(self.world, number) for number in range(2)]
-        self.groups[1].bells = self.groups[0].bells
+        self.groups[1].wakeups = self.groups[0].wakeups
         self.is_stormy = False
         self.history, self.counts = [], Counter()
         self.spawn = self.groups[0].connections.spawn
@@ -350,7 +350,7 @@ def simulate(seed):
         logging.disable(logging.CRITICAL)
         stack.enter_context(patches.patched(pair.groups[0]))
         for module, name, value in (
-            (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)), (links, "Line", pair),
+            (checks, "NOW", [OwnChecks()]), (lines, "ERRORS", ("",)), (links, "AsyncLine", pair),
             (machine, "Settings", make_settings), (chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2]),
             (chunks, "WHOLE_ITEMS_MAX", (4, 4, 1000)[seed % 3]), (chunks, "SMALL_BYTES", 32),
             (edits, "PIECE_ITEMS", 5), (edits, "PIECE_BYTES", (1000, 32)[seed % 4 // 2]),

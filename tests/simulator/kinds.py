@@ -125,9 +125,9 @@ class Kind:
         members = self.simulation.members()
         return members[0].host.store.data if members and members[0].host is not None else {}
 
-    def require(self, condition: object, rule: str, *facts: Any) -> None:
+    def require(self, condition: object, rule: str, *details: Any) -> None:
         """Check a rule, and name the phase if it is broken."""
-        require(condition, rule, "when all is well" if self.is_calm else "among faults", *facts)
+        require(condition, rule, "when all is well" if self.is_calm else "among faults", *details)
 
 
 class Kinds:

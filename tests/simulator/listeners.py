@@ -27,9 +27,9 @@ class Subscription:
         self.texts: list[str] = []
         self.held = 0  # how many came with the confirmation; see `serving.clients.subscribing`
         self.has_ended = False  # the node ended it, so later messages may be missing
-        line.heard = self.hear
+        line.heard = self.receive
 
-    def hear(self, message: Any) -> None:
+    def receive(self, message: Any) -> None:
         """Record a message that the line received."""
         if not self.confirmed:
             self.held += 1

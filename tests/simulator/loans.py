@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from pyraft_fast.core.messages import Message, MessageKind
 from pyraft_fast.core.raft import Raft
-from pyraft_fast.core.work import Work
+from pyraft_fast.core.work import RaftWork
 from tests.core.invariants import require
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class Loans:
             and self._world_time(raft, raft.borrower.until_ms) > simulation.world.now
         ]
 
-    def took(self, raft: Raft, work: Work) -> None:
+    def took(self, raft: Raft, work: RaftWork) -> None:
         """Check a turn's output, and a holder's view of the commit index."""
         for message in work.send_now:
             if message.kind == MessageKind.LOAN:

@@ -21,7 +21,7 @@ from random import Random
 from typing import Any
 
 START_SECONDS = 1000.0  # where every monotonic clock starts
-LOOK_SECONDS = 0.02
+POLL_SECONDS = 0.02
 TURN_SECONDS = 0.05  # the longest gap between turns while a `HandLoop` lets time pass
 JOB_SECONDS = 0.001  # that a thread's job takes there
 HASH_MASK = (1 << 60) - 1
@@ -215,17 +215,17 @@ class World:
 
         return called
 
-    def _look(self, until: float) -> None:
+    def _poll(self, until: float) -> None:
         """Wake up periodically, so that `run` notices when its condition holds."""
         if self.now < until:
-            self.harness.after(LOOK_SECONDS, self._look, until)
+            self.harness.after(POLL_SECONDS, self._poll, until)
 
     def run(self, until: float, done: Callable[[], bool] | None = None) -> bool:
         """Run events up to time `until`, or until `done()`. Raises the error that broke the run."""
         ready = self.ready
         running: Process | None = None
         if done is not None:
-            self._look(until)
+            self._poll(until)
         try:
             while True:
                 if ready:

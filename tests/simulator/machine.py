@@ -2,7 +2,7 @@
 
 The serving process is a `Service` with its handlers and store. The consensus process is the
 product's `Process` and `Node`. They talk through a real ring and real pipe frames. This module
-simulates the operating system's part: processes, pipes and bells.
+simulates the operating system's part: processes, pipes and wakeups.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from random import Random
 from threading import RLock
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._slot import Slot
+from pyraft_fast._slot import Mailbox
 from pyraft_fast.consensus import __main__ as main
 from pyraft_fast.link import ring as ring_module
 from pyraft_fast.link.spawn import Ends
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from tests.simulator.run import Simulation
 
 PIPE_SECONDS = 0.0001
-BELL_SECONDS = 0.00005
+WAKEUP_SECONDS = 0.00005
 
 
 class SimHost:
@@ -58,14 +58,14 @@ class SimHost:
     def random(self) -> Any:
         applier = self.service.shard.applier
         is_struck = self.machine.simulation.diverging.strikes(self.machine, applier.index)
-        return Random(0) if is_struck else applier.dice
+        return Random(0) if is_struck else applier.rng
 
     @property
     def data(self) -> dict[str, Any]:
         return self.store.data
 
     def log_info(self, msg: str) -> None:
-        self.machine.say("says: %s", msg)
+        self.machine.log_event("says: %s", msg)
         self.machine.simulation.diverging.said(self.machine, msg)
 
     log_warn = log_error = log_info
@@ -172,15 +172,15 @@ class SimChild:
         self.pipe = SimPipe(self)
         self.transport = SimPipeTransport(self)
         self.ring = ring_module.Ring.create(machine.ring_bytes)
-        self.slot = Slot.create(machine.ring_bytes // 64)  # some batches go by the pipe
-        machine.shared += [self.ring, self.slot]
+        self.mailbox = Mailbox.create(machine.ring_bytes // 64)  # some batches go by the pipe
+        machine.shared += [self.ring, self.mailbox]
         self.pipe_fd = 3 * self.pid
         self.to_serving = 3 * self.pid + 1
         self.to_consensus = 3 * self.pid + 2
-        self.reader = ring_module.Reader(self.ring, self.to_consensus, self.ring_bell)
-        self.rung: dict[int, Process] = {}
-        machine.simulation.bells[self.to_serving] = self
-        machine.simulation.bells[self.to_consensus] = self
+        self.reader = ring_module.RingReader(self.ring, self.to_consensus, self.send_wakeup)
+        self.woken: dict[int, Process] = {}
+        machine.simulation.wakeups[self.to_serving] = self
+        machine.simulation.wakeups[self.to_consensus] = self
         self.ended_how = ""
         self.main: SimMain | None = None
         machine.child = self
@@ -189,19 +189,19 @@ class SimChild:
     def begin(self) -> None:
         listener: Any = (self.machine.host_ip, self.machine.port + 1)
         pipe: Any = self.transport
-        ends = Ends(pipe, self.ring, self.slot, self.to_serving, self.to_consensus, listener, 0)
+        ends = Ends(pipe, self.ring, self.mailbox, self.to_serving, self.to_consensus, listener, 0)
         self.main = SimMain(ends, self.process)
         self.process.loop.create_task(self.main.run())
 
-    def ring_bell(self, bell: int) -> None:
-        """Wake the other side. Two rings in a row wake it only once."""
-        if bell not in self.rung:
-            hearer = self.serving if bell == self.to_serving else self.process
-            self.rung[bell] = hearer
-            hearer.after(BELL_SECONDS, self._hear, bell)
+    def send_wakeup(self, wakeup: int) -> None:
+        """Wake the other side. Two signals in a row wake it only once."""
+        if wakeup not in self.woken:
+            hearer = self.serving if wakeup == self.to_serving else self.process
+            self.woken[wakeup] = hearer
+            hearer.after(WAKEUP_SECONDS, self._receive, wakeup)
 
-    def _hear(self, bell: int) -> None:
-        reader = self.rung[bell].loop.readers.get(bell)
+    def _receive(self, wakeup: int) -> None:
+        reader = self.woken[wakeup].loop.readers.get(wakeup)
         if reader is not None:
             reader()
 
@@ -246,7 +246,7 @@ class SimChild:
             self.machine.child = None
 
 
-class SimMain(main.Process):
+class SimMain(main.ConsensusProcess):
     """The consensus process's main object, without the parts that need a real process."""
 
     def __init__(self, ends: Ends, process: Process) -> None:
@@ -257,7 +257,7 @@ class SimMain(main.Process):
         loop: Any = self.machine.world.current.loop
         loop.set_exception_handler(self._unhandled)
         await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
-        loop.add_reader(self._ends.to_consensus, self._bell)
+        loop.add_reader(self._ends.to_consensus, self._on_wakeup)
 
     def unhandled(self, error: BaseException) -> None:
         self._unhandled(self.machine.world.current.loop, {"exception": error})
@@ -291,7 +291,7 @@ class Machine:
         self.service: Any = None
         self.host: SimHost | None = None
         self.child: SimChild | None = None
-        self.shared: list[Any] = []  # the rings and slots of all its consensus processes
+        self.shared: list[Any] = []  # the rings and mailboxes of all its consensus processes
         self.port_of_clients: Any = None  # set once the serving process accepts clients
         self.ring_bytes = simulation.shape.ring_bytes
         self.disk_delay = simulation.shape.disk_delay
@@ -310,8 +310,8 @@ class Machine:
         self.child_kills = 0  # since it started
         self.is_told_to_stop = False  # since it started
 
-    def say(self, text: str, *facts: Any) -> None:
-        self.simulation.say(self.nid, text, *facts)
+    def log_event(self, text: str, *details: Any) -> None:
+        self.simulation.log_event(self.nid, text, *details)
 
     @property
     def is_up(self) -> bool:
@@ -339,7 +339,7 @@ class Machine:
         self.disk.faults.clear()
         if not self.is_of_the_past:
             self.past = self.disk.copy()
-        self.say("starts")
+        self.log_event("starts")
         process = Process(self.world, f"{self.nid} serving", self.clock)
         process.machine = self
         process.loop.host = self.host_ip
@@ -380,7 +380,7 @@ class Machine:
         def spawn(loop: Any, events: Any) -> Any:
             return child_module.ConsensusChild(settings, 0, 0, loop, events, system)
 
-        service = service_module.Service(host, settings, Callbacks(host), loop, spawn, system)
+        service = service_module.NodeService(host, settings, Callbacks(host), loop, spawn, system)
         self.service = service
         host.attach(service)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
@@ -392,7 +392,7 @@ class Machine:
             self.failed(str(done.value))
 
     def _stopped(self) -> None:
-        self.say("stopped in order")
+        self.log_event("stopped in order")
         self._end_processes(silently=False)
 
     def failed(self, text: str) -> None:
@@ -400,7 +400,7 @@ class Machine:
         if self.fatal:
             return
         self.fatal = text
-        self.say("cannot go on: %s", text)
+        self.log_event("cannot go on: %s", text)
         self.simulation.diverging.said(self, text)
         self.simulation.checks.node_failed(self, text)
         self._end_processes(silently=False)
@@ -419,7 +419,7 @@ class Machine:
 
     def kill(self) -> None:
         """kill -9 the node. Its writes stay in the page cache."""
-        self.say("is killed")
+        self.log_event("is killed")
         self._end_processes(silently=False)
         self.disk.drop_descriptors()
 
@@ -427,14 +427,14 @@ class Machine:
         """kill -9 only the consensus process. Return whether it was alive."""
         if self.child is None or self.child.process.is_dead:
             return False
-        self.say("loses its consensus process")
+        self.log_event("loses its consensus process")
         self.child_kills += 1
         self.child.end("signal SIGKILL")
         return True
 
     def lose_power(self) -> None:
         """Cut the power. Unsynced writes may be lost."""
-        self.say("loses power")
+        self.log_event("loses power")
         self._end_processes(silently=True)
         self._power_came_back()
 
@@ -444,7 +444,7 @@ class Machine:
 
     def trapped(self, what: str, trap: Trap) -> None:
         """Called when the disk reaches the operation at which this machine or process crashes."""
-        self.say("%s %s", "loses power" if trap.power else "is killed", what)
+        self.log_event("%s %s", "loses power" if trap.power else "is killed", what)
         self.simulation.count("crash point")
         self.simulation.count(
             f"{'power loss' if trap.power else 'kill'} {trap.phase} "
@@ -492,7 +492,7 @@ class Machine:
     def shut_down(self, seconds: float = 1.5) -> None:
         """SIGTERM."""
         if self.serving is not None and self.service is not None:
-            self.say("is asked to stop")
+            self.log_event("is asked to stop")
             self.is_told_to_stop = True
             self.serving.soon(self.service.stop, seconds)
 

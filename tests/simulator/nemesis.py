@@ -126,7 +126,7 @@ class Nemesis:
         if size == 1 and leader is not None and rng.random() < 0.5:
             group = [leader]
         seconds = self._duration()
-        self._say("partition: %s for %.3f s", " ".join(m.nid for m in group), seconds)
+        self._log_event("partition: %s for %.3f s", " ".join(m.nid for m in group), seconds)
         for one in group:
             for other in machines:
                 if other not in group:
@@ -143,7 +143,7 @@ class Nemesis:
         if len(machines) < 3:
             return
         left = self.random.choice(machines)
-        self._say("%s is left behind", left.nid)
+        self._log_event("%s is left behind", left.nid)
         for process in left.pause("both"):
             self.world.harness.after(BEHIND_SECONDS, process.go_on)
         for other in machines:
@@ -158,7 +158,7 @@ class Nemesis:
         one = self.random.choice(machines)
         seconds = self._duration()
         outward = self.random.random() < 0.5
-        self._say(
+        self._log_event(
             "one-way partition: %s cannot be %s for %.3f s",
             one.nid,
             "heard" if outward else "told",
@@ -177,7 +177,7 @@ class Nemesis:
         bridge, rest = machines[0], machines[1:]
         half = len(rest) // 2
         seconds = self._duration()
-        self._say("bridge: only %s reaches both sides for %.3f s", bridge.nid, seconds)
+        self._log_event("bridge: only %s reaches both sides for %.3f s", bridge.nid, seconds)
         for one in rest[:half]:
             for other in rest[half:]:
                 self._cut(one, other, seconds)
@@ -189,7 +189,7 @@ class Nemesis:
         if len(machines) < 2:
             return False
         one, other = self.random.sample(machines, 2)
-        self._say("link %s-%s flaps", one.nid, other.nid)
+        self._log_event("link %s-%s flaps", one.nid, other.nid)
         for turn in range(self.random.randint(2, 8)):
             after = turn * self.random.uniform(0.02, 0.2)
             self.world.harness.after(after, self._flap, one, other)
@@ -273,7 +273,7 @@ class Nemesis:
         if len(self.operator.machines()) < 3 or not self.operator.is_settled():
             return False
         machine.program = self.random.choice(PROGRAMS)
-        machine.say("gets program %d", machine.program)
+        machine.log_event("gets program %d", machine.program)
         if self.random.random() < 0.7:
             machine.shut_down()
         else:
@@ -292,7 +292,7 @@ class Nemesis:
         if machine.is_up or machine.is_gone or machine.is_held:
             return
         if machine.is_rotten and machine.fatal:
-            self._say("the operator empties the folder of %s", machine.nid)
+            self._log_event("the operator empties the folder of %s", machine.nid)
             self.operator.empty(machine)
             return
         if machine.ensemble:
@@ -307,7 +307,7 @@ class Nemesis:
             return False
         which = self.random.choice(["consensus", "serving", "both"])
         seconds = self.random.choice([0.05, 0.2, 0.5, 1.5])
-        machine.say("is paused (%s) for %.3f s", which, seconds)
+        machine.log_event("is paused (%s) for %.3f s", which, seconds)
         for process in machine.pause(which):
             self.world.harness.after(seconds, process.go_on)
         return True
@@ -317,7 +317,7 @@ class Nemesis:
         if machine is None or machine.serving is None:
             return False
         seconds = self.random.choice([0.03, 0.2, 1.0])
-        machine.say("has a handler that takes %.3f s", seconds)
+        machine.log_event("has a handler that takes %.3f s", seconds)
         machine.serving.soon(machine.serving.take_time, seconds)
         return True
 
@@ -326,7 +326,7 @@ class Nemesis:
         if machine is None:
             return False
         seconds = self.random.choice([0.05, 0.3, 1.0])
-        machine.say("sleeps for %.3f s", seconds)
+        machine.log_event("sleeps for %.3f s", seconds)
         for process in machine.suspend(seconds):
             self.world.harness.after(seconds, process.go_on)
         return True
@@ -342,13 +342,13 @@ class Nemesis:
         machine.move(self.moves)
         machine.overwrites = True
         machine.ensemble = self.operator.listing(machine)
-        machine.say("moves to %s", machine.addr)
+        machine.log_event("moves to %s", machine.addr)
         return True
 
     def _clock_jump(self) -> bool:
         machine = self.random.choice(self.operator.machines())
         jump = self.random.choice([-3_600_000, -2000, -100, 100, 2000, 3_600_000])
-        machine.say("clock jumps by %d ms", jump)
+        machine.log_event("clock jumps by %d ms", jump)
         machine.clock.offset_ms += jump
         return True
 
@@ -368,7 +368,7 @@ class Nemesis:
         machine = self._up()
         if machine is None:
             return False
-        machine.say("has a full disk")
+        machine.log_event("has a full disk")
         machine.disk.fill(self.random.choice([0, 100, 5000]))
         self.world.harness.after(self.random.uniform(0.1, 1.0), machine.disk.disarm)
         return True
@@ -377,7 +377,7 @@ class Nemesis:
         machine = self._up()
         if machine is None:
             return False
-        machine.say("a sync will fail")
+        machine.log_event("a sync will fail")
         machine.disk.fail("sync")
         return True
 
@@ -392,7 +392,7 @@ class Nemesis:
         where = machine.disk.rot()
         if not where:
             return False
-        machine.say("a bit rots: %s", where)
+        machine.log_event("a bit rots: %s", where)
         machine.is_rotten = True
         self.operator.forgetful = machine
         return True
@@ -437,9 +437,9 @@ class Nemesis:
     def _ask_snapshot(self, machine: Machine) -> None:
         if machine.serving is None or machine.service is None:
             return
-        machine.say("is asked for a snapshot")
+        machine.log_event("is asked for a snapshot")
         future = Future(("checkpoint",))
-        future.add_done_callback(lambda done: machine.say("snapshot: %r", done.value))
+        future.add_done_callback(lambda done: machine.log_event("snapshot: %r", done.value))
         machine.serving.soon(machine.service.shard.saving.want, future, None)
 
     def _node_added(self) -> bool:
@@ -499,5 +499,5 @@ class Nemesis:
     def _duration(self) -> float:
         return self.random.choice([0.03, 0.15, 0.4, 1.0]) * self.random.uniform(0.5, 1.5)
 
-    def _say(self, text: str, *facts: Any) -> None:
-        self.simulation.say("", text, *facts)
+    def _log_event(self, text: str, *details: Any) -> None:
+        self.simulation.log_event("", text, *details)

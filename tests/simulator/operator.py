@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.core.work import Role
 from pyraft_fast.future import Future
-from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.serving.replica.consensus_link import ConsensusRequest
 from tests.core.invariants import require
 
 if TYPE_CHECKING:
@@ -85,12 +85,12 @@ class Operator:
         """Return whether `other` has accepted a link from the current process of `machine`."""
         if other.raft is None or machine.raft is None:
             return False
-        seen = other.child.main._node._driver.witness._seen.get(machine.raft.incarnation)
-        return seen is not None and seen.start == machine.child.main._node.life.start
+        seen = other.child.main._node._driver.rollback_detector._seen.get(machine.raft.incarnation)
+        return seen is not None and seen.start == machine.child.main._node.start_info.start
 
     def put_back(self, machine: Machine, incarnation: int) -> None:
         """Roll a node's files back to before its last start, and start it."""
-        machine.say("its files are put back from an older copy")
+        machine.log_event("its files are put back from an older copy")
         self.forgetful = machine
         machine.is_rotten = machine.is_of_the_past = True
         machine.disk.put_back(machine.past)
@@ -99,7 +99,7 @@ class Operator:
 
     def empty(self, machine: Machine) -> None:
         """Empty a node's folder and restart it."""
-        machine.say("its folder is emptied")
+        machine.log_event("its folder is emptied")
         self.forgetful = machine
         machine.is_rotten = machine.is_of_the_past = False
         machine.overwrites = True
@@ -136,7 +136,7 @@ class Operator:
             machine.is_rotten = False  # the flipped bit did not matter
         for machine in self.machines():
             if machine.wants_out and membership.get(machine.nid) is None:
-                machine.say("is out")
+                machine.log_event("is out")
                 machine.is_gone = True
                 if machine is self.forgetful:
                     self.forgetful = None
@@ -151,7 +151,7 @@ class Operator:
             if machine.wants_out or raft is None:
                 continue
             if self.simulation.replace_after_seconds and raft.role is Role.REMOVED:
-                machine.say("was removed for its silence, and starts over")
+                machine.log_event("was removed for its silence, and starts over")
                 machine.kill()
                 machine.is_rotten = machine.is_of_the_past = False
                 machine.disk.wipe()
@@ -164,7 +164,7 @@ class Operator:
         for machine in self.machines():
             listed = {nid for nid, _ in machine.ensemble}
             if machine.is_up and machine.raft is None and listed and listed <= gone:
-                machine.say("is told where the cluster is")
+                machine.log_event("is told where the cluster is")
                 machine.kill()
                 machine.ensemble = self.listing(machine)
                 machine.start()
@@ -172,10 +172,10 @@ class Operator:
     def ask(self, machine: Machine, name: str, *fields: Any) -> None:
         """Send an operator's request to one node."""
         assert machine.serving is not None
-        machine.say("is asked: %s %s", name, fields)
+        machine.log_event("is asked: %s %s", name, fields)
         future = Future((name, *fields))
-        future.add_done_callback(lambda done: machine.say("answers %s: %r", name, done.value))
-        machine.serving.soon(machine.service.shard.ask, future, Request(name, fields))
+        future.add_done_callback(lambda done: machine.log_event("answers %s: %r", name, done.value))
+        machine.serving.soon(machine.service.shard.ask, future, ConsensusRequest(name, fields))
 
     def is_settled(self) -> bool:
         """Return whether every node that should be in the cluster is serving."""
@@ -198,7 +198,7 @@ class Operator:
                 return f"node {machine.nid} is no member"
             if member.role == "learner":
                 return f"node {machine.nid} is still a learner"
-            if machine.service.shard.standstill or machine.service.shard.versions.foreign:
+            if machine.service.shard.stall or machine.service.shard.versions.foreign:
                 return f"node {machine.nid} needs data of others"
             if machine.service.shard.is_stopping:
                 return f"node {machine.nid} is about to stop"

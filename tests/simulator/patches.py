@@ -21,7 +21,7 @@ from pyraft_fast.consensus import (
     transfers,
 )
 from pyraft_fast.core import log, replication
-from pyraft_fast.core.work import Config
+from pyraft_fast.core.work import RaftConfig
 from pyraft_fast.errors import ClusterDown
 from pyraft_fast.link import pipe
 from pyraft_fast.serving.clients import subscribing
@@ -45,10 +45,10 @@ def current() -> Process:
     return ACTIVE[-1].world.current
 
 
-def _config(shape: Shape) -> Callable[..., Config]:
-    def config(*values: Any, **named: Any) -> Config:
+def _config(shape: Shape) -> Callable[..., RaftConfig]:
+    def config(*values: Any, **named: Any) -> RaftConfig:
         named.update(append_bytes_max=shape.append_bytes, inflight_messages_max=shape.inflight)
-        return Config(*values, **named)
+        return RaftConfig(*values, **named)
 
     return config
 
@@ -69,7 +69,7 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield subscribing, "_begin", _begin_subscription
     yield node, "Raft", checks.CheckedRaft
     yield node, "Driver", checks.CheckedDriver
-    yield node, "Config", _config(shape)
+    yield node, "RaftConfig", _config(shape)
     yield recovery, "Wal", checks.CheckedWal
     yield shard, "Applier", checks.CheckedApplier
     yield from (

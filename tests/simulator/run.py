@@ -94,7 +94,7 @@ class Simulation:
             maxlen=None if options.trace else options.lines
         )
         self.faults: dict[str, int] = {}
-        self.bells: dict[int, SimChild] = {}
+        self.wakeups: dict[int, SimChild] = {}
         self.incarnations: dict[int, str] = {}
         self.network = Network(self.world)
         self.network.make_way = self._make_way
@@ -113,10 +113,10 @@ class Simulation:
 
     # Tracing
 
-    def say(self, who: str, text: str, *facts: Any) -> None:
+    def log_event(self, who: str, text: str, *details: Any) -> None:
         """Add a line to the trace. It is formatted only if the trace is read."""
         world = self.world
-        self.lines.append((world.now, world.steps, who, text, facts))
+        self.lines.append((world.now, world.steps, who, text, details))
 
     def count(self, what: str) -> None:
         """Count a fault."""
@@ -125,8 +125,8 @@ class Simulation:
     def trace(self) -> list[str]:
         """Return the retained lines of the trace, formatted."""
         return [
-            f"{time:10.6f} {step:6} {who:>4}  {text % facts if facts else text}"
-            for time, step, who, text, facts in self.lines
+            f"{time:10.6f} {step:6} {who:>4}  {text % details if details else text}"
+            for time, step, who, text, details in self.lines
         ]
 
     # Setup
@@ -270,7 +270,7 @@ class Simulation:
         """After healing every member must answer a write and a read within a bounded time."""
         world = self.world
         deadline = world.now + HEAL_SECONDS
-        self.say("", "healed")
+        self.log_event("", "healed")
         require(
             world.run(deadline, self.operator.is_settled),
             "a leader and all members back in time after healing", self.operator.why(),
@@ -319,7 +319,7 @@ class Simulation:
         world.run(world.now + 0.3)
         before = clients.doubts
         machine = world.random.choice(members)
-        self.say("", "planned: %s %s", event, machine.nid)
+        self.log_event("", "planned: %s %s", event, machine.nid)
         if event == "stop" or len(members) < 3:
             machine.shut_down()
         elif event == "transfer":

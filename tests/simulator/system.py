@@ -34,8 +34,8 @@ def serving_system(process: Process, start_child: Callable[..., Any]) -> Serving
 def consensus_system(process: Process) -> ConsensusSystem:
     return ConsensusSystem(
         **_common(process),
-        make_bell=lambda: -process.world.next_number(),  # never clashes with another descriptor
-        make_pen=partial(SimPen, process),
+        make_wakeup=lambda: -process.world.next_number(),  # never clashes with another descriptor
+        make_wal_writer=partial(SimWalWriter, process),
         make_helper=partial(SimHelper, process),
         make_thread=partial(SimThread, process),
         make_pool=lambda *_, **__: object(),  # the loop runs its jobs
@@ -45,11 +45,11 @@ def consensus_system(process: Process) -> ConsensusSystem:
 
 def _common(process: Process) -> dict[str, Any]:
     machine, clock = process.machine, process.clock
-    bells = machine.simulation.bells
+    wakeups = machine.simulation.wakeups
 
-    def clear(bell: int) -> None:
-        if bell in bells:  # a pen's bell rings in its own process
-            bells[bell].rung.pop(bell, None)
+    def clear(wakeup: int) -> None:
+        if wakeup in wakeups:  # a WAL writer's wakeup goes to its own process
+            wakeups[wakeup].woken.pop(wakeup, None)
 
     def exit(status: int) -> NoReturn:
         machine.consensus_exits(status)
@@ -64,7 +64,7 @@ def _common(process: Process) -> dict[str, Any]:
         "boot_id": lambda: str(machine.boots),
         "new_rng": lambda: Random(process.world.random.getrandbits(64)),
         "disk": machine.disk,
-        "wake": lambda bell: bells[bell].ring_bell(bell),
+        "wake": lambda wakeup: wakeups[wakeup].send_wakeup(wakeup),
         "clear": clear,
         "yield_cpu": lambda: None,
         "exit": exit,
@@ -119,13 +119,13 @@ class SimWork:
         process.at(self._told_at, function, *arguments)
 
 
-class SimPen(SimWork):
-    """The log writer's thread. It writes atomically, then rings its bell."""
+class SimWalWriter(SimWork):
+    """The log writer's thread. It writes atomically, then wakes its loop."""
 
-    def __init__(self, process: Process, bell: int, blank_behind: bool) -> None:
+    def __init__(self, process: Process, wakeup: int, blank_behind: bool) -> None:
         super().__init__(process)
         assert blank_behind
-        self._bell = bell
+        self._wakeup = wakeup
         self._job: tuple[int, bytes, int, bool] | None = None
         self._error: OSError | None = None
         self._is_done = False
@@ -163,7 +163,7 @@ class SimPen(SimWork):
             self._error = error
 
     def _ring(self) -> None:
-        reader = self._process.loop.readers.get(self._bell)
+        reader = self._process.loop.readers.get(self._wakeup)
         if reader is not None:
             reader()
 

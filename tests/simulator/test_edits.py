@@ -7,7 +7,7 @@ import pytest
 from pyraft_fast.core import election
 from pyraft_fast.core.messages import MessageKind
 from pyraft_fast.core.raft import TABLE
-from pyraft_fast.core.work import Config, Role
+from pyraft_fast.core.work import RaftConfig, Role
 from tests.simulator.bug import Bug
 from tests.simulator.bugs import BUGS
 from tests.simulator.edits import Edit, Misfit, made
@@ -36,17 +36,19 @@ def test_an_edit_reaches_tables_that_hold_the_function() -> None:
 
 
 def test_an_edit_of_a_property_changes_what_it_gives() -> None:
-    config = Config("1", 1)
+    config = RaftConfig("1", 1)
     before = config.lease_ms
-    with made(Edit("core.work:Config.lease_ms", "ticks = self.election_ticks_min", "return -1")):
+    with made(
+        Edit("core.work:RaftConfig.lease_ms", "ticks = self.election_ticks_min", "return -1")
+    ):
         assert config.lease_ms == -1
     assert config.lease_ms == before
 
 
 def test_all_is_as_before_after_an_error() -> None:
-    config = Config("1", 1)
+    config = RaftConfig("1", 1)
     before = config.lease_ms
-    edit = Edit("core.work:Config.lease_ms", "ticks = self.election_ticks_min", "return -1")
+    edit = Edit("core.work:RaftConfig.lease_ms", "ticks = self.election_ticks_min", "return -1")
     with pytest.raises(ZeroDivisionError), made(edit):
         _ = 1 // (config.lease_ms + 1)
     assert config.lease_ms == before

@@ -8,7 +8,7 @@ import pytest
 from pyraft_fast.serving.clients import transactions
 from pyraft_fast.sharding import chunks, edits, links
 from pyraft_fast.sharding.moves import Moves
-from pyraft_fast.sharding.router import Router, Touched
+from pyraft_fast.sharding.router import DirtyKeys, Router
 from tests.core.invariants import Broken
 from tests.samples import IS_LONG
 from tests.simulator.groups import Pair, simulate
@@ -22,7 +22,7 @@ def never_taken(self, token: str, number: int, message: str) -> bool:
 
 
 BUGS = {
-    "changes are not copied": (Touched, "touch", lambda *_: None),
+    "changes are not copied": (DirtyKeys, "touch", lambda *_: None),
     "writes to collections are not repeated": (edits, "effects_of", lambda *_: []),
     "slots are checked only on arrival": (Router, "check", lambda *_: None),
     "EXEC is redirected command by command": (transactions, "REDIRECTIONS", ()),

@@ -43,7 +43,7 @@ def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(migration, "SMALL_BYTES_MAX", 0)
     monkeypatch.setattr(driver, "STEP_SECONDS", 0)
     monkeypatch.setattr(driver, "FIRST_ITEMS", 1)
-    monkeypatch.setattr(driver.Driver, "_fork", rehearse_here)
+    monkeypatch.setattr(driver.MigrationDriver, "_fork", rehearse_here)
     monkeypatch.setattr(Shard, "save_copy", lambda self, saved, _: self.saving.want(saved, None))
 
 
@@ -53,17 +53,17 @@ def entry(node: simulated.Machine) -> Any:
 
 @pytest.mark.parametrize("seed", sample(3, range(40)))
 def test_every_acknowledged_write_survives(seed: int) -> None:
-    dice = Random(seed)
-    with Scene(3, digests="sampled", log_max=dice.choice((20, 1000)), tail_entries=0) as scene:
+    rng = Random(seed)
+    with Scene(3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0) as scene:
         nodes, world = [*scene.simulation.machines.values()], scene.simulation.world
         scene.until(call(scene.leader(), "seats.fill", 0, SEATS).done)
         calls: list[Future] = []
 
         def work(count: int) -> None:
             for _ in range(count):
-                node, version = dice.choice(nodes), dice.choice([*RELEASES])
+                node, version = rng.choice(nodes), rng.choice([*RELEASES])
                 if node.service is not None and node.service.shard.started.done():
-                    seat = f"s{dice.randrange(SEATS)}"
+                    seat = f"s{rng.randrange(SEATS)}"
                     calls.append(call(node, f"seats.add@{version}", seat, EURO[version]))
                 world.run(world.now + 0.02, lambda: False)
 
@@ -71,14 +71,14 @@ def test_every_acknowledged_write_survives(seed: int) -> None:
             node.program = version - 1
             if node.serving is not None:
                 node.kill()
-            work(dice.randrange(60))
+            work(rng.randrange(60))
 
         for node in nodes:
-            deploy(node, dice.choice((2, 3)))
+            deploy(node, rng.choice((2, 3)))
         scene.until(lambda: any(one.service and entry(one).version > 1 for one in nodes), 30)
         for _ in range(4):
-            work(dice.randrange(10))
-            deploy(dice.choice(nodes), dice.choice([*RELEASES]))
+            work(rng.randrange(10))
+            deploy(rng.choice(nodes), rng.choice([*RELEASES]))
         for node in nodes:
             deploy(node, 3)
         scene.until(lambda: all(one.service and entry(one).version == 3 for one in nodes), 60)

@@ -171,9 +171,7 @@ def test_a_node_that_stands_still_survives_the_end_of_its_consensus_process() ->
         scene.until(lambda: "own" in node.host.store.data)
         node.program = 2  # which has a different `own`
         node.kill()
-        scene.until(
-            lambda: node.is_up and bool(node.service) and bool(node.service.shard.standstill)
-        )
+        scene.until(lambda: node.is_up and bool(node.service) and bool(node.service.shard.stall))
         service = node.service
         node.kill_child()
         scene.until(scene.simulation.operator.is_settled)

@@ -15,7 +15,7 @@ SEEDS = 60 if IS_LONG else 4
 
 
 def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    call, answered, join = clients.SimCall, clients.Clients._answered, reader.Reader.join_idle
+    call, answered, join = clients.SimCall, clients.Clients._answered, reader.Reader.join_noop
     skipped = []
 
     def rewrite(words: list[str], *rest: Any) -> Any:
@@ -33,8 +33,8 @@ def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.Monkey
 
     monkeypatch.setattr(clients, "SimCall", rewrite)
     monkeypatch.setattr(clients.Clients, "_answered", translate)
-    monkeypatch.setattr(reader.Reader, "join_idle", record)
-    monkeypatch.setattr(reader, "IDLE_SCORE_MIN", 0)  # always try, rightly or not
+    monkeypatch.setattr(reader.Reader, "join_noop", record)
+    monkeypatch.setattr(reader, "NOOP_SCORE_MIN", 0)  # always try, rightly or not
     for seed in range(1, SEEDS + 1):
         Simulation(seed, Options(nodes=3, kinds=())).run()
     assert set(skipped) == {"nx"}

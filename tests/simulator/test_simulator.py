@@ -22,7 +22,7 @@ from tests.simulator.nemesis import FAULTS
 from tests.simulator.queues import Queues
 from tests.simulator.run import KINDS, Simulation
 from tests.simulator.shape import Shape
-from tests.simulator.system import SimPen
+from tests.simulator.system import SimWalWriter
 from tests.simulator.watchers import Watchers
 
 SEEDS = 200 if IS_LONG else 15
@@ -89,7 +89,7 @@ def test_crashes_strike_in_each_phase_of_a_write_and_a_sync() -> None:
 def test_a_run_never_reaches_the_real_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     """Storage functions default to it, so a caller could forget to pass its own."""
     used: list[str] = []
-    for name in ("create", "open", "stat", "rename", "unlink", "listdir", "room"):
+    for name in ("create", "open", "stat", "rename", "unlink", "listdir", "free_bytes"):
         monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
     simulate(24, Options())
     assert not used
@@ -111,9 +111,9 @@ def test_a_seed_decides_everything() -> None:
 
 def test_a_violation_tells_how_to_replay_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """If nothing is ever synced, a node soon acknowledges entries that a crash then loses."""
-    write = SimPen.write
+    write = SimWalWriter.write
     monkeypatch.setattr(
-        SimPen, "write", lambda pen, fd, data, at, _: write(pen, fd, data, at, False)
+        SimWalWriter, "write", lambda writer, fd, data, at, _: write(writer, fd, data, at, False)
     )
     with pytest.raises(Violation) as caught:
         for seed in range(1, 6):

@@ -88,7 +88,9 @@ def test_a_node_says_that_it_waits_for_the_members_in_its_files(
             other.is_held = True
         machine = stop_all(scene, monkeypatch)[0]
         said: list[str] = []
-        monkeypatch.setattr(machine, "say", lambda text, *facts: said.append(text % facts))
+        monkeypatch.setattr(
+            machine, "log_event", lambda text, *details: said.append(text % details)
+        )
         machine.start()
         scene.until(lambda: any("To start afresh" in line for line in said), 20.0)
         assert any("waits for node 2 at 10.0.0.2:5000, node 3 at" in line for line in said)

@@ -7,7 +7,7 @@ from random import Random
 
 from pyraft_fast._entry import KIND_COMMANDS, KIND_CONFIG, seal
 from pyraft_fast.consensus.wal import Wal
-from pyraft_fast.storage.segments import HardState, Recovered
+from pyraft_fast.storage.segments import RecoveredLog, StoredHardState
 from pyraft_fast.storage.snapshot import Meta
 from tests.simulator.disk import FakeDisk
 
@@ -15,7 +15,7 @@ FOLDER = "/d"
 NID = "n_1"
 CLUSTER = 77
 INCARNATION = 1234
-NEW = HardState(0, "", 0)
+NEW = StoredHardState(0, "", 0)
 SEGMENT_BYTES = 8192
 
 
@@ -31,12 +31,12 @@ def config(index: int, term: int) -> bytes:
 class Log:
     """One state of the log; `entries` keeps what was compacted too."""
 
-    state: HardState = NEW
+    state: StoredHardState = NEW
     entries: dict[int, bytes] = field(default_factory=dict)
     last: int = 0
     reset: tuple[int, int] | None = None
 
-    def appended(self, state: HardState, records: list[bytes], first: int) -> Log:
+    def appended(self, state: StoredHardState, records: list[bytes], first: int) -> Log:
         entries = dict(self.entries)
         last = self.last
         if records:
@@ -47,7 +47,7 @@ class Log:
             last = first + len(records) - 1
         return replace(self, state=state, entries=entries, last=last)
 
-    def restarted(self, index: int, term: int, state: HardState) -> Log:
+    def restarted(self, index: int, term: int, state: StoredHardState) -> Log:
         return Log(state, {}, index, (index, term))
 
 
@@ -56,7 +56,7 @@ class Driver:
 
     def __init__(self, disk: FakeDisk, segment_bytes: int = SEGMENT_BYTES) -> None:
         self.disk = disk
-        self.dice = Random(1)  # separate from the disk's, so faults do not change the calls
+        self.rng = Random(1)  # separate from the disk's, so faults do not change the calls
         self.segment_bytes = segment_bytes
         self.history = [Log()]
         self.synced = 0  # position in history that must survive
@@ -68,7 +68,7 @@ class Driver:
     def log(self) -> Log:
         return self.history[-1]
 
-    def open(self) -> Recovered:
+    def open(self) -> RecoveredLog:
         """Open the log, and check that it is in the last synced state or a later one."""
         self.wal, found = Wal.open(
             FOLDER,
@@ -90,12 +90,12 @@ class Driver:
         self.synced = 0
         return found
 
-    def _same(self, log: Log, found: Recovered, shown: dict[int, bytes]) -> bool:
+    def _same(self, log: Log, found: RecoveredLog, shown: dict[int, bytes]) -> bool:
         kept = {index: data for index, data in log.entries.items() if index >= found.first}
         # A log that was deleted up to its reset no longer records the reset.
         return found.state == log.state and found.last == log.last and shown == kept
 
-    def append(self, state: HardState, records: list[bytes], first: int = 0) -> None:
+    def append(self, state: StoredHardState, records: list[bytes], first: int = 0) -> None:
         assert self.wal is not None
         self.history.append(self.log.appended(state, records, first))
         self.wal.append(state, records)
@@ -105,7 +105,7 @@ class Driver:
         self.wal.sync()
         self.synced = len(self.history) - 1
 
-    def reset(self, index: int, term: int, state: HardState) -> None:
+    def reset(self, index: int, term: int, state: StoredHardState) -> None:
         assert self.wal is not None
         self.history.append(self.log.restarted(index, term, state))
         self.wal.reset(index, term, state)
@@ -115,7 +115,7 @@ class Driver:
         assert self.wal is not None
         self.keep_from = max(self.keep_from, keep_from)
         self.wal.compact(keep_from)
-        if self.dice.random() < 0.5:  # otherwise the files stay for a while
+        if self.rng.random() < 0.5:  # otherwise the files stay for a while
             self.wal.delete_old()
 
     def close(self) -> None:
@@ -138,7 +138,7 @@ def fill(driver: Driver, count: int, term: int = 1, size: int = 100) -> None:
     for _ in range(count):
         index = driver.log.last + 1
         data = bytes([index % 255 + 1]) * size
-        driver.append(HardState(term, NID, 0), [record(index, term, data)], index)
+        driver.append(StoredHardState(term, NID, 0), [record(index, term, data)], index)
     driver.sync()
 
 

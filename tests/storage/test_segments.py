@@ -13,11 +13,11 @@ from pyraft_fast.errors import DamagedFile, InvariantError, NewerFile, StorageEr
 from pyraft_fast.storage import groups as groups_module
 from pyraft_fast.storage import names
 from pyraft_fast.storage.groups import (
-    Broken,
-    Group,
-    HardState,
+    BrokenGroup,
     Head,
-    Identity,
+    LogIdentity,
+    StoredHardState,
+    WriteGroup,
     claims_beyond,
     decode_head,
     encode_group,
@@ -30,8 +30,8 @@ from tests.simulator.disk import SECTOR, FakeDisk
 
 from .model import CLUSTER, FOLDER, INCARNATION, NID, record
 
-HEAD = Head(Identity(CLUSTER, NID, INCARNATION), 3, 10, 2, 1 << 16)
-STATE = HardState(4, NID, 12)
+HEAD = Head(LogIdentity(CLUSTER, NID, INCARNATION), 3, 10, 2, 1 << 16)
+STATE = StoredHardState(4, NID, 12)
 
 
 def placed(records: list[bytes], offset: int, durable: int = 0) -> tuple[bytes, int]:
@@ -59,7 +59,7 @@ def test_a_group_is_read_as_it_was_written(drawn):
     records, offset = drawn
     data, end = placed(records, offset, durable=8)
     group = parse_group(data, HEAD, offset)
-    assert isinstance(group, Group)
+    assert isinstance(group, WriteGroup)
     assert (group.state, group.start, group.durable_offset, group.end) == (STATE, 5, 8, end)
     assert [data[at : at + found.length] for at, found in group.records] == records
     assert parse_group(data, HEAD, end) is None
@@ -75,7 +75,7 @@ def test_one_wrong_byte_never_looks_torn(drawn, data):
     bad = good[:at] + bytes([value]) + good[at + 1 :]
     group = parse_group(bad, HEAD, offset)
     if group != parse_group(good, HEAD, offset):
-        assert isinstance(group, Broken)
+        assert isinstance(group, BrokenGroup)
         assert not group.blank
 
 
@@ -92,9 +92,9 @@ def test_sectors_that_did_not_arrive_look_torn(drawn, data):
         bad[begin:behind] = bytes(behind - begin)
     found = parse_group(bytes(bad), HEAD, offset)
     if bytes(bad) == good:
-        assert isinstance(found, Group)
+        assert isinstance(found, WriteGroup)
     elif found is not None:  # None: all of it was lost
-        assert isinstance(found, Broken)
+        assert isinstance(found, BrokenGroup)
         short_of_zeros = any(
             good[sector * SECTOR : (sector + 1) * SECTOR].count(0) == SECTOR - 1 for sector in lost
         )
@@ -105,20 +105,20 @@ def test_many_blank_sectors_are_listed_in_bounded_room():
     zeros = b"".join(bytes(1000) + b"\x01\x02\x03" * 200 for _ in range(80))
     data, end = placed([record(20, 4, zeros[:60_000])], 400)
     group = parse_group(data, HEAD, 400)
-    assert isinstance(group, Group)
+    assert isinstance(group, WriteGroup)
     assert group.end == end
     begin = group.records[0][0]
     for at in range(begin, end, 509):
         bad = data[:at] + bytes([data[at] ^ 255]) + data[at + 1 :]
         found = parse_group(bad, HEAD, 400)
-        assert isinstance(found, (Broken, Group))
-        assert found == group or (isinstance(found, Broken) and not found.blank)
+        assert isinstance(found, (BrokenGroup, WriteGroup))
+        assert found == group or (isinstance(found, BrokenGroup) and not found.blank)
 
 
 def test_a_group_copied_elsewhere_proves_nothing():
     group, _ = encode_group(HEAD, 800, STATE, 5, 700, [])
     data = bytes(256) + group + bytes(4096)
-    assert isinstance(parse_group(data, HEAD, 256), Broken)
+    assert isinstance(parse_group(data, HEAD, 256), BrokenGroup)
     assert claims_beyond(data, HEAD, 0) is None
     data = bytes(800) + group + bytes(4096)
     assert claims_beyond(data, HEAD, 0) == 800
@@ -158,7 +158,7 @@ def make_log(close: bool) -> FakeDisk:
         b"\1" + bytes(511),
     ]:
         for _ in range(2):
-            wal.append(HardState(1, NID, index - 1), [record(index, 1, data)])
+            wal.append(StoredHardState(1, NID, index - 1), [record(index, 1, data)])
             wal.sync()
             index += 1
     if close:

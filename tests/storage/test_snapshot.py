@@ -21,7 +21,7 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.limits import NESTING_MAX, SNAPSHOT_CHUNK_BYTES
 from pyraft_fast.storage import names, snapshot
-from pyraft_fast.storage.snapshot import Item, Keyed, PartialSnapshot
+from pyraft_fast.storage.snapshot import Item, KeyedItems, PartialSnapshot
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.types import RedisSet
 from tests.simulator.disk import FakeDisk
@@ -74,7 +74,7 @@ def test_a_store_is_written_as_its_items_are():
     for key in ("key 7", "set", "gone"):
         store.set_deadline(key, 5)
     dump = store.dump_items()
-    assert isinstance(dump, Keyed)
+    assert isinstance(dump, KeyedItems)
     disk = FakeDisk()
     snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), dump, disk)
     snapshot.write_snapshot(f"{FOLDER}/y.dat", meta(), list(dump), disk)
@@ -177,18 +177,18 @@ def test_writing_takes_items_as_they_come():
     assert seen[-1] > seen[0] + 5
 
 
-def test_a_writer_looks_up_before_each_record_and_may_leave():
+def test_a_writer_checks_before_each_record_whether_to_abort():
     disk = FakeDisk()
     items = [(f"k{i}", 1, b"v" * SNAPSHOT_CHUNK_BYTES, None) for i in range(5)]
     looks: list[int] = []
 
-    def look() -> None:
+    def check_abort() -> None:
         looks.append(len([call for call in disk.calls if call.startswith("write")]))
         if len(looks) == 4:
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), items, disk, look)
+        snapshot.write_snapshot(f"{FOLDER}/x.dat", meta(), items, disk, check_abort)
     assert looks == [0, 1, 2, 3]
     assert disk.listdir(FOLDER) == []
 

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast.errors import StorageError
-from pyraft_fast.storage.segments import HardState
+from pyraft_fast.storage.segments import StoredHardState
 from tests.samples import sample
 from tests.simulator.disk import FakeDisk
 from tests.simulator.loop import PowerLoss
@@ -27,7 +27,7 @@ def test_a_failed_write_is_taken_back_and_may_be_repeated():
         index = driver.log.last + 1
         disk.fail("write", error=errno.ENOSPC)
         with pytest.raises(StorageError) as raised:
-            driver.wal.append(HardState(1, NID, 0), [record(index, 1, b"never" * 300)])
+            driver.wal.append(StoredHardState(1, NID, 0), [record(index, 1, b"never" * 300)])
         assert raised.value.errno == errno.ENOSPC
         fill(driver, 1)
         disk.lose_power()
@@ -41,8 +41,8 @@ def test_nothing_of_a_failed_write_mixes_with_the_next(seed):
     fill(driver, 5)
     disk.fail("write", error=errno.ENOSPC)
     with pytest.raises(StorageError):
-        driver.wal.append(HardState(1, NID, 0), [record(6, 1, b"never" * 400)])
-    driver.append(HardState(1, NID, 0), [record(6, 1, b"other" * 200)], 6)
+        driver.wal.append(StoredHardState(1, NID, 0), [record(6, 1, b"never" * 400)])
+    driver.append(StoredHardState(1, NID, 0), [record(6, 1, b"other" * 200)], 6)
     disk.lose_power()
     driver.open()
 
@@ -55,7 +55,7 @@ def test_a_segment_whose_name_was_not_durable_is_after_the_next_start(seed):
     fill(driver, 5)
     disk.fail("sync folder")
     with pytest.raises(StorageError):
-        driver.append(HardState(1, NID, 0), [record(6, 1, b"z" * 9000)], 6)
+        driver.append(StoredHardState(1, NID, 0), [record(6, 1, b"z" * 9000)], 6)
     driver.open()
     fill(driver, 5)
     disk.lose_power()
@@ -73,7 +73,7 @@ def test_the_log_survives_a_power_loss_during_recovery(seed):
         driver = opened(disk)
         fill(driver, 3)
         for index in range(4, 8):
-            driver.append(HardState(1, "", 0), [record(index, 1, b"q" * 700)], index)
+            driver.append(StoredHardState(1, "", 0), [record(index, 1, b"q" * 700)], index)
         disk.crash_at = disk.steps + at
         try:
             driver.open()
@@ -90,9 +90,9 @@ def test_a_write_that_cannot_be_taken_back_ends_the_log():
     fill(driver, 5)
     disk.fail("write", times=2)
     with pytest.raises(StorageError):
-        driver.wal.append(HardState(1, NID, 0), [record(6, 1)])
+        driver.wal.append(StoredHardState(1, NID, 0), [record(6, 1)])
     with pytest.raises(StorageError, match="taken back"):
-        driver.wal.append(HardState(1, NID, 0), [record(6, 1)])
+        driver.wal.append(StoredHardState(1, NID, 0), [record(6, 1)])
     driver.wal.close()
     driver.open()
 
@@ -101,7 +101,7 @@ def test_a_failed_sync_is_never_tried_again():
     disk = FakeDisk(5)
     driver = opened(disk)
     fill(driver, 5)
-    driver.append(HardState(1, NID, 0), [record(6, 1)], 6)
+    driver.append(StoredHardState(1, NID, 0), [record(6, 1)], 6)
     disk.fail("sync")
     with pytest.raises(StorageError):
         driver.wal.sync()
@@ -110,7 +110,7 @@ def test_a_failed_sync_is_never_tried_again():
         with pytest.raises(StorageError, match="cannot be written"):
             driver.wal.sync()
         with pytest.raises(StorageError, match="cannot be written"):
-            driver.wal.append(HardState(1, NID, 0), [record(7, 1)])
+            driver.wal.append(StoredHardState(1, NID, 0), [record(7, 1)])
     driver.wal.close()
     assert disk.steps == before
 
@@ -121,7 +121,7 @@ def test_entries_left_in_the_page_cache_by_a_failed_sync_are_written_again(seed)
     disk = FakeDisk(seed)
     driver = opened(disk)
     fill(driver, 5)
-    driver.append(HardState(2, "b", 0), [record(6, 2, b"z" * 700)], 6)
+    driver.append(StoredHardState(2, "b", 0), [record(6, 2, b"z" * 700)], 6)
     disk.fail("sync")
     with pytest.raises(StorageError):
         driver.wal.sync()
@@ -137,9 +137,9 @@ def test_a_full_disk_refuses_the_next_segment_and_recovers_when_there_is_room():
     with pytest.raises(StorageError) as raised:
         for _ in range(1000):
             index = driver.log.last + 1
-            driver.wal.append(HardState(1, NID, 0), [record(index, 1)])
+            driver.wal.append(StoredHardState(1, NID, 0), [record(index, 1)])
             driver.history.append(
-                driver.log.appended(HardState(1, NID, 0), [record(index, 1)], index)
+                driver.log.appended(StoredHardState(1, NID, 0), [record(index, 1)], index)
             )
     assert raised.value.errno == errno.ENOSPC
     assert not [name for name in disk.listdir(FOLDER) if name.endswith(".tmp")]
@@ -170,7 +170,7 @@ def scenario(driver: Driver, seed: int) -> None:
     random = Random(seed)
     for _ in range(40):
         log = driver.log
-        state = HardState(log.state.term, log.state.vote, log.state.commit)
+        state = StoredHardState(log.state.term, log.state.vote, log.state.commit)
         choice = random.random()
         if choice < 0.6:
             count = random.choice([0, 1, 1, 2, 5])
@@ -189,7 +189,7 @@ def scenario(driver: Driver, seed: int) -> None:
         elif choice < 0.85:
             index = log.last + random.randrange(1, 50)
             term = state.term + 1
-            driver.reset(index, term, HardState(term, "", index))
+            driver.reset(index, term, StoredHardState(term, "", index))
         elif choice < 0.92:
             driver.compact(random.randint(1, log.state.commit + 1))
         elif choice < 0.96:
@@ -253,7 +253,7 @@ def begun_to_replace(seed: int) -> Driver:
         fill(driver, 9)
         disk.fail("write", calls, errno.ENOSPC)
         with pytest.raises(StorageError):
-            driver.wal.append(HardState(2, "", 7), [record(8, 2, b"q" * 3500)])
+            driver.wal.append(StoredHardState(2, "", 7), [record(8, 2, b"q" * 3500)])
         if len(driver.wal._files) == 2:
             break
     assert driver.wal._files[-1].head.first_index == 8
@@ -269,7 +269,7 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
     """Later entries follow the surviving ones, in a segment whose header says otherwise."""
     driver = begun_to_replace(seed)
     disk = driver.disk
-    state = HardState(2, "", 9)
+    state = StoredHardState(2, "", 9)
     for _ in range(count):
         following = driver.log.last + 1
         driver.append(state, [record(following, 2), record(following + 1, 2)], following)

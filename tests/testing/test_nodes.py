@@ -113,7 +113,7 @@ FIRST_CALLS: dict[str, Callable[[Any], object]] = {
     "get_pending_time": lambda node: node.get_pending_time() == 0,
     "get_handler": lambda node: node.get_handler("get")[0] is node.get_handler_func("get"),
     "regist_worker": lambda node: node.regist_worker(2, Worker()) is None,
-    "info_facts": lambda node: node.info_facts()["leader_nid"] == "1",
+    "info_fields": lambda node: node.info_fields()["leader_nid"] == "1",
     "reset_stats": lambda node: node.reset_stats() is None,
     "config_get": lambda node: node.config_get()["timeout"] == "0",
     "config_set": lambda node: node.config_set("timeout", "5") is None,

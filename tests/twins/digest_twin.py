@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pyraft_fast.worker.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast.worker.types.sets import Members
+from pyraft_fast.worker.types.sets import SetReply
 
 WORD = (1 << 64) - 1
 LIMITS = (128, 16, 8, 4)
@@ -113,7 +113,7 @@ def digest(value: Any, level: int = 0) -> int:
 def container(value: Any, level: int) -> int:
     if type(value) is RedisList:
         return in_order(deque(value), 32, level)
-    if type(value) in (RedisSet, Members):
+    if type(value) in (RedisSet, SetReply):
         return in_order(value.items, 33, level)
     if type(value) is SortedSet:
         return scored(value, level)

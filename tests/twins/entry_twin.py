@@ -17,7 +17,18 @@ from pyraft_fast.limits import BATCH_COMMANDS_MAX, NESTING_MAX, RECORD_BYTES_MAX
 HEADER = struct.Struct("<IIQQQQQQIBBH")
 INT_FORMS_IN_ORDER = (">B", ">H", ">I", ">Q", ">b", ">h", ">i", ">q")
 INT_FORMS = {0xCC + number: form for number, form in enumerate(INT_FORMS_IN_ORDER)}
-FIELDS = ("length", "crc", "index", "term", "time_ms", "origin", "start", "batch", "count", "kind")
+FIELDS = (
+    "length",
+    "crc",
+    "index",
+    "term",
+    "time_ms",
+    "incarnation",
+    "start",
+    "batch",
+    "count",
+    "kind",
+)
 
 
 def crc32c(data: bytes, seed: int = 0) -> int:
@@ -264,7 +275,7 @@ def seal(
     index: int,
     term: int,
     time_ms: int,
-    origin: int,
+    incarnation: int,
     start: int,
     batch: int,
     count: int,
@@ -273,7 +284,7 @@ def seal(
     length = HEADER.size + len(payload)
     if kind == 0 or length > RECORD_BYTES_MAX:
         raise InvariantError("not a record")
-    fields = (index, term, time_ms, origin, start, batch, count, kind, 1, 0)
+    fields = (index, term, time_ms, incarnation, start, batch, count, kind, 1, 0)
     record = HEADER.pack(length, 0, *fields) + bytes(payload)
     return HEADER.pack(length, crc32c(record[8:]), *fields) + bytes(payload)
 

@@ -52,12 +52,12 @@ def encoded(
     if item_bytes_max - around < item_bytes_max // SHARE_MIN:
         why = f"it leaves no room for its value in records of {RECORD_BYTES_MAX} bytes"
         raise SnapshotError(f"key {key!r:.200} cannot be put into a snapshot: {why}")
-    room = min(item_bytes_max - around, max(bytes_max, 2 * around))
+    available = min(item_bytes_max - around, max(bytes_max, 2 * around))
     whole = packb_long(value)
-    for number, start in enumerate(range(0, len(whole), room)):
-        more = start + room < len(whole)
+    for number, start in enumerate(range(0, len(whole), available)):
+        more = start + available < len(whole)
         due = None if number else deadline_ms
-        yield packb([key, code, whole[start : start + room], due, number, more])
+        yield packb([key, code, whole[start : start + available], due, number, more])
 
 
 def encode(key: Any, code: Any, value: Any, deadline_ms: Any) -> bytes:

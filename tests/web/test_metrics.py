@@ -16,7 +16,7 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
 from pyraft_fast.serving.process.observing import Usage
-from pyraft_fast.serving.replica.timing import Tally, Times
+from pyraft_fast.serving.replica.timing import CommandStats, Times
 from pyraft_fast.web.metrics import HISTOGRAM, MEASURES, expose
 from tests import ROOT
 
@@ -26,11 +26,11 @@ WORDS = re.compile(r"\b(pyraft_\w+|up)\b")
 MS = 1_000_000
 
 
-def facts(**others: Any) -> dict[str, Any]:
-    """The facts of a leader of three nodes, one of which it has never heard from."""
-    tally, other, times = Tally(), Tally(), Times()
-    tally.calls = 5
-    tally.times.add(2000, 32)
+def info(**others: Any) -> dict[str, Any]:
+    """The figures of a leader of three nodes, one of which it has never heard from."""
+    stats, other, times = CommandStats(), CommandStats(), Times()
+    stats.calls = 5
+    stats.times.add(2000, 32)
     for took_ms in (1, 1, 1, 40):
         times.add(took_ms * MS, 1)
     members = [
@@ -44,7 +44,7 @@ def facts(**others: Any) -> dict[str, Any]:
         "voters_reached": 2, "members": members, "commit_index": 9, "index": 8, "clock_off_ms": -20,
         "digests_differing": [], "connected_clients": 1, "clients_max": 100, "waiting_clients": 0,
         "connections_total": 4, "connections_rejected": 0, "input_bytes": 10, "output_bytes": 20,
-        "tallies": {"get": tally, "set": other}, "other_tallies": (), "reads_local": 3,
+        "command_stats": {"get": stats, "set": other}, "other_stats": (), "reads_local": 3,
         "written_total": 6, "commits": times, "rounds": Times(), "syncs": [0] * 10 + [4] + [0] * 15,
         "wal": {"fsync_us_mean": 600}, "disk_bytes": 100, "disk_free_bytes": 40,
         "snapshot_index": 0, "snapshot_bytes": 0, "snapshot_failures": 0,
@@ -55,7 +55,7 @@ def facts(**others: Any) -> dict[str, Any]:
 
 
 def exported(**others: Any) -> dict[tuple[str, str], float]:
-    body, _ = expose(facts(**others), "")
+    body, _ = expose(info(**others), "")
     return {
         (sample.name, ",".join(sample.labels.values())): sample.value
         for family in text_string_to_metric_families(body.decode())
@@ -63,7 +63,7 @@ def exported(**others: Any) -> dict[tuple[str, str], float]:
     }
 
 
-def test_facts_come_out_as_numbers_in_base_units() -> None:
+def test_info_fields_come_out_as_numbers_in_base_units() -> None:
     found = exported()
     assert found["pyraft_clock_offset_seconds", ""] == -0.02
     assert found["pyraft_commands_total", "get"] == 5
@@ -87,7 +87,7 @@ def test_histograms_are_cumulative_and_end_with_all() -> None:
 
 
 def test_metrics_that_a_follower_does_not_know_are_left_out() -> None:
-    known = facts(role="follower")
+    known = info(role="follower")
     del known["voters_reached"]
     body, _ = expose(known, "")
     assert b"pyraft_voters_reached" not in body

@@ -16,11 +16,11 @@ EDGES = [
 ]  # fmt: skip
 
 
-def words_of(dice: random.Random, count: int) -> list[str]:
+def words_of(rng: random.Random, count: int) -> list[str]:
     """Distinct strings, from integers of every width to text that compresses well."""
-    made = dict.fromkeys(dice.sample(EDGES, min(count, len(EDGES))))
+    made = dict.fromkeys(rng.sample(EDGES, min(count, len(EDGES))))
     while len(made) < count:
-        made[str(dice.randint(-(2 ** dice.randint(1, 62)), 2 ** dice.randint(1, 62)))] = None
+        made[str(rng.randint(-(2 ** rng.randint(1, 62)), 2 ** rng.randint(1, 62)))] = None
     return list(made)
 
 

@@ -11,7 +11,7 @@ from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.serving.clients import connection_commands  # noqa: F401  # known on each real node
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.data.dice import SeededRandom
 from pyraft_fast.worker.data.store import Store
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.table import unknown_command
@@ -33,11 +33,11 @@ class FakeNode:
         self.store.data.pack(1)  # nearly all collections are stored packed
         self.data, self.ttl = self.store.data, self.store.ttl
         self.worker = worker or MergedWorker(None, BaseWorker(), RedisWorker())
-        self.random = Dice(0)
+        self.random = SeededRandom(0)
         self.clock_ms, self.step_ms, self.index = START_MS, step_ms, 0
         self.settings = Settings(self.nid, self.addr)
         self.calls: list[Any] = []
-        self.facts: dict[str, Any] = {
+        self.info: dict[str, Any] = {
             "nid": "1",
             "addr": self.addr,
             "role": "leader",
@@ -64,8 +64,8 @@ class FakeNode:
     def clear_ttl(self, key: str) -> None:
         self.store.clear_ttl(key)
 
-    def info_facts(self) -> dict[str, Any]:
-        return self.facts
+    def info_fields(self) -> dict[str, Any]:
+        return self.info
 
     def __getattr__(self, name: str) -> Any:
         if not name.startswith(("request_", "read_log", "shutdown", "reset_")):

@@ -34,24 +34,24 @@ class Dealer:
     """Generates random commands. Most arguments are valid, and a few are odd."""
 
     def __init__(self, seed: int) -> None:
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         self.lives = list(range(100_000, 2_000_000, 1000))
-        self.dice.shuffle(self.lives)
+        self.rng.shuffle(self.lives)
 
     def key(self) -> str:
-        return self.dice.choice(KEYS)
+        return self.rng.choice(KEYS)
 
     def member(self) -> str:
-        return self.dice.choice(MEMBERS)
+        return self.rng.choice(MEMBERS)
 
     def number(self) -> str:
-        return self.dice.choice(NUMBERS if self.dice.random() < 0.9 else ODD_NUMBERS)
+        return self.rng.choice(NUMBERS if self.rng.random() < 0.9 else ODD_NUMBERS)
 
     def small(self) -> str:
-        return self.dice.choice(["0", "1", "2", "-1", "-2", "3", "-100", "100"])
+        return self.rng.choice(["0", "1", "2", "-1", "-2", "3", "-100", "100"])
 
     def count(self) -> str:
-        return self.dice.choice(["0", "1", "2", "3", "10", "-1", "x"])
+        return self.rng.choice(["0", "1", "2", "3", "10", "-1", "x"])
 
     def life(self) -> str:
         """A TTL in seconds that is unique in this run, so that GT and LT never tie."""
@@ -61,33 +61,33 @@ class Dealer:
         return self.pick("1000", "0", "x")
 
     def score(self) -> str:
-        return self.dice.choice(SCORES if self.dice.random() < 0.92 else ODD_SCORES)
+        return self.rng.choice(SCORES if self.rng.random() < 0.92 else ODD_SCORES)
 
     def bound(self) -> str:
-        return ("(" if self.dice.random() < 0.3 else "") + self.score()
+        return ("(" if self.rng.random() < 0.3 else "") + self.score()
 
     def lex(self) -> str:
-        if self.dice.random() < 0.3:
-            return self.dice.choice(["-", "+", "x"])
-        return self.dice.choice("[(") + self.member()
+        if self.rng.random() < 0.3:
+            return self.rng.choice(["-", "+", "x"])
+        return self.rng.choice("[(") + self.member()
 
     def some(self, deal: Callable[[], Any], most: int = 3) -> list[Any]:
-        return [deal() for _ in range(self.dice.randint(1, most))]
+        return [deal() for _ in range(self.rng.randint(1, most))]
 
     def pairs(self, *deals: Callable[[], Any]) -> list[Any]:
-        return [deal() for _ in range(self.dice.randint(1, 3)) for deal in deals]
+        return [deal() for _ in range(self.rng.randint(1, 3)) for deal in deals]
 
     def maybe(self, *options: list[Any]) -> list[Any]:
-        return [word for option in options if self.dice.random() < 0.25 for word in option]
+        return [word for option in options if self.rng.random() < 0.25 for word in option]
 
     def pick(self, *words: str) -> str:
-        return self.dice.choice(words)
+        return self.rng.choice(words)
 
 
 def strings(d: Dealer) -> Command:
     k, m, n = d.key, d.member, d.number
     far = d.pick("100000", "0", "-5", "x", "9223372036854775807")
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["get", k()],
             lambda: ["set", k(), n()],
@@ -118,7 +118,7 @@ def strings(d: Dealer) -> Command:
 def generic(d: Dealer) -> Command:
     k = d.key
     flags = d.maybe(["NX"], ["XX"], ["gt"], ["LT"], ["bad"])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: [d.pick("del", "unlink", "exists", "touch"), *d.some(k)],
             lambda: ["type", k()],
@@ -144,7 +144,7 @@ def generic(d: Dealer) -> Command:
 
 def hashes(d: Dealer) -> Command:
     k, m, n = d.key, d.member, d.number
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: [d.pick("hset", "hmset"), k(), *d.pairs(m, n), *d.maybe(["odd"])],
             lambda: ["hsetnx", k(), m(), n()],
@@ -168,7 +168,7 @@ def hashes(d: Dealer) -> Command:
 
 def lists(d: Dealer) -> Command:
     k, m, s = d.key, d.member, d.small
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: [d.pick("lpush", "rpush", "lpushx", "rpushx"), k(), *d.some(m)],
             lambda: [d.pick("lpush", "rpush"), k(), *d.some(m, 8)],
@@ -192,7 +192,7 @@ def lists(d: Dealer) -> Command:
 
 def sets(d: Dealer) -> Command:
     k, m = d.key, d.member
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["sadd", k(), *d.some(m, 5)],
             lambda: ["srem", k(), *d.some(m, 5)],
@@ -218,7 +218,7 @@ def zsets(d: Dealer) -> Command:
         """A key whose scores are all equal, since lexical order is undefined otherwise."""
         return d.pick("lex1", "lex2")
 
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["zadd", k(), d.score(), m()],
             lambda: [
@@ -260,7 +260,7 @@ def popping(d: Dealer) -> Command:
     keys = d.some(k)
     many = [d.pick(str(len(keys)), str(len(keys)), "0", "x", "9"), *keys]
     ends, scores = d.pick("LEFT", "right", "x"), d.pick("MIN", "max", "x")
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: [d.pick("blpop", "brpop", "bzpopmin", "bzpopmax"), *keys, seconds],
             lambda: ["blmove", k(), k(), ends, d.pick("left", "RIGHT"), seconds],

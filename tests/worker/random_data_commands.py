@@ -17,19 +17,19 @@ from tests.worker.random_commands import (
 def combined(d: Dealer) -> Command:
     """Commands that combine sorted sets."""
     k = d.key
-    roll = d.dice.random()
+    roll = d.rng.random()
     if roll < 0.35:
-        return d.dice.choice([zsets, zsets, zsets, sets])(d)
+        return d.rng.choice([zsets, zsets, zsets, sets])(d)
     keys = d.some(k, 4)
-    count = str(len(keys)) if d.dice.random() < 0.93 else d.count()
+    count = str(len(keys)) if d.rng.random() < 0.93 else d.count()
     weights = ["WEIGHTS", *[d.pick("1", "2.5", "-1", "0", "0.1", "inf") for _ in keys]]
-    if d.dice.random() < 0.05:
+    if d.rng.random() < 0.05:
         weights[-1] = "x"
     options = d.maybe(weights, ["aggregate", d.pick("sum", "MIN", "Max", "x")])
     scores = d.maybe(["WITHSCORES"], ["withscores"])
     s = d.small
     limit = d.maybe(["LIMIT", s(), s()], ["x"], ["WITHSCORES"])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: [d.pick("zunion", "zinter"), count, *keys, *options, *scores],
             lambda: ["zdiff", count, *keys, *scores, *d.maybe(["x"])],
@@ -46,21 +46,19 @@ def combined(d: Dealer) -> Command:
 def bits(d: Dealer) -> Command:
     """Bit operations on strings."""
     k, s = d.key, d.small
-    if d.dice.random() < 0.25:
+    if d.rng.random() < 0.25:
         return strings(d)
     offset = d.pick("0", "1", "7", "8", "13", "77", "#1", "#3", "-1", "x", "4294967296000")
     width = d.pick("u1", "u8", "i8", "i5", "u13", "u63", "i64", "i1", "i64", "u64", "i0", "x", "u")
     value = d.pick("0", "1", "-1", "100", "-200", "70000", str(2**63 - 1), str(-(2**63)), "x")
-    edges = d.dice.choice(
-        [[], [], [s()], [s(), s()], [s(), s()], [s(), s(), d.pick("BIT", "byte")]]
-    )
+    edges = d.rng.choice([[], [], [s()], [s(), s()], [s(), s()], [s(), s(), d.pick("BIT", "byte")]])
     steps = [
         *d.maybe(["overflow", d.pick("WRAP", "sat", "FAIL", "x")]),
         *d.maybe(["GET", width, offset], ["set", width, offset, value]),
         *d.maybe(["INCRBY", width, offset, value], ["get", "i8", "0"], ["x"]),
         *d.maybe(["OVERFLOW", d.pick("sat", "fail")], ["INCRBY", "u8", offset, value]),
     ]
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["setbit", k(), offset, d.pick("0", "1", "1", "1", "2", "x")],
             lambda: ["getbit", k(), offset],
@@ -79,17 +77,17 @@ def bits(d: Dealer) -> Command:
 def subsequences(d: Dealer) -> Command:
     """The longest common subsequence of strings that have much in common."""
     k = d.key
-    letters = d.dice.choice(["ab", "abc", "ab\u00e9", "abcdefgh"])
-    word = "".join(d.dice.choices(letters, k=d.dice.randint(0, 40)))
+    letters = d.rng.choice(["ab", "abc", "ab\u00e9", "abcdefgh"])
+    word = "".join(d.rng.choices(letters, k=d.rng.randint(0, 40)))
     options = d.maybe(["idx"], ["IDX"], ["WITHMATCHLEN"], ["MINMATCHLEN", d.small()], ["x"])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["set", k(), word],
             lambda: ["set", k(), word],
             lambda: ["lcs", k(), k(), *d.maybe(["LEN"])],
             lambda: ["lcs", k(), k(), *options],
             lambda: ["lcs", k(), k(), "IDX", *options],
-            lambda: d.dice.choice([hashes, strings])(d),
+            lambda: d.rng.choice([hashes, strings])(d),
         ]
     )()
 
@@ -102,7 +100,7 @@ def sorting(d: Dealer) -> Command:
     patterns = "w_*", "#", "h_*->f", "h_*->", "*", "w", "w_*_\u00e9"
     gets = d.maybe(*[["GET", pattern] for pattern in patterns])
     store = d.maybe(["STORE", d.pick("out", "l1")])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["rpush", a_list, *d.some(number, 9)],
             lambda: ["sadd", "s1", *d.some(number, 9)],
@@ -126,8 +124,8 @@ def sorting(d: Dealer) -> Command:
 def estimates(d: Dealer) -> Command:
     """HyperLogLog commands. Their bytes are never read, because Redis packs small ones."""
     k = d.key
-    many = [str(d.dice.randint(0, 5000)) for _ in range(d.dice.randint(0, 200))]
-    return d.dice.choice(
+    many = [str(d.rng.randint(0, 5000)) for _ in range(d.rng.randint(0, 200))]
+    return d.rng.choice(
         [
             lambda: ["pfadd", k(), *d.some(d.member)],
             lambda: ["pfadd", k(), *many],
@@ -135,7 +133,7 @@ def estimates(d: Dealer) -> Command:
             lambda: ["pfcount", *d.some(k)],
             lambda: ["pfmerge", k(), *d.some(k)],
             lambda: [d.pick("pfadd", "pfmerge", "pfcount"), k()],
-            lambda: [*d.dice.choice([["set", k(), d.member()], ["sadd", k(), "x"], ["del", k()]])],
+            lambda: [*d.rng.choice([["set", k(), d.member()], ["sadd", k(), "x"], ["del", k()]])],
         ]
     )()
 
@@ -143,31 +141,31 @@ def estimates(d: Dealer) -> Command:
 def places(d: Dealer) -> Command:
     """Geo commands, with places both close together and far apart."""
     k, member = (lambda: d.pick("a", "b")), (lambda: d.pick(*MEMBERS, "Rome", "Oslo"))
-    far = d.dice.choice([(180, 85), (30, 30), (0.1, 0.1)])
+    far = d.rng.choice([(180, 85), (30, 30), (0.1, 0.1)])
 
     def point() -> list[str]:
-        if d.dice.random() < 0.02:
+        if d.rng.random() < 0.02:
             return [d.pick("181", "x", "5"), d.pick("86", "-85.06", "x")]
-        longitude, latitude = (d.dice.uniform(-size, size) for size in far)
-        return [f"{longitude:.{d.dice.randint(0, 9)}f}", f"{latitude:.{d.dice.randint(0, 9)}f}"]
+        longitude, latitude = (d.rng.uniform(-size, size) for size in far)
+        return [f"{longitude:.{d.rng.randint(0, 9)}f}", f"{latitude:.{d.rng.randint(0, 9)}f}"]
 
-    unit = d.pick("m", "km", "KM", "mi", "ft", "km", "mi", "x") if d.dice.random() < 0.5 else "km"
+    unit = d.pick("m", "km", "KM", "mi", "ft", "km", "mi", "x") if d.rng.random() < 0.5 else "km"
 
     def size() -> str:
         return d.pick("0", "1", "10", "500", "3000", "9000", "300.5", "100000", "-1", "x")
 
     shown = d.maybe(["WITHDIST"], ["withcoord"], ["WITHHASH"])
-    order = [d.pick("ASC", "desc")] if d.dice.random() < 0.5 else []
+    order = [d.pick("ASC", "desc")] if d.rng.random() < 0.5 else []
     some = d.maybe(["COUNT", d.pick("1", "3", "100", "0")]) if order else d.maybe(["ANY"], ["x"])
-    if d.dice.random() < 0.1:
+    if d.rng.random() < 0.1:
         some = ["COUNT", "2", "ANY"]
     start = [["frommember", member()], ["FROMLONLAT", *point()]]
     shape = [["BYRADIUS", size(), unit], ["BYBOX", size(), size(), unit]]
-    search = [*d.dice.choice(start), *d.dice.choice(shape), *order, *some]
-    if d.dice.random() < 0.05:
-        search += d.dice.choice(start + shape)
+    search = [*d.rng.choice(start), *d.rng.choice(shape), *order, *some]
+    if d.rng.random() < 0.05:
+        search += d.rng.choice(start + shape)
     store = d.maybe([d.pick("STORE", "storedist"), "out"])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["geoadd", k(), *[w for m in d.some(member, 9) for w in (*point(), m)]],
             lambda: ["geoadd", k(), *d.maybe(["NX"], ["xx"], ["CH"], ["x"]), *point(), member()],

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast.errors import RaftException
-from pyraft_fast.worker.notifications.channels import PATTERN, Message
+from pyraft_fast.worker.notifications.channels import PATTERN, PubSubMessage
 from pyraft_fast.worker.words import text
 from tests.worker.fake_node import FakeNode
 
@@ -17,7 +17,7 @@ class Ear:
         self.heard: list[list[str]] = []
         node.store.channels.join(self, PATTERN, pattern)
 
-    def hear(self, message: Message) -> None:
+    def receive(self, message: PubSubMessage) -> None:
         self.heard.append(list(message._words)[2:])
 
     def take(self) -> list[list[str]]:

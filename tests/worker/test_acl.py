@@ -59,9 +59,9 @@ unlink K; quit; time; info; role; lastsave; getex K; touch K; append K x; setran
 """.replace("\n", ";").split(";")
 
 
-def tried(dice: random.Random) -> list[str]:
-    line = dice.choice([line for line in TRIED if line.strip()])
-    return [dice.choice(KEYS) if word == "K" else word for word in line.split()]
+def tried(rng: random.Random) -> list[str]:
+    line = rng.choice([line for line in TRIED if line.strip()])
+    return [rng.choice(KEYS) if word == "K" else word for word in line.split()]
 
 
 def answer(client: Any, *words: str) -> Any:
@@ -121,10 +121,10 @@ def is_plain(node: FakeNode, words: list[str]) -> bool:
 
 @pytest.mark.parametrize("seed", sample(4, range(40)))
 def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
-    dice, node = random.Random(seed), new_node()
+    rng, node = random.Random(seed), new_node()
     answer(their, "acl", "deluser", "u")
     for step in range(60):
-        rules = [dice.choice(RULES) for _ in range(dice.randint(1, 4))]
+        rules = [rng.choice(RULES) for _ in range(rng.randint(1, 4))]
         if sum(rule.startswith("(") and rule[-1] != ")" for rule in rules) > 1:
             continue  # Redis forgets the first of them
         words = ["acl", "setuser", "u", *rules]
@@ -132,7 +132,7 @@ def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
         one, other = (plain(node.ask("acl", "getuser", "u")), answer(their, "acl", "getuser", "u"))
         assert without_commands(one) == without_commands(other), (step, rules)
         for _ in range(12):
-            words = ["acl", "dryrun", "u", *tried(dice)]
+            words = ["acl", "dryrun", "u", *tried(rng)]
             said = plain(node.ask(*words))
             assert said == answer(their, *words), (one, words)
             if is_plain(node, words[3:]):
@@ -273,13 +273,13 @@ def test_users_are_in_snapshots_and_no_password_is(node: FakeNode) -> None:
             store = other.databases.load(key, value)
         else:
             store.load_item(key, code, value, deadline)
-    other.databases.users.look()
+    other.databases.users.refresh()
     assert (
         other.databases.users.known["u"].encode() == node.store.databases.users.known["u"].encode()
     )
     assert other.databases.users.check("u", "secret").name == "u"
     other.clear()
-    other.databases.users.look()
+    other.databases.users.refresh()
     assert list(other.databases.users.known) == ["default"]
 
 
@@ -307,7 +307,7 @@ def test_the_size_of_all_users_follows_every_change(node: FakeNode, monkeypatch)
     node.run("acl", "deluser", "a")
     assert node.ask("acl", "setuser", "c", long) == "OK"
     node.store.databases.clear()
-    node.store.databases.users.look()
+    node.store.databases.users.refresh()
     assert node.ask("acl", "setuser", "d", long) == "OK"
 
 

@@ -11,10 +11,10 @@ from pyraft_fast.worker.types.blocks import Blocks
 
 @pytest.mark.parametrize("seed", range(3))
 def test_blocks_do_what_a_sorted_list_does(seed: int) -> None:
-    dice, ours, twin = random.Random(seed), Blocks(), set[int]()
+    rng, ours, twin = random.Random(seed), Blocks(), set[int]()
     for turn in range(12_000):  # enough to make blocks split
-        item = dice.randrange(min(turn + 1, 3000))
-        if dice.random() < (0.9 if turn < 8000 else 0.2):
+        item = rng.randrange(min(turn + 1, 3000))
+        if rng.random() < (0.9 if turn < 8000 else 0.2):
             if item not in twin:
                 twin.add(item)
                 ours.add(item)
@@ -26,9 +26,9 @@ def test_blocks_do_what_a_sorted_list_does(seed: int) -> None:
         if turn % 100:
             continue
         start, stop, count = (
-            dice.randrange(-5, 3005),
-            dice.randrange(-5, 3005),
-            dice.randrange(1, 999),
+            rng.randrange(-5, 3005),
+            rng.randrange(-5, 3005),
+            rng.randrange(1, 999),
         )
         inside = sorted(one for one in twin if start <= one < stop)
         assert ours.between(start, stop) == inside

@@ -20,7 +20,7 @@ def run(node: FakeNode, line: str) -> Any:
 
 def follower() -> FakeNode:
     node = FakeNode()
-    node.facts.update(nid="2", addr="127.0.0.1:5020", role="follower")
+    node.info.update(nid="2", addr="127.0.0.1:5020", role="follower")
     node.nid = "2"
     return node
 
@@ -52,7 +52,7 @@ def test_a_follower_names_its_master() -> None:
     part = node.run("info", "replication")
     assert "role:slave\r\nmaster_host:127.0.0.1\r\nmaster_port:5010\r\n" in part
     assert node.run("role") == ["slave", "127.0.0.1", 5010, "connected", 7]
-    node.facts.update(leader_nid="", leader_addr="")
+    node.info.update(leader_nid="", leader_addr="")
     assert "master_link_status:down" in node.run("info", "replication")
     assert node.run("role") == ["slave", "", 0, "connect", 7]
 
@@ -254,7 +254,7 @@ def test_cluster_shows_one_shard(node: FakeNode) -> None:
     shard = run(node, "cluster shards")[0]
     assert shard["slots"] == [0, 16383]
     assert [part["role"] for part in shard["nodes"]] == ["master", "replica", "replica"]
-    node.facts.update(leader_nid="", members=[])
+    node.info.update(leader_nid="", members=[])
     assert "cluster_state:fail" in run(node, "cluster info")
     assert len(run(node, "cluster slots")[0]) == 3
 
@@ -301,10 +301,10 @@ def test_wrong_words_are_refused_without_effect(node: FakeNode, line: str) -> No
 
 
 def test_raft_info_carries_the_keys_of_pyrafts_info(node: FakeNode) -> None:
-    facts = json.loads(node.run("raft", "info"))
-    assert {"nid", "state", "term", "index", "peers", "last_checkpoint"} <= set(facts)
-    assert set(facts["peers"]) == {"2", "3"}
-    assert facts["peers"]["2"]["addr"] == "127.0.0.1:5020"
+    info = json.loads(node.run("raft", "info"))
+    assert {"nid", "state", "term", "index", "peers", "last_checkpoint"} <= set(info)
+    assert set(info["peers"]) == {"2", "3"}
+    assert info["peers"]["2"]["addr"] == "127.0.0.1:5020"
 
 
 def test_memory_usage_grows_with_the_value(node: FakeNode) -> None:
@@ -335,7 +335,7 @@ def test_object_reports_encoding_and_refcount(node: FakeNode, line: str, encodin
 
 @pytest.mark.parametrize("sign", [{"contact_ms": 6000}, {"contact_ms": -1}, {"up": False}])
 def test_a_dead_member_is_shown_as_gone(node: FakeNode, sign: dict[str, Any]) -> None:
-    node.facts["members"][1].update(sign)
+    node.info["members"][1].update(sign)
     info = node.run("info", "replication")
     assert "connected_slaves:1\r\nslave0:ip=127.0.0.1,port=5030,state=online" in info
     assert node.run("role")[2] == [["127.0.0.1", "5030", "5"]]

@@ -14,19 +14,19 @@ from pyraft_fast.worker.data.store import Store
 
 
 def test_keyspaces_that_exchange_their_keys_stay_dicts() -> None:
-    dice = random.Random(1)
+    rng = random.Random(1)
     ours = [Keyspace(), Keyspace()]
     plain: list[dict[Any, Any]] = [{}, {}]
     for number in range(20_000):
-        at, key = dice.randrange(2), f"k{dice.randrange(300)}"
-        if dice.random() < 0.05:
+        at, key = rng.randrange(2), f"k{rng.randrange(300)}"
+        if rng.random() < 0.05:
             ours[0].exchange(ours[1])
             plain.reverse()
-        elif dice.random() < 0.4:
+        elif rng.random() < 0.4:
             assert ours[at].pop(key, None) == plain[at].pop(key, None)
         else:
             ours[at][key] = plain[at][key] = [number]
-        if dice.random() < 0.003:
+        if rng.random() < 0.003:
             ours[at].clear()
             plain[at].clear()
         assert len(ours[at]) == len(plain[at])
@@ -39,9 +39,9 @@ def test_changes_in_another_database_are_recorded_on_request() -> None:
     def words(value: str, number: int = 1) -> list[Any]:
         databases = Store().databases
         databases.enter(0).level = 2
-        databases.is_noting = True
+        databases.is_digesting = True
         databases.change(number, "move", lambda store: store.put("k", value))
-        return databases.take_notes()
+        return databases.take_touched()
 
     name, word = words("a")
     assert name == "move in database 1"
@@ -51,7 +51,7 @@ def test_changes_in_another_database_are_recorded_on_request() -> None:
     databases = Store().databases
     databases.enter(0).level = 2
     databases.change(1, "move", lambda store: store.put("k", "a"))
-    assert databases.take_notes() == []
+    assert databases.take_touched() == []
 
 
 @pytest.mark.parametrize("item", [(-1, None), ("", None), (10_000, None), (0, "16")])

@@ -36,8 +36,8 @@ def test_replies_match_those_of_redis(redis_client: Any, family: Any, seed: int)
     redis_client.flushall()
     history: list[Command] = []
     for turn in range(700):
-        deal = family or dealer.dice.choice(FAMILIES)
-        if family not in (None, generic) and dealer.dice.random() < 0.06:
+        deal = family or dealer.rng.choice(FAMILIES)
+        if family not in (None, generic) and dealer.rng.random() < 0.06:
             deal = generic
         command = deal(dealer)
         history.append(command)
@@ -81,32 +81,32 @@ def test_limits_and_key_places_are_those_of_redis(redis_client: Any) -> None:
 
 def test_float_sums_are_those_of_redis_digit_by_digit(redis_client: Any) -> None:
     """Redis adds 80 bit long doubles and prints 17 digits; ours are exact integers."""
-    dice, node = random.Random(5), FakeNode()
+    rng, node = random.Random(5), FakeNode()
     redis_client.flushall()
     for turn in range(600):
-        digits = dice.choice([1, 3, 9, 17, 25])
-        word = f"{dice.uniform(-1, 1) * 10 ** dice.randint(-12, 17):.{digits}f}"
+        digits = rng.choice([1, 3, 9, 17, 25])
+        word = f"{rng.uniform(-1, 1) * 10 ** rng.randint(-12, 17):.{digits}f}"
         if turn % 7 == 0:
-            word = f"{dice.uniform(-9, 9):.17g}e{dice.randint(-20, 25)}"
+            word = f"{rng.uniform(-9, 9):.17g}e{rng.randint(-20, 25)}"
         for command in (["incrbyfloat", f"k{turn % 9}", word], ["hincrbyfloat", "h", "f", word]):
             assert ours(node, command) == of_redis(redis_client, command), (turn, command)
 
 
 def test_patterns_match_what_redis_matches(redis_client: Any) -> None:
-    dice, node = random.Random(6), FakeNode()
+    rng, node = random.Random(6), FakeNode()
     redis_client.flushall()
-    keys = ["".join(dice.choices("ab-]^\\*\u00e9", k=dice.randint(0, 4))) for _ in range(150)]
+    keys = ["".join(rng.choices("ab-]^\\*\u00e9", k=rng.randint(0, 4))) for _ in range(150)]
     for command in (["mset", *[word for key in keys for word in (key, "v")]],):
         assert ours(node, command) == plain(of_redis(redis_client, command))
     for _ in range(1500):
-        pattern = "".join(dice.choices("ab*?[]^-\\\u00e9", k=dice.randint(0, 7)))
+        pattern = "".join(rng.choices("ab*?[]^-\\\u00e9", k=rng.randint(0, 7)))
         command = ["keys", pattern]
         theirs = compared(command, of_redis(redis_client, command))
         assert compared(command, ours(node, command)) == theirs, pattern
 
 
 def test_scores_are_read_as_redis_reads_them(redis_client: Any) -> None:
-    dice, node = random.Random(7), FakeNode()
+    rng, node = random.Random(7), FakeNode()
     redis_client.flushall()
     words = [
         "1",
@@ -136,7 +136,7 @@ def test_scores_are_read_as_redis_reads_them(redis_client: Any) -> None:
         "\u0661",
         "i",
     ]
-    for word in words + ["".join(dice.choices("0159.e-+xp_ ", k=5)) for _ in range(800)]:
+    for word in words + ["".join(rng.choices("0159.e-+xp_ ", k=5)) for _ in range(800)]:
         for command in (["zadd", "z", word, "m"], ["zscore", "z", "m"], ["zcount", "z", word, "9"]):
             theirs = compared(command, of_redis(redis_client, command))
             assert compared(command, ours(node, command)) == theirs, command

@@ -30,7 +30,7 @@ def test_replies_match_those_of_redis(redis_client: Any, family: Any, seed: int)
     redis_client.flushall()
     history: list[Command] = []
     for turn in range(700):
-        command = (generic if dealer.dice.random() < 0.04 else family)(dealer)
+        command = (generic if dealer.rng.random() < 0.04 else family)(dealer)
         if command[0] == "scan":  # the two sides page a large keyspace differently
             continue
         history.append(command)
@@ -65,23 +65,23 @@ def test_registers_are_those_of_redis(redis_client: Any) -> None:
 @pytest.mark.parametrize("size", sample(2, [1.0, 85.0, 0.01, 20.0]))
 def test_many_places_are_found_as_in_redis(redis_client: Any, size: float) -> None:
     """The order matches too, even if none was requested."""
-    dice, node = random.Random(8), FakeNode()
+    rng, node = random.Random(8), FakeNode()
     redis_client.flushall()
-    east, north = dice.uniform(-179 + size, 179 - size), dice.uniform(-85 + size, 85 - size)
+    east, north = rng.uniform(-179 + size, 179 - size), rng.uniform(-85 + size, 85 - size)
     points = [
-        (str(east + dice.uniform(-size, size)), str(north + dice.uniform(-size, size)), f"{i}")
+        (str(east + rng.uniform(-size, size)), str(north + rng.uniform(-size, size)), f"{i}")
         for i in range(500)
     ]
     for command in (["geoadd", "k", *[word for point in points for word in point]],):
         assert ours(node, command) == of_redis(redis_client, command) == 500
     found = 0
     for _ in range(40):
-        place = ["FROMLONLAT", *dice.choice(points)[:2]]
-        if dice.random() < 0.5:
-            place = ["FROMMEMBER", dice.choice(points)[2]]
-        sizes = [f"{dice.uniform(0, 2 * size) * 111:.3f}" for _ in range(2)]
-        area = ["BYBOX", *sizes, "km"] if dice.random() < 0.5 else ["BYRADIUS", sizes[0], "km"]
-        options = ["COUNT", "10", "ANY"] if dice.random() < 0.2 else []
+        place = ["FROMLONLAT", *rng.choice(points)[:2]]
+        if rng.random() < 0.5:
+            place = ["FROMMEMBER", rng.choice(points)[2]]
+        sizes = [f"{rng.uniform(0, 2 * size) * 111:.3f}" for _ in range(2)]
+        area = ["BYBOX", *sizes, "km"] if rng.random() < 0.5 else ["BYRADIUS", sizes[0], "km"]
+        options = ["COUNT", "10", "ANY"] if rng.random() < 0.2 else []
         command = ["geosearch", "k", *place, *area, *options, "WITHDIST", "WITHCOORD"]
         theirs = plain(of_redis(redis_client, command))
         assert ours(node, command) == theirs, command

@@ -46,12 +46,12 @@ NUMBERS = ["0", "1", "2", "-1", "-2", str(2**63 - 1), str(-(2**63)), str(1 - 2**
 
 
 def commands(lines: str, seed: int, count: int) -> list[list[str]]:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     times = [str(4_000_000_000_000 + at) for at in range(3)]
     choices = {"K": "abc", "F": ["x", "y", "z", "nx"], "N": NUMBERS, "T": times}
     patterns = lines.strip().replace("\n", "|").split("|")
     return [
-        [dice.choice(choices.get(word, [word])) for word in dice.choice(patterns).split()]
+        [rng.choice(choices.get(word, [word])) for word in rng.choice(patterns).split()]
         for _ in range(count)
     ]
 

@@ -64,29 +64,29 @@ class Oddity:
 
     def __init__(self, seed: int) -> None:
         self.deals = Dealer(seed)
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
 
     def word(self) -> str:
         pools = (KEYS, MEMBERS, NUMBERS, OPTIONS)
-        return self.dice.choice(LONG if self.dice.random() < 0.03 else self.dice.choice(pools))
+        return self.rng.choice(LONG if self.rng.random() < 0.03 else self.rng.choice(pools))
 
     def command(self) -> Command:
-        dice = self.dice
-        if dice.random() < 0.15:
-            words = list(dice.choice(MORE))
+        rng = self.rng
+        if rng.random() < 0.15:
+            words = list(rng.choice(MORE))
             if len(words) > 1 and words[1] == "a":
                 words[1] = self.deals.key()
         else:
-            words = dice.choice(FAMILIES)(self.deals)
+            words = rng.choice(FAMILIES)(self.deals)
         if words[:1] != ["zadd"] or words[1] not in LEX_KEYS:  # their scores must stay equal
-            for _ in range(dice.choice((0, 1, 1, 2, 3))):
+            for _ in range(rng.choice((0, 1, 1, 2, 3))):
                 self.spoil(words)
         return tame(words)
 
     def spoil(self, words: Command) -> None:
-        dice = self.dice
-        at = dice.randint(1, len(words))
-        kind = dice.choice(("put", "drop", "twice", "case", "swap", "replace", "replace"))
+        rng = self.rng
+        at = rng.randint(1, len(words))
+        kind = rng.choice(("put", "drop", "twice", "case", "swap", "replace", "replace"))
         if kind == "put" or at == len(words):
             words.insert(at, self.word())
         elif kind == "drop":
@@ -96,11 +96,11 @@ class Oddity:
         elif kind == "case":
             words[at] = words[at].swapcase()
         elif kind == "swap":
-            other = dice.randrange(1, len(words))
+            other = rng.randrange(1, len(words))
             words[at], words[other] = words[other], words[at]
         else:
             words[at] = self.word()
-        if dice.random() < 0.1:
+        if rng.random() < 0.1:
             words[0] = words[0].upper()
 
 

@@ -45,28 +45,28 @@ def ours() -> FakeNode:
     return node
 
 
-def fill(client: Any, dice: random.Random) -> None:
+def fill(client: Any, rng: random.Random) -> None:
     """Create a key of each type."""
     client.flushall()
-    count = dice.choice([1, 3, 40, 200])
-    client.set("string", dice.choice(EDGES).encode("utf-8", "surrogateescape"))
-    words = [raw(word) for word in words_of(dice, count)]
+    count = rng.choice([1, 3, 40, 200])
+    client.set("string", rng.choice(EDGES).encode("utf-8", "surrogateescape"))
+    words = [raw(word) for word in words_of(rng, count)]
     client.rpush("list", *words, *words[:2])
     client.sadd("set", *words)
-    scale = 2 ** dice.choice([0, 10, 20, 40])  # an intset has 16, 32 or 64 bits per member
+    scale = 2 ** rng.choice([0, 10, 20, 40])  # an intset has 16, 32 or 64 bits per member
     client.sadd("numbers", *(number * scale for number in range(-1, count)))
-    client.sadd("numbers", *(dice.randint(-(2**15), 2**15) for _ in range(count)))
-    client.hset("hash", mapping={word: dice.choice(words) for word in words})
+    client.sadd("numbers", *(rng.randint(-(2**15), 2**15) for _ in range(count)))
+    client.hset("hash", mapping={word: rng.choice(words) for word in words})
     scores = [0, -1.5, 1e300, 3, float("inf"), float("-inf"), 0.1, 2**53, 127, 17]
-    client.zadd("zset", {word: dice.choice(scores) for word in words})
-    fill_stream(client, dice, words)
+    client.zadd("zset", {word: rng.choice(scores) for word in words})
+    fill_stream(client, rng, words)
 
 
-def fill_stream(client: Any, dice: random.Random, words: list[bytes]) -> None:
+def fill_stream(client: Any, rng: random.Random, words: list[bytes]) -> None:
     ids = []
-    for at in range(dice.choice([1, 5, 150])):
-        fields = [b"a", b"b"] if dice.random() < 0.7 else dice.sample(words, 1)
-        entry = {field: dice.choice(words) for field in fields}
+    for at in range(rng.choice([1, 5, 150])):
+        fields = [b"a", b"b"] if rng.random() < 0.7 else rng.sample(words, 1)
+        entry = {field: rng.choice(words) for field in fields}
         ids.append(client.xadd("stream", entry, id=f"{10**12 + at // 3}-{at % 3 * 2**40 + 1}"))
     client.xgroup_create("stream", "none", 0)
     client.xgroup_create("stream", "some", 0)
@@ -74,7 +74,7 @@ def fill_stream(client: Any, dice: random.Random, words: list[bytes]) -> None:
     client.xreadgroup("some", "one", {"stream": ">"}, count=3)
     client.xreadgroup("some", text(b"tw\xffo").encode("utf-8", "surrogateescape"), {"stream": ">"})
     client.xack("stream", "some", ids[0])
-    client.xdel("stream", *dice.sample(ids, len(ids) // 4), "1-1")
+    client.xdel("stream", *rng.sample(ids, len(ids) // 4), "1-1")
 
 
 LOOKS: dict[str, list[list[str]]] = {
@@ -246,17 +246,17 @@ def test_deadlines_and_times_are_by_the_wall_clock(ours: FakeNode) -> None:
 
 def test_a_damaged_payload_changes_nothing(ours: FakeNode, redis_client: Any) -> None:
     """Any payload with a valid checksum must give either an error or a valid value."""
-    dice = random.Random(7)
-    fill(redis_client, dice)
+    rng = random.Random(7)
+    fill(redis_client, rng)
     redis_client.config_set("list-compress-depth", 1)
     ours.run("set", "k", "v")
     for key in LOOKS:
         data = redis_client.dump(key)[:-10]
         for _ in range(300):
-            bad = bytearray(data[: dice.randint(1, len(data))] if dice.random() < 0.3 else data)
-            for _ in range(dice.randint(1, 3)):
-                at = dice.randrange(min(len(bad), 64) if dice.random() < 0.5 else len(bad))
-                bad[at] = dice.choice([0, 0xFF, 0x80, 0x81, 0xC3, dice.randrange(256)])
+            bad = bytearray(data[: rng.randint(1, len(data))] if rng.random() < 0.3 else data)
+            for _ in range(rng.randint(1, 3)):
+                at = rng.randrange(min(len(bad), 64) if rng.random() < 0.5 else len(bad))
+                bad[at] = rng.choice([0, 0xFF, 0x80, 0x81, 0xC3, rng.randrange(256)])
             reply = ours.ask("restore", "k", "0", sealed(bytes(bad)), "replace")
             if isinstance(reply, Exception):
                 assert isinstance(reply, CommandError), bad

@@ -34,11 +34,11 @@ def test_notifications_match_those_of_redis(redis_client: Any, family: Any) -> N
     with redis_client.pubsub(ignore_subscribe_messages=True) as pubsub:
         listen(pubsub)
         for turn in range(300):
-            deal = family or dealer.dice.choice([*FAMILIES, *MORE, popping])
-            if dealer.dice.random() < 0.06:
+            deal = family or dealer.rng.choice([*FAMILIES, *MORE, popping])
+            if dealer.rng.random() < 0.06:
                 deal = FAMILIES[1]
             command = deal(dealer)
-            if dealer.dice.random() < 0.1:
+            if dealer.rng.random() < 0.1:
                 command = ["eval", CALL, "0", *command]
             if command[0] == "zadd" and len(set(command)) < len(command) and len(command) > 4:
                 continue  # for a repeated member, Redis may report a score that did not last

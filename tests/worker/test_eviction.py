@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._memory import Dice, Uses, Using, free_bytes, sample
+from pyraft_fast._memory import Rng, UsageHandler, Uses, free_bytes, sample
 from pyraft_fast.errors import CommandError
 from pyraft_fast.settings import POLICIES
 from pyraft_fast.worker.commands.eviction import Policy, do_evict
@@ -30,11 +30,11 @@ def store_of(count: int) -> Store:
 
 def used(uses: Uses, hot: range, rounds: int, seed: int) -> None:
     """Simulate accesses over time, nine in ten of them to hot keys."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     for _ in range(rounds):
         uses.now += 1
         for _ in range(200):
-            at = dice.choice(hot) if dice.random() < 0.9 else dice.randrange(KEYS)
+            at = rng.choice(hot) if rng.random() < 0.9 else rng.randrange(KEYS)
             uses.used(f"k{at}")
 
 
@@ -42,12 +42,12 @@ def used(uses: Uses, hot: range, rounds: int, seed: int) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_hot_keys_stay(name: str, seed: int) -> None:
     hot = range(KEYS // 10)
-    store, policy, dice = store_of(KEYS), Policy.of(name), Dice(seed)
+    store, policy, rng = store_of(KEYS), Policy.of(name), Rng(seed)
     uses = Uses(policy.how == "lfu", 1, seed)
     uses.fit(KEYS)
     used(uses, hot, 50, seed)
     while len(store.data) > KEYS // 2:  # evict half of the keys; a tenth of all are hot
-        for key in policy.choose(store, 20, 5, uses, dice):
+        for key in policy.choose(store, 20, 5, uses, rng):
             del store.data[key]
     left = sum(f"k{at}" in store.data for at in hot)
     assert left > 0.85 * len(hot), left
@@ -77,7 +77,7 @@ def test_keys_that_expire_soon_are_evicted_first() -> None:
     store = store_of(100)
     for at in range(50):
         store.set_deadline(f"k{at}", 1_000_000 + at)
-    chosen = Policy.of("volatile-ttl").choose(store, 5, 64, None, Dice(3))
+    chosen = Policy.of("volatile-ttl").choose(store, 5, 64, None, Rng(3))
     assert set(chosen) == {f"k{at}" for at in range(len(chosen))}
 
 
@@ -85,9 +85,9 @@ def test_keys_that_expire_soon_are_evicted_first() -> None:
 def test_keys_without_a_deadline_stay(name: str) -> None:
     store = store_of(100)
     policy = Policy.of(name)
-    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Dice(1)) == []
+    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Rng(1)) == []
     store.set_deadline("k7", 5)
-    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Dice(1)) == ["k7"]
+    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Rng(1)) == ["k7"]
 
 
 def test_samples_are_of_all_keys_also_between_gaps() -> None:
@@ -95,10 +95,10 @@ def test_samples_are_of_all_keys_also_between_gaps() -> None:
     for at in range(10_000):
         if at % 1000:
             del data[str(at)]
-    found = Counter(sample(data, 5000, Dice(9)))
+    found = Counter(sample(data, 5000, Rng(9)))
     assert found.keys() == data.keys()
     assert max(found.values()) < 2 * min(found.values())
-    assert sample({}, 5, Dice(1)) == sample({7: 7}, 5, Dice(1)) == []
+    assert sample({}, 5, Rng(1)) == sample({7: 7}, 5, Rng(1)) == []
 
 
 def test_evict_removes_what_it_names(node: FakeNode) -> None:
@@ -120,10 +120,10 @@ def test_uses_never_change_what_a_command_answers() -> None:
     def answer(node: Any, words: Any) -> Any:
         return len(words)
 
-    assert Using(answer, uses, None)(None, ["get", "a"]) == 2
+    assert UsageHandler(answer, uses, None)(None, ["get", "a"]) == 2
     assert uses.worth("a") == 9
-    assert Using(answer, uses, None)(None, ["get", []]) == 2
-    assert Using(answer, uses, lambda words: words[9])(None, ["get"]) == 1
+    assert UsageHandler(answer, uses, None)(None, ["get", []]) == 2
+    assert UsageHandler(answer, uses, lambda words: words[9])(None, ["get"]) == 1
 
 
 def test_memory_is_free_when_keys_have_gone_though_the_process_holds_it() -> None:

@@ -11,24 +11,24 @@ import pytest
 
 from pyraft_fast.moving.deadlines import clock_warning
 from pyraft_fast.moving.rounds import Copier
-from pyraft_fast.moving.source import Source, read_url
+from pyraft_fast.moving.source import ImportSource, read_url
 from tests.rdb.local import LocalTarget
 
 
 @pytest.fixture(params=["+pexpiretime", "-pexpiretime"], ids=["redis 7", "redis 6"])
-def source(redis_client: Any, request: pytest.FixtureRequest) -> Iterator[Source]:
+def source(redis_client: Any, request: pytest.FixtureRequest) -> Iterator[ImportSource]:
     redis_client.flushall()
     rules = ["on", ">a,b", "~*", "+@all", "-function", request.param]
     redis_client.execute_command("acl", "setuser", "mover", *rules)
     port = redis_client.connection_pool.connection_kwargs["port"]
-    with Source(read_url(f"redis://mover:a,b@127.0.0.1:{port}")) as source:
+    with ImportSource(read_url(f"redis://mover:a,b@127.0.0.1:{port}")) as source:
         yield source
     redis_client.acl_deluser("mover")
     redis_client.flushall()
 
 
 @pytest.mark.parametrize("size", [1, 10_000])
-def test_every_change_of_a_deadline_arrives(source: Source, size: int) -> None:
+def test_every_change_of_a_deadline_arrives(source: ImportSource, size: int) -> None:
     target = LocalTarget()
     copier = Copier(source, target, lambda done, total: None)
     source.ask("set", "k", Random(1).randbytes(size), "ex", 1000)
@@ -48,7 +48,7 @@ def test_every_change_of_a_deadline_arrives(source: Source, size: int) -> None:
     assert target.run("pttl", "k") == -1
 
 
-def test_clocks_that_disagree_are_reported(source: Source) -> None:
+def test_clocks_that_disagree_are_reported(source: ImportSource) -> None:
     ahead: Any = SimpleNamespace(command=lambda name: [int(source.ask(name)[0]) + 7200, 0])
     same: Any = SimpleNamespace(command=source.ask)
     assert "too early" in clock_warning(source, ahead)

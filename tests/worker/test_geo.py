@@ -15,8 +15,8 @@ from tests.worker.fake_node import FakeNode
 
 @pytest.mark.parametrize(("name", "most"), [("sin", 9.0), ("cos", 9.0), ("asin", 1.0)])
 def test_sines_are_right(name: str, most: float) -> None:
-    dice = random.Random(4)
-    angles = [dice.uniform(-most, most) * 10 ** dice.randint(-5, 0) for _ in range(5000)]
+    rng = random.Random(4)
+    angles = [rng.uniform(-most, most) * 10 ** rng.randint(-5, 0) for _ in range(5000)]
     for angle in [*angles, 0.0, 0.5, -0.5, 1.0, -1.0]:
         right = getattr(math, name)(angle)
         assert getattr(trigonometry, name)(angle) == pytest.approx(right, rel=1e-15, abs=1e-15)
@@ -56,7 +56,7 @@ def test_odd_scores_and_sizes_are_places_and_areas_like_others(node: FakeNode) -
 def test_more_places_than_can_be_looked_at_are_refused(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(geo, "LOOKED_AT_MAX", 3)
+    monkeypatch.setattr(geo, "SCANNED_MAX", 3)
     node.run("geoadd", "k", *[word for name in "abcd" for word in ("15", "37", name)])
     circle = ["FROMLONLAT", "15", "37", "BYRADIUS", "1", "km"]
     with pytest.raises(CommandError, match="search a smaller area"):

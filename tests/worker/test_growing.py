@@ -28,15 +28,15 @@ def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: in
     removed, number, grown = rng.choice([0.0, 0.1, 0.4]), 0, 0
     for turn in range(600):
         for _ in range(rng.choice([1, 20, 400])):
-            dice = rng.random()
-            if keys and dice < removed:
+            source = rng.random()
+            if keys and source < removed:
                 at = rng.randrange(len(keys))
                 keys[at], keys[-1] = keys[-1], keys[at]
                 key = keys.pop()
                 assert data.pop(key) is model.pop(key)
-            elif keys and dice < removed + 0.2:
+            elif keys and source < removed + 0.2:
                 key = rng.choice(keys)
-                data[key] = model[key] = str(dice)
+                data[key] = model[key] = str(source)
             else:
                 number += 1
                 keys.append(KINDS[kind](number))

@@ -15,7 +15,7 @@ from pyraft_fast.moving.pieces import lifetimes_of, pieces_of
 from pyraft_fast.moving.scratch import Scratch
 from pyraft_fast.rdb.files import Key, read_file, write_file
 from pyraft_fast.rdb.payload import restore_value
-from pyraft_fast.rdb.reader import Reader
+from pyraft_fast.rdb.reader import RdbReader
 from pyraft_fast.worker.commands.dumping import rdb_entries
 from pyraft_fast.worker.data.agreement import LEVEL, Agreement
 from pyraft_fast.worker.data.keeping import writing
@@ -123,21 +123,21 @@ def test_writes_do_not_see_fields_that_await_their_removal() -> None:
 
 
 def test_an_entry_removes_the_same_few_fields_after_a_restart() -> None:
-    dice, node = random.Random(1), upgraded(FakeNode())
+    rng, node = random.Random(1), upgraded(FakeNode())
     twin, removals = restarted(node), 0
     for turn in range(1500):
-        key, other, field = dice.choice("abcd"), dice.choice("abcd"), dice.randrange(12)
-        life = dice.choice((10, 20, 30))
-        line = dice.choice(
+        key, other, field = rng.choice("abcd"), rng.choice("abcd"), rng.randrange(12)
+        life = rng.choice((10, 20, 30))
+        line = rng.choice(
             [f"hsetex {key} px {life} fields 3 {field} v {field + 1} v {field + 2} v"] * 4
             + [f"hpexpireat {key} {node.clock_ms + life} fields 1 {field}", f"hset {key} {field} v"]
             + [f"hpersist {key} fields 1 {field}", f"copy {key} {other} replace"]
             + [f"rename {key} {other}", f"hdel {key} {field}"]
         )
-        node.clock_ms = twin.clock_ms = node.clock_ms + 10 * (dice.random() < 0.1)
+        node.clock_ms = twin.clock_ms = node.clock_ms + 10 * (rng.random() < 0.1)
         assert run_behind(node, line, 3) == run_behind(twin, line, 3)
         assert list(node.store.dump_items()) == list(twin.store.dump_items())
-        removals += node.store.notes.is_behind
+        removals += node.store.tracker.is_behind
         twin = restarted(node) if turn % 7 == 0 else twin
     assert removals > 20, "some entries must have left expired fields behind"
 
@@ -173,7 +173,7 @@ def test_dump_export_and_import_keep_deadlines(node: FakeNode) -> None:
     assert node.run("restore", "restored", "0", text(payload)) == "OK"
     file = b"".join(write_file(rdb_entries(node.store.dump_items(), 0)))
     scratch = Scratch()
-    for entry in read_file(Reader(file)):
+    for entry in read_file(RdbReader(file)):
         scratch.load(entry)
     scratch.run(["hsetex", "h", "fxx", "keepttl", "fields", "1", "brief", "9"])
     value = next(one.value for one in scratch.entries() if isinstance(one, Key))

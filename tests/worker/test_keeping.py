@@ -21,7 +21,7 @@ from pyraft_fast.worker.data.agreement import Agreement
 from pyraft_fast.worker.data.codes import freeze, thaw
 from pyraft_fast.worker.data.keeping import writing
 from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.types import Members, RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast.worker.types import RedisList, RedisSet, SetReply, SortedSet, TreeNode
 
 DAY = datetime.date(2026, 1, 2)
 
@@ -96,7 +96,7 @@ REFUSED = {
     "deque": (deque(), "a value of type deque"),
     "defaultdict": (defaultdict(list), "a value of type defaultdict"),
     "ordered": ({"a": OrderedDict()}, "a value of type OrderedDict"),
-    "reply": (Members(["a"]), "a value of type Members"),
+    "reply": (SetReply(["a"]), "a value of type Members"),
     "set of objects": (RedisSet([DAY]), "a date as a key"),
     "odd score": (SortedSet([("a", Decimal(1))]), "a value of type Decimal"),
 }
@@ -173,7 +173,7 @@ VALUES = st.recursive(
         | st.dictionaries(NAMES, inner)
         | st.dictionaries(st.text("abc", max_size=4), inner).map(TreeNode)
         | st.lists(NAMES).map(RedisSet)
-        | st.lists(LEAVES, max_size=2).map(Members)
+        | st.lists(LEAVES, max_size=2).map(SetReply)
         | st.dictionaries(st.text("abc", max_size=4), st.floats(allow_nan=False)).map(
             lambda scores: SortedSet(scores.items())
         )
@@ -432,32 +432,30 @@ def test_values_of_a_handler_are_not_copied_without_need() -> None:
 
 
 STEPS: tuple[Callable[[dict[str, Any], Any, Random], Any], ...] = (
-    lambda data, word, dice: data.__setitem__(dice.choice("abc"), data.get(dice.choice("abc"), [])),
-    lambda data, word, dice: data.__setitem__(
-        dice.choice("abc"), {"x": data.get("a"), "y": [word]}
-    ),
-    lambda data, word, dice: data.setdefault("c", {}),
-    lambda data, word, dice: store_default(type("", (), {"data": data}), ["", word]),
-    lambda data, word, dice: data.__setitem__("d", data.pop("c", [])),
-    lambda data, word, dice: grown(data.get(dice.choice("abcd")), word, dice),
-    lambda data, word, dice: grown(data.get(dice.choice("abcd")), data.get("a"), dice),
-    lambda data, word, dice: grown(data.get(dice.choice("abcd")), {word: DAY}, dice),
-    lambda data, word, dice: data.__setitem__("b", DAY),
-    lambda data, word, dice: data.pop("a", None),
-    lambda data, word, dice: [grown(data.get("c"), SHARED_ROW, dice), {}["odd"]],
+    lambda data, word, rng: data.__setitem__(rng.choice("abc"), data.get(rng.choice("abc"), [])),
+    lambda data, word, rng: data.__setitem__(rng.choice("abc"), {"x": data.get("a"), "y": [word]}),
+    lambda data, word, rng: data.setdefault("c", {}),
+    lambda data, word, rng: store_default(type("", (), {"data": data}), ["", word]),
+    lambda data, word, rng: data.__setitem__("d", data.pop("c", [])),
+    lambda data, word, rng: grown(data.get(rng.choice("abcd")), word, rng),
+    lambda data, word, rng: grown(data.get(rng.choice("abcd")), data.get("a"), rng),
+    lambda data, word, rng: grown(data.get(rng.choice("abcd")), {word: DAY}, rng),
+    lambda data, word, rng: data.__setitem__("b", DAY),
+    lambda data, word, rng: data.pop("a", None),
+    lambda data, word, rng: [grown(data.get("c"), SHARED_ROW, rng), {}["odd"]],
 )
 
 
-def grown(value: Any, more: Any, dice: Random) -> None:
+def grown(value: Any, more: Any, rng: Random) -> None:
     """Insert `more` into a container, or into one nested in it."""
     inner = value
-    while dice.random() < 0.6 and isinstance(inner, (dict, list)) and inner:
+    while rng.random() < 0.6 and isinstance(inner, (dict, list)) and inner:
         value = inner
-        inner = dice.choice(list(inner.values()) if isinstance(inner, dict) else inner)
+        inner = rng.choice(list(inner.values()) if isinstance(inner, dict) else inner)
     if isinstance(value, dict):
-        value[dice.choice("xyz")] = more
+        value[rng.choice("xyz")] = more
     elif isinstance(value, list):
-        value.insert(dice.randrange(len(value) + 1), more)
+        value.insert(rng.randrange(len(value) + 1), more)
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -476,9 +474,9 @@ def test_a_node_that_restarts_all_the_time_has_the_data_of_one_that_never_does(s
 
 def answer(node: Node, step: Callable[..., Any], word: str, number: int) -> str:
     """Run this step as a command, and return its error message, or "" if it succeeds."""
-    dice = Random(number)
+    rng = Random(number)
     try:
-        run(node, lambda node, words: (step(node.data, words[1], dice), None)[1], word)
+        run(node, lambda node, words: (step(node.data, words[1], rng), None)[1], word)
     except (TypeError, KeyError) as error:
         return str(error)
     return ""

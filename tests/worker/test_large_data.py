@@ -35,28 +35,28 @@ def node_at(level: int) -> FakeNode:
 
 def digested(node: FakeNode, command: list[str]) -> tuple[Any, int]:
     store = node.store
-    store.notes.begin()
-    return ours(node, command), store.notes.end(command[0], store.data, store.deadlines)
+    store.tracker.begin()
+    return ours(node, command), store.tracker.end(command[0], store.data, store.deadlines)
 
 
-def string_command(dice: Random, size: int) -> list[str]:
-    at = dice.choice((dice.randrange(size), size + dice.randrange(-40, 40)))
-    bit = str(8 * at + dice.randrange(8))
-    word = text(dice.choice((b"", b"\xc3", b"\xa9", dice.randbytes(9))))
+def string_command(rng: Random, size: int) -> list[str]:
+    at = rng.choice((rng.randrange(size), size + rng.randrange(-40, 40)))
+    bit = str(8 * at + rng.randrange(8))
+    word = text(rng.choice((b"", b"\xc3", b"\xa9", rng.randbytes(9))))
     commands = [
         ["append", "k", word],
         ["setrange", "k", str(at), word],
-        ["setbit", "k", bit, dice.choice("01")],
+        ["setbit", "k", bit, rng.choice("01")],
         ["bitfield", "k", "overflow", "fail", "incrby", "u13", bit, "5000", "get", "i9", bit],
         ["strlen", "k"],
         ["getbit", "k", bit],
-        ["getrange", "k", str(at), str(dice.choice((at + 20, -1, 2**63 - 1)))],
+        ["getrange", "k", str(at), str(rng.choice((at + 20, -1, 2**63 - 1)))],
         ["bitcount", "k", bit, "-3", "bit"],
-        ["bitpos", "k", dice.choice("01"), str(at)],
+        ["bitpos", "k", rng.choice("01"), str(at)],
         ["copy", "k", "copy", "replace"],
         ["mget", "k", "copy"],
     ]
-    return dice.choice(commands)
+    return rng.choice(commands)
 
 
 @pytest.mark.parametrize("level", [2, 3])
@@ -65,11 +65,11 @@ def string_command(dice: Random, size: int) -> list[str]:
 def test_strings_changed_in_place_match_redis_and_unpacked_ones(
     redis_client: Any, kind: str, size: int, level: int
 ) -> None:
-    node, unpacked, dice = node_at(level), node_at(level), Random(size + level)
+    node, unpacked, rng = node_at(level), node_at(level), Random(size + level)
     unpacked.data.pack(-1)
     redis_client.flushall()
     commands = [["set", "k", STRINGS[kind](size)]]
-    for command in commands + [string_command(dice, size) for _ in range(60)]:
+    for command in commands + [string_command(rng, size) for _ in range(60)]:
         answer, digest = digested(node, command)
         assert answer == of_redis(redis_client, command), command
         assert (answer, digest) == digested(unpacked, command), command
@@ -135,15 +135,15 @@ def test_default_pages_grow_with_the_keyspace(options: str, size: int) -> None:
 
 
 def test_dbsize_leaves_out_few_or_many_expired_keys() -> None:
-    node, dice = FakeNode(), Random(1)
+    node, rng = FakeNode(), Random(1)
     node.store.agree(Agreement(level=3, shift_ms=3))
     for at in range(300):  # these are in the same order as their deadlines
         node.run("set", f"first {at}", "v", "px", str(1 + 3 * at))
     for at in range(6000):  # some deadlines are replaced, and some have no key
-        key = dice.choice((str, int))(dice.randrange(2000))
+        key = rng.choice((str, int))(rng.randrange(2000))
         if at % 9:
             node.data[key] = "v"
-        node.store.set_deadline(key, dice.choice((1, -1)) * (START_MS + dice.randrange(1000)))
+        node.store.set_deadline(key, rng.choice((1, -1)) * (START_MS + rng.randrange(1000)))
     for elapsed_ms in (-9, 0, 1, 5, 20, 500, 1000):
         node.clock_ms = START_MS + elapsed_ms
         assert node.run("dbsize") == sum(map(node.check_ttl, node.data))

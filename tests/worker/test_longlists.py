@@ -26,13 +26,13 @@ def filled(count: int) -> LongList:
     return LongList([f"value:{at}" for at in range(count)])
 
 
-def change(dice: Random, ours: Any, plain: list[Any]) -> Any:
+def change(rng: Random, ours: Any, plain: list[Any]) -> Any:
     """Make the same random change to both lists, and return its result."""
-    value = dice.choice(ODD) if dice.random() < 0.1 else str(dice.randrange(50))
+    value = rng.choice(ODD) if rng.random() < 0.1 else str(rng.randrange(50))
     size = len(plain)
-    at = dice.choice([0, size // 2, size - 1, dice.randint(-size - 2, size + 2)])
-    many = [str(dice.randrange(50)) for _ in range(dice.choice([1, 3, BLOCK, 3 * LONG_END_MAX]))]
-    what = dice.randrange(14)
+    at = rng.choice([0, size // 2, size - 1, rng.randint(-size - 2, size + 2)])
+    many = [str(rng.randrange(50)) for _ in range(rng.choice([1, 3, BLOCK, 3 * LONG_END_MAX]))]
+    what = rng.randrange(14)
     if what == 0:
         ours.append(value)
         plain.append(value)
@@ -51,11 +51,11 @@ def change(dice: Random, ours: Any, plain: list[Any]) -> Any:
     elif what == 5:
         return [answer(one.pop, at) for one in (ours, plain)]
     elif what == 6:
-        for _ in range(dice.randrange(2 * LONG_END_MAX)):
+        for _ in range(rng.randrange(2 * LONG_END_MAX)):
             if plain:
                 assert ours.popleft() == plain.pop(0)
     elif what == 7:
-        for _ in range(dice.randrange(2 * LONG_END_MAX)):
+        for _ in range(rng.randrange(2 * LONG_END_MAX)):
             if plain:
                 assert ours.pop() == plain.pop()
     elif what == 8:
@@ -65,12 +65,12 @@ def change(dice: Random, ours: Any, plain: list[Any]) -> Any:
     elif what == 10:
         return [answer(one.remove, value) for one in (ours, plain)]
     elif what == 11:
-        start = dice.randint(0, size)
-        stop = dice.randint(start, size)
+        start = rng.randint(0, size)
+        stop = rng.randint(start, size)
         ours.keep(start, stop)
         plain[:] = plain[start:stop]
     elif what == 12:
-        part = slice(at, at + dice.randrange(5))
+        part = slice(at, at + rng.randrange(5))
         ours[part] = many[:2]
         plain[part] = many[:2]
     else:
@@ -87,17 +87,17 @@ def answer(function: Any, *words: Any) -> Any:
 
 @pytest.mark.parametrize("seed", sample(6, range(60)))
 def test_a_long_list_behaves_like_a_list(seed: int) -> None:
-    dice = Random(seed)
-    plain: list[Any] = [str(at) for at in range(dice.choice([0, 300, 5000]))]
+    rng = Random(seed)
+    plain: list[Any] = [str(at) for at in range(rng.choice([0, 300, 5000]))]
     ours = LongList(plain)
     for turn in range(150):
-        mine, theirs = change(dice, ours, plain)
+        mine, theirs = change(rng, ours, plain)
         assert mine == theirs, turn
         assert len(ours) == len(plain), turn
-        start = dice.randint(0, len(plain))
-        stop = dice.randint(0, len(plain))
+        start = rng.randint(0, len(plain))
+        stop = rng.randint(0, len(plain))
         assert ours.between(start, stop) == plain[start:stop]
-        wanted = dice.choice([*ODD, "7"])
+        wanted = rng.choice([*ODD, "7"])
         assert ours.count(wanted) == plain.count(wanted)
         assert (wanted in ours) == (wanted in plain)
         if turn % 10 == 0:
@@ -109,7 +109,7 @@ def test_a_long_list_behaves_like_a_list(seed: int) -> None:
             twin[0] = "other"
             assert list(ours) == plain
         if plain:
-            at = dice.randrange(len(plain))
+            at = rng.randrange(len(plain))
             assert ours[at] == plain[at] == ours[at - len(plain)]
 
 
@@ -152,19 +152,19 @@ def test_snapshots_and_copies_are_those_of_any_list() -> None:
 @pytest.mark.parametrize("seed", sample(2, range(12)))
 def test_commands_answer_as_for_a_list_of_a_program(seed: int) -> None:
     """A plain list that a handler has stored stays plain unless something is pushed or popped."""
-    dice = Random(seed)
+    rng = Random(seed)
     nodes = [FakeNode(), FakeNode()]
-    items = [f"v{dice.randrange(500)}" for _ in range(3000)]
+    items = [f"v{rng.randrange(500)}" for _ in range(3000)]
     for node in nodes:
         node.store.agree(Agreement(level=2))
         node.store.data["k"] = LongList(items) if node is nodes[0] else RedisList(items)
     for _ in range(120):
-        at, other = (str(dice.randint(-4000, 4000)) for _ in range(2))
-        value = f"v{dice.randrange(500)}"
-        command = dice.choice(
+        at, other = (str(rng.randint(-4000, 4000)) for _ in range(2))
+        value = f"v{rng.randrange(500)}"
+        command = rng.choice(
             [
                 ["lrange", "k", at, other], ["lindex", "k", at], ["llen", "k"],
-                ["lset", "k", at, value], ["lrem", "k", dice.choice("012"), value],
+                ["lset", "k", at, value], ["lrem", "k", rng.choice("012"), value],
                 ["lrem", "k", "-2", value], ["linsert", "k", "before", value, "new"],
                 ["linsert", "k", "AFTER", value, "new"], ["lpos", "k", value, "COUNT", "0"],
                 ["lpos", "k", value, "RANK", "-2", "MAXLEN", "900"], ["lpop", "k", "200"],
@@ -178,9 +178,9 @@ def test_commands_answer_as_for_a_list_of_a_program(seed: int) -> None:
         )  # fmt: skip
         seen = []
         for node in nodes:
-            node.store.notes.begin()
+            node.store.tracker.begin()
             reply = shown(node.ask(*command))
-            digest = node.store.notes.end(command[0], node.data, node.store.deadlines)
+            digest = node.store.tracker.end(command[0], node.data, node.store.deadlines)
             seen.append((reply, digest))
         assert seen[0] == seen[1], command
     assert list(nodes[0].store.dump_items()) == list(nodes[1].store.dump_items())

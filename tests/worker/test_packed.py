@@ -264,10 +264,10 @@ def test_packed_values_tell_their_code_and_nothing_else() -> None:
 def run_noted(node: FakeNode, command: Command) -> tuple[Any, int, Any]:
     """Run a command, and return its reply, the digest of its changes and the touched keys."""
     store = node.store
-    store.notes.begin()
+    store.tracker.begin()
     reply = shown(node.ask(*command))
-    touched = store.notes.touched(store.data)
-    return reply, store.notes.end(command[0], store.data, store.deadlines), touched
+    touched = store.tracker.touched(store.data)
+    return reply, store.tracker.end(command[0], store.data, store.deadlines), touched
 
 
 @pytest.mark.parametrize("seed", sample(2, range(10)))
@@ -275,16 +275,16 @@ def run_noted(node: FakeNode, command: Command) -> tuple[Any, int, Any]:
     "family", [*FAMILIES, *MORE, None], ids=lambda f: getattr(f, "__name__", "all")
 )
 def test_commands_do_the_same_whatever_lies_packed(family: Any, seed: int) -> None:
-    dealer, dice = Dealer(seed), Random(seed)
+    dealer, rng = Dealer(seed), Random(seed)
     nodes = [FakeNode(), FakeNode()]
     for node, warm_max in zip(nodes, (ALL, NONE), strict=True):
         node.store.agree(Agreement(level=2))
         node.store.data.pack(warm_max)
     cold, plain = nodes
     for turn in range(300):
-        command = (family or dice.choice([*FAMILIES, *MORE]))(dealer)
-        keys = [dice.choice(KEYS)]
-        if dice.random() < 0.2:
+        command = (family or rng.choice([*FAMILIES, *MORE]))(dealer)
+        keys = [rng.choice(KEYS)]
+        if rng.random() < 0.2:
             for node in nodes:
                 node.store.watches.add(Watch(1, 1, turn), keys, True)
         assert run_noted(cold, command) == run_noted(plain, command), command
@@ -302,39 +302,39 @@ class Program:
     def __init__(self, warm_max: int, seed: int) -> None:
         self.store = store_with(warm_max)
         self.data = self.store.data
-        self.dice = Random(seed)
+        self.rng = Random(seed)
         self.held: list[Any] = []  # kept across commands
 
     def value(self, depth: int = 0) -> Any:
         """A random value to store. Occasionally it is one that cannot be stored."""
-        dice = self.dice
-        kind = dice.randrange(10 if depth < 3 else 4)
+        rng = self.rng
+        kind = rng.randrange(10 if depth < 3 else 4)
         if kind < 4:
-            return dice.choice(["a", EMOJI * 9, 5, None, 1.5, b"x", "", "\u00fc"])
+            return rng.choice(["a", EMOJI * 9, 5, None, 1.5, b"x", "", "\u00fc"])
         if kind < 6:
-            return {dice.choice("abc"): self.value(depth + 1) for _ in range(dice.randrange(4))}
+            return {rng.choice("abc"): self.value(depth + 1) for _ in range(rng.randrange(4))}
         if kind < 8:
-            return [self.value(depth + 1) for _ in range(dice.randrange(4))]
+            return [self.value(depth + 1) for _ in range(rng.randrange(4))]
         if kind == 8:
-            return dice.choice([RedisSet, RedisList])(dice.sample("abcdef", dice.randrange(5)))
-        return dice.choice([object(), (1, [2]), SortedSet([("a", 1.0), ("b", 0.5)])])
+            return rng.choice([RedisSet, RedisList])(rng.sample("abcdef", rng.randrange(5)))
+        return rng.choice([object(), (1, [2]), SortedSet([("a", 1.0), ("b", 0.5)])])
 
     def do(self, node: Any, words: Any) -> Any:
         """One handler."""
-        data, dice = self.data, self.dice
-        for _ in range(dice.randrange(1, 4)):
-            key, other = dice.choice("klmno"), dice.choice("klmno")
-            what = dice.randrange(10)
+        data, rng = self.data, self.rng
+        for _ in range(rng.randrange(1, 4)):
+            key, other = rng.choice("klmno"), rng.choice("klmno")
+            what = rng.randrange(10)
             if what < 3:
                 data[key] = self.value()
             elif what < 5:
                 found = data.get(key)
                 if isinstance(found, dict):
-                    found[dice.choice("abc")] = self.value(1)
+                    found[rng.choice("abc")] = self.value(1)
                 elif isinstance(found, (list, RedisList)):
                     found.append(self.value(1))
                 elif isinstance(found, RedisSet):
-                    found.add(dice.choice("abcdef"))
+                    found.add(rng.choice("abcdef"))
             elif what == 5:
                 data.pop(key, None)
             elif what == 6 and key in data:
@@ -359,11 +359,11 @@ def test_programs_see_the_same_whatever_lies_packed(seed: int) -> None:
         seen = []
         for program in programs:
             store = program.store
-            store.notes.begin()
+            store.tracker.begin()
             try:
                 answer = writing(program.do, store)(program, ["do", *"klmno"])
             except Exception as error:
                 answer = f"{type(error).__name__}: {error}"
-            digest = store.notes.end("do", store.data, store.deadlines)
+            digest = store.tracker.end("do", store.data, store.deadlines)
             seen.append((str(answer).split(" at 0x")[0], digest, snapshot_of(store)))
         assert seen[0] == seen[1] == seen[2], f"turn {turn}"

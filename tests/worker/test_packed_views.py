@@ -71,18 +71,18 @@ class WideDealer(Dealer):
         return self.pick("a", "b")
 
     def member(self) -> str:
-        dice = self.dice
-        if dice.random() < 0.15:
-            return self.pick("x", "\u00e9", text(b"\xff")) * dice.choice([16, 31, 32, 255, 256])
-        return super().member() if dice.random() < 0.5 else f"m{dice.randrange(30)}"
+        rng = self.rng
+        if rng.random() < 0.15:
+            return self.pick("x", "\u00e9", text(b"\xff")) * rng.choice([16, 31, 32, 255, 256])
+        return super().member() if rng.random() < 0.5 else f"m{rng.randrange(30)}"
 
     def score(self) -> str:
-        return "-0" if self.dice.random() < 0.1 else super().score()
+        return "-0" if self.rng.random() < 0.1 else super().score()
 
     def rare(self) -> Command:
         """A command whose result Redis leaves open, though all nodes must agree on it."""
         key = self.key()
-        return self.dice.choice([
+        return self.rng.choice([
             ["spop", key], ["spop", key, "2"], ["srandmember", key], ["srandmember", key, "-3"],
             ["zrangebylex", key, "[m1", "(x"], ["zremrangebylex", key, "(1", "[m2"],
             ["pexpire", key, "20"], ["hpexpire", key, "9", "FIELDS", "1", "x"],
@@ -91,7 +91,7 @@ class WideDealer(Dealer):
 
 def observed(node: FakeNode, command: Command, is_digested: bool) -> list[Any]:
     """Run a command, and return all that others can see of it."""
-    store, notes = node.store, node.store.notes
+    store, notes = node.store, node.store.tracker
     notes.see(True)
     if is_digested:
         notes.begin()
@@ -109,24 +109,24 @@ def observed(node: FakeNode, command: Command, is_digested: bool) -> list[Any]:
 @pytest.mark.parametrize("seed", sample(2, range(12)))
 @pytest.mark.parametrize("family", [hashes, sets, zsets, lists], ids=lambda f: f.__name__)
 def test_views_do_what_unpacked_collections_do(family: Any, seed: int) -> None:
-    dealer, dice = WideDealer(seed), Random(seed)
+    dealer, rng = WideDealer(seed), Random(seed)
     nodes = viewing, _ = [node_with(warm_max, LEVEL - seed % LEVEL) for warm_max in (0, -1)]
     for node in nodes:
-        node.store.notes.ask({"a": None})
+        node.store.tracker.ask({"a": None})
     changed_views = 0
     for turn in range(600):
-        command = dice.choices([family, generic, WideDealer.rare], [30, 1, 2])[0](dealer)
+        command = rng.choices([family, generic, WideDealer.rare], [30, 1, 2])[0](dealer)
         if turn % 200 == 199:
             command = ["del", "a", "b"]
-        elif turn % 200 > 150 and command[1:2] == ["a"] and command[2:] and dice.random() < 0.3:
+        elif turn % 200 > 150 and command[1:2] == ["a"] and command[2:] and rng.random() < 0.3:
             # Only a program can pass these. The log would join the escaped bytes into a character.
             is_logged = viewing.worker.table.resolve(command[0]).logged
-            command[-1] = dice.choice([7, b"x", 1.5 if is_logged else "\udcc3\udca9"])
-        if dice.random() < 0.02:
+            command[-1] = rng.choice([7, b"x", 1.5 if is_logged else "\udcc3\udca9"])
+        if rng.random() < 0.02:
             keys = [dealer.key()]
             for node in nodes:
                 node.store.watches.add(Watch(1, 1, turn), keys, True)
-        is_digested = dice.random() < 0.1
+        is_digested = rng.random() < 0.1
         while viewing.data.cool_some(100):
             pass
         before = packed_at(viewing, "a")

@@ -52,16 +52,16 @@ a b ab . %a %A %d %s %w %% [ab] [^ab] [a-c] [%d-] []a] [^]a] ( ) () (a) (.) (a*)
 LETTERS = "aabbc(1) -]\0\xff%"
 
 
-def dealt(dice: random.Random) -> list[str]:
-    text = "".join(dice.choices(LETTERS, k=dice.randrange(12)))
-    pattern = "".join(dice.choices(PARTS.split(), k=dice.choice((1, 2, 3, 4, 6))))
-    return [text, pattern, str(dice.choice((1, 1, 2, 3, 5, 20, 0, -1, -3, -20)))]
+def dealt(rng: random.Random) -> list[str]:
+    text = "".join(rng.choices(LETTERS, k=rng.randrange(12)))
+    pattern = "".join(rng.choices(PARTS.split(), k=rng.choice((1, 2, 3, 4, 6))))
+    return [text, pattern, str(rng.choice((1, 1, 2, 3, 5, 20, 0, -1, -3, -20)))]
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_patterns_find_what_they_find_in_lua(node: FakeNode, seed: int) -> None:
-    dice = random.Random(seed)
-    words = [word for _ in range(2000) for word in dealt(dice)]
+    rng = random.Random(seed)
+    words = [word for _ in range(2000) for word in dealt(rng)]
     lua = LuaRuntime(encoding="latin-1")
     theirs = lua.execute(SCRIPT.replace("ARGV", "(...)"), lua.table_from(words))
     ours = node.run("eval", SCRIPT, "0", *(one.encode("latin-1").decode("utf-8", "surrogateescape")
@@ -89,7 +89,7 @@ def test_a_search_that_would_not_end_is_ended(
 ) -> None:
     """Nothing else could stop it: it is in the log, so every restart would run it again."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 1_000_000)
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
     with pytest.raises(ReplyError, match="ended after 1000000 steps"):
         node.run("eval", f"return {{pcall(function() return string.{search} end)}}", "0")
 

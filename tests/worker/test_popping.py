@@ -20,7 +20,7 @@ def test_replies_match_those_of_redis(redis_client: Any, seed: int) -> None:
     dealer, node = Dealer(seed), FakeNode()
     redis_client.flushall()
     for turn in range(600):
-        command = dealer.dice.choice([popping, popping, lists, zsets])(dealer)
+        command = dealer.rng.choice([popping, popping, lists, zsets])(dealer)
         theirs = deep(of_redis(redis_client, command))
         mine = ours(node, command)
         if command[0] not in ("zscan", "zrandmember"):

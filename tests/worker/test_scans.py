@@ -88,11 +88,11 @@ def test_no_scan_misses_a_key_that_stays(
     seed: int, mixed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This holds across nodes, restarts and changes, however few keys are ordered at a time."""
-    dice = Random(seed)
-    monkeypatch.setattr(scans, "READ_KEYS", dice.choice([5, 40, 300, 10_000]))
+    rng = Random(seed)
+    monkeypatch.setattr(scans, "READ_KEYS", rng.choice([5, 40, 300, 10_000]))
     replicas = [Replica(1 if mixed else 2, mixed and nid == 0) for nid in range(3)]
-    size, version = dice.choice([30, 400, 2000]), 1
-    names = [f"{dice.choice(['k', 'ü', ''])}{at}" for at in range(2 * size)]
+    size, version = rng.choice([30, 400, 2000]), 1
+    names = [f"{rng.choice(['k', 'ü', ''])}{at}" for at in range(2 * size)]
     for replica in replicas:
         replica.apply(version, names[:size], [])
     walks = [Walk(replicas[0].store.data) for _ in range(3)]
@@ -100,28 +100,28 @@ def test_no_scan_misses_a_key_that_stays(
     while ended < 6:
         steps += 1
         assert steps < 50_000, "the cursors never end"
-        if dice.random() < 0.3:
+        if rng.random() < 0.3:
             version += 1
-            some = dice.choices(names, k=dice.choice([1, 2, 5]))
+            some = rng.choices(names, k=rng.choice([1, 2, 5]))
             gone, new = some[::2], some[1::2]
-            new += dice.sample(gone, k=len(gone) // 3)  # these are there before and after
+            new += rng.sample(gone, k=len(gone) // 3)  # these are there before and after
             for replica in replicas:
                 replica.apply(version, new, gone)
             for one in walks:
                 one.stayed -= set(gone) - set(new)
         for replica in replicas:  # as serving does, all the time
-            replica.store.chores.do_some()
-        if dice.random() < 0.02:
-            dice.choice(replicas).restart()
-        if mixed and dice.random() < 0.002:
+            replica.store.background_jobs.do_some()
+        if rng.random() < 0.02:
+            rng.choice(replicas).restart()
+        if mixed and rng.random() < 0.002:
             mixed = False  # the last old node has left
             replicas[0] = Replica(2)
             replicas[0].store.data.update(replicas[1].store.data)
             for replica in replicas:
                 replica.level = 2
                 replica.agree()
-        at = dice.randrange(3)
-        if step(walks[at], dice.choice(replicas), dice.choice([1, 10, 50])):
+        at = rng.randrange(3)
+        if step(walks[at], rng.choice(replicas), rng.choice([1, 10, 50])):
             walks[at] = Walk(replicas[0].store.data)
             ended += 1
         assert mixed or walks[at].cursor <= CURSOR_MAX

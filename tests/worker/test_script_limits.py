@@ -43,7 +43,7 @@ coroutine.wrap(function() table.sort(t) end)()
 @pytest.fixture(autouse=True)
 def few_steps(monkeypatch) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", STEPS)
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def test_slow_work_ends_a_loop_early_and_alike(node: FakeNode, body: str, monkey
     other = restarted(node)
     idle, slow = rounds(node, ""), rounds(node, body)
     assert slow * 10 < idle
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
     assert rounds(other, body) == slow
 
 
@@ -87,7 +87,7 @@ def test_a_script_that_starts_over_for_memory_pays_the_same(node: FakeNode, monk
     body = "redis.call('lpos', 'list', 'missing') t[#t + 1] = s:sub(#t)"
     wanted = rounds(node, body)
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
     assert rounds(node, body) == wanted > 20
 
 

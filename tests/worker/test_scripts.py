@@ -265,7 +265,7 @@ def test_the_oldest_scripts_make_room(node: FakeNode, monkeypatch) -> None:
 def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> None:
     """The script cannot catch this with pcall, and its earlier writes make no difference."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
     endless = "function() while true do end end"
     for call in (f"pcall({endless})", f"xpcall({endless}, function() return 'mine' end)"):
         script = f"redis.call('incr', 'n') while true do {call} end"
@@ -282,7 +282,7 @@ def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypa
     """
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
     large = """
         local before, drawn = redis.call('incr', KEYS[1]), math.random(1000000)
         local kept = {}
@@ -320,7 +320,7 @@ def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -
 def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
-    monkeypatch.setattr(scripts, "ENGINE", engine.Engine())
+    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
     large = f"return #'{'x' * MIB}'"
     assert node.run("eval", large, "0") == MIB
     assert node.run("script", "load", f"{large} + 1")

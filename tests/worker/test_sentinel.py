@@ -18,8 +18,8 @@ class Member(FakeNode):
     is_cut = False
 
     def request_status(self) -> Future:
-        leader = {"nid": self.facts["leader_nid"], "up": not self.is_cut}
-        status = {"leader": leader["nid"], "leader_addr": self.facts["leader_addr"]}
+        leader = {"nid": self.info["leader_nid"], "up": not self.is_cut}
+        status = {"leader": leader["nid"], "leader_addr": self.info["leader_addr"]}
         asked = Future(("status",))
         asked.set({**status, "peers": [leader]})
         return asked
@@ -37,10 +37,10 @@ def ask(node: FakeNode, line: str) -> Any:
 def member() -> Member:
     """Node 1 follows node 2; node 3 is silent."""
     node = Member()
-    node.facts.update(role="follower", leader_nid="2", leader_addr="127.0.0.1:5020")
-    node.facts["voters"] = ["1", "2", "3"]
+    node.info.update(role="follower", leader_nid="2", leader_addr="127.0.0.1:5020")
+    node.info["voters"] = ["1", "2", "3"]
     for nid, contact_ms in (("2", 12), ("3", 90_000)):
-        node.facts["members"][int(nid) - 1]["contact_ms"] = contact_ms
+        node.info["members"][int(nid) - 1]["contact_ms"] = contact_ms
     return node
 
 
@@ -62,7 +62,7 @@ def test_masters_shows_the_leader_as_clients_judge_it(member: Member) -> None:
 
 
 def test_without_a_leader_clients_are_sent_elsewhere(member: Member) -> None:
-    member.facts.update(role="candidate", leader_nid="", leader_addr="")
+    member.info.update(role="candidate", leader_nid="", leader_addr="")
     assert member.run("sentinel", "get-master-addr-by-name", "mymaster") is NIL_ARRAY
     (master,) = member.run("sentinel", "masters")
     assert {"s_down", "o_down"} <= set(master["flags"].split(","))
@@ -82,7 +82,7 @@ def test_silent_members_are_shown_as_down(member: Member) -> None:
     ports = [one["port"] for one in member.run("sentinel", "sentinels", "mymaster")]
     assert ports == ["5020", "5030"]
     assert ask(member, "sentinel ckquorum mymaster").startswith("OK 2 usable Sentinels.")
-    member.facts["members"][1]["contact_ms"] = 90_000
+    member.info["members"][1]["contact_ms"] = 90_000
     assert ask(member, "sentinel ckquorum mymaster").startswith("-NOQUORUM 1 usable Sentinels.")
     down = "sentinel is-master-down-by-addr 127.0.0.1"
     assert ask(member, f"{down} 5020 1 *") == [1, "*", 0]

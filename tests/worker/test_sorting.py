@@ -76,9 +76,9 @@ def table_length(first: str, second: str) -> int:
 
 
 def test_a_long_subsequence_is_as_long_as_can_be(node: FakeNode) -> None:
-    dice = random.Random(3)
+    rng = random.Random(3)
     for size in (10, 300, 900):
-        first, second = ("".join(dice.choices("abcd", k=k)) for k in (300, size))
+        first, second = ("".join(rng.choices("abcd", k=k)) for k in (300, size))
         node.run("mset", "a", first, "b", second)
         found = node.run("lcs", "a", "b")
         assert len(found) == table_length(first, second) == node.run("lcs", "a", "b", "LEN")

@@ -102,14 +102,14 @@ def test_renewing_one_deadline_for_ever_keeps_the_heap_small() -> None:
 @pytest.mark.parametrize("seed", range(20))
 def test_keys_expire_in_one_order_however_their_deadlines_were_moved(seed: int) -> None:
     """A node that loaded a snapshot missed the changes, yet must expire keys in the same order."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     moved, loaded = Store(), Store()
     for store in (moved, loaded):
         store.agree(Agreement(level=2, shift_ms=1000))
         store.begin(0)
     for _ in range(2000):
-        key, at = f"key:{dice.randrange(50)}", dice.randrange(1, 300)
-        kind = dice.randrange(10)
+        key, at = f"key:{rng.randrange(50)}", rng.randrange(1, 300)
+        kind = rng.randrange(10)
         if kind == 0:
             moved.clear_ttl(key)
         elif kind == 1:
@@ -274,9 +274,9 @@ def test_a_node_from_a_snapshot_goes_on_alike(seed: int, turns: int) -> None:
     node.logs_reads = True
 
     def command() -> list[Any]:
-        if dealer.dice.random() < 0.2:
+        if dealer.rng.random() < 0.2:
             key = dealer.key()
-            return dealer.dice.choice(
+            return dealer.rng.choice(
                 [
                     ["spop", key],
                     ["spop", key, "2"],
@@ -284,11 +284,11 @@ def test_a_node_from_a_snapshot_goes_on_alike(seed: int, turns: int) -> None:
                     ["hrandfield", key, "2"],
                     ["zrandmember", key],
                     ["randomkey"],
-                    ["expire", key, str(dealer.dice.randrange(1, 30))],
+                    ["expire", key, str(dealer.rng.randrange(1, 30))],
                     ["tmk", key],
                 ]
             )
-        return dealer.dice.choice(FAMILIES)(dealer)
+        return dealer.rng.choice(FAMILIES)(dealer)
 
     for _ in range(turns):
         node.ask(*command())
@@ -307,9 +307,9 @@ from tests.worker.random_commands import FAMILIES, Dealer
 from tests.worker.fake_node import FakeNode, shown
 dealer, node, replies = Dealer(7), FakeNode(step_ms=500), []
 for turn in range(3000):
-    words = dealer.dice.choice(FAMILIES)(dealer)
+    words = dealer.rng.choice(FAMILIES)(dealer)
     if turn % 9 == 0:
-        words = [dealer.dice.choice(["spop", "srandmember", "zrandmember"]), dealer.key()]
+        words = [dealer.rng.choice(["spop", "srandmember", "zrandmember"]), dealer.key()]
     replies.append(shown(node.ask(*words)))
 node.data["by handler"] = node.store.find("set") or {}
 print(json.dumps([replies, list(node.store.dump_items())]))
@@ -338,14 +338,14 @@ def test_keys_that_expire_together_are_removed_a_few_at_a_time(
 ) -> None:
     """The order must not depend on when the deadlines were set, which snapshots do not record."""
     monkeypatch.setattr("pyraft_fast.worker.data.store.DUE_MAX", 7)
-    dice = random.Random(5)
-    deadlines = {f"k{number}": dice.choice([100, 150, 200, 300]) for number in range(200)}
+    rng = random.Random(5)
+    deadlines = {f"k{number}": rng.choice([100, 150, 200, 300]) for number in range(200)}
     stores = []
     for _ in range(2):
         store = Store()
         store.agree(Agreement(level))
         names = list(deadlines)
-        dice.shuffle(names)
+        rng.shuffle(names)
         for key in names:
             store.data[key] = "v"
             store.set_deadline(key, 1_000)

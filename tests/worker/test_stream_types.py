@@ -12,7 +12,7 @@ from tests.worker.redis_replies import compared, of_redis, ours
 def test_commands_for_other_types_refuse_a_stream(redis_client: Any) -> None:
     dealer = Dealer(0)
     for _ in range(900):
-        command = dealer.dice.choice(FAMILIES)(dealer)
+        command = dealer.rng.choice(FAMILIES)(dealer)
         node = FakeNode()
         node.clock_ms = redis_client.time()[0] * 1000
         redis_client.flushall()

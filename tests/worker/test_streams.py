@@ -26,19 +26,19 @@ class Streams(Dealer):
         self.ms = 1
 
     def stream(self) -> str:
-        return self.dice.choice([*KEYS, "s", "s", "none"])
+        return self.rng.choice([*KEYS, "s", "s", "none"])
 
     def entry(self) -> str:
         """An id for a new entry."""
-        self.ms += self.dice.randint(0, 2)
-        ms = self.ms - (self.dice.random() < 0.1)
+        self.ms += self.rng.randint(0, 2)
+        ms = self.ms - (self.rng.random() < 0.1)
         return f"{ms}" + self.pick("", "-*", "-*", "-1", "-2")
 
     def known(self) -> str:
         """An id that may exist."""
-        if self.dice.random() < 0.05:
+        if self.rng.random() < 0.05:
             return self.pick("0", "-", "+", "x", "1-", "-1", "1-1-1", "", "18446744073709551616")
-        return f"{max(0, self.ms - self.dice.randint(0, 12))}" + self.pick(
+        return f"{max(0, self.ms - self.rng.randint(0, 12))}" + self.pick(
             "-0", "-1", "-1", "-2", ""
         )
 
@@ -48,7 +48,7 @@ class Streams(Dealer):
     def threshold(self) -> Command:
         count = self.pick("3", "10", "0", "20", "-1", "x")
         way = self.pick("", "=", "~")
-        what = self.dice.choice([["MAXLEN"], ["maxlen"], ["MINID"]])
+        what = self.rng.choice([["MAXLEN"], ["maxlen"], ["MINID"]])
         limit = self.maybe(["LIMIT", self.pick("0", "150", "-1")]) if way == "~" else []
         value = count if what != ["MINID"] else self.known()
         return [*what, *([way] if way else []), value, *limit]
@@ -60,12 +60,12 @@ class Streams(Dealer):
         return self.pick("ann", "bob", "STREAMS")
 
     def fields(self) -> Command:
-        return [self.member() for _ in range(self.dice.choice([2, 2, 2, 4, 4, 3]))]
+        return [self.member() for _ in range(self.rng.choice([2, 2, 2, 4, 4, 3]))]
 
 
 def entries(d: Streams) -> Command:
     k = d.stream
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["xadd", k(), d.entry(), *d.fields()],
             lambda: ["xadd", k(), d.entry(), *d.fields()],
@@ -86,7 +86,7 @@ def entries(d: Streams) -> Command:
             ],
             lambda: [d.pick("type", "exists", "object", "copy"), k(), "v", "REPLACE"][:2],
             lambda: ["copy", k(), k(), "REPLACE"],
-            lambda: ["del", k()] if d.dice.random() < 0.1 else ["set", "none", "x"],
+            lambda: ["del", k()] if d.rng.random() < 0.1 else ["set", "none", "x"],
         ]
     )()  # fmt: skip
 
@@ -99,7 +99,7 @@ def groups(d: Streams) -> Command:
         ["IDLE", d.pick("0", "5000")], ["TIME", "0"], ["RETRYCOUNT", d.count()], ["FORCE"],
         ["FORCE"], ["JUSTID"], ["LASTID", d.known()], ["y"],
     )  # fmt: skip
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["xgroup", "create", k(), g(), last, *d.maybe(["MKSTREAM"]), *read],
             lambda: ["xgroup", "setid", k(), g(), last, *read],
@@ -127,7 +127,7 @@ def reads(d: Streams) -> Command:
     options = [*count, *d.maybe(["BLOCK", d.pick("1", "1", "-1", "x")])]
     group = ["GROUP", d.group(), d.consumer()]
     odd = d.maybe(group, ["NOACK"], ["x"])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             lambda: ["xreadgroup", *group, *options, "STREAMS", *keys, *[">"] * len(keys)],
             lambda: ["xreadgroup", *group, *options, "STREAMS", *keys, *[">"] * len(keys)],
@@ -188,7 +188,7 @@ def hold(
     """Assert that both sides give the same reply to each of `turns` random commands."""
     wire, history = Wire(client, protocol), list[Command]()
     for turn in range(turns):
-        command = dealer.dice.choice(deals)(dealer)
+        command = dealer.rng.choice(deals)(dealer)
         history.append(command)
         theirs = timeless(wire.theirs(command), command[0])
         mine = timeless(wire.ours(node, command), command[0])
@@ -213,13 +213,13 @@ def crowds(d: Streams) -> Command:
     k, rough = d.pick("s", "t"), d.pick("MAXLEN", "maxlen")
     many = d.pick("130", "250", "99", "0")
     limit = d.maybe(["LIMIT", d.pick("0", "99", "100", "250")])
-    return d.dice.choice(
+    return d.rng.choice(
         [
             *[lambda: ["xadd", k, d.entry(), "f", "v"]] * 30,
             lambda: ["xadd", k, rough, "~", many, *limit, d.entry(), "f", "v"],
             lambda: ["xtrim", k, rough, "~", many, *limit],
-            lambda: ["xtrim", k, "MINID", "~", str(d.ms - d.dice.randint(0, 300)), *limit],
-            lambda: ["xtrim", k, "MINID", str(d.ms - d.dice.randint(200, 400))],
+            lambda: ["xtrim", k, "MINID", "~", str(d.ms - d.rng.randint(0, 300)), *limit],
+            lambda: ["xtrim", k, "MINID", str(d.ms - d.rng.randint(200, 400))],
             lambda: ["xdel", k, *d.some(d.known)],
             lambda: ["xlen", k],
         ]
@@ -237,7 +237,7 @@ def test_a_snapshot_brings_back_all_that_decides_replies(seed: int) -> None:
     dealer, node = Streams(seed), FakeNode()
     twin = FakeNode()
     for turn in range(3000):
-        command = dealer.dice.choice([entries, crowds, groups, reads])(dealer)
+        command = dealer.rng.choice([entries, crowds, groups, reads])(dealer)
         assert shown(twin.ask(*command)) == shown(node.ask(*command)), (turn, command)
         if turn % 500 == 0:
             twin = reloaded(node)

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast.worker.data.dice import Dice
-from pyraft_fast.worker.types import Members, Pairs, RedisList, RedisSet, SortedSet
+from pyraft_fast.worker.data.dice import SeededRandom
+from pyraft_fast.worker.types import Pairs, RedisList, RedisSet, SetReply, SortedSet
 
 items = st.lists(st.integers(0, 5), max_size=12)
 indexes = st.integers(-14, 14)
@@ -202,13 +202,13 @@ def test_taking_members_away_in_place_takes_them_in_the_order_of_the_operand() -
 
 @pytest.mark.parametrize("act", ORDERLY[4:12])
 def test_members_as_replied_keep_their_order_and_differ(act: Callable[[Any, Any], Any]) -> None:
-    ((order,), operand) = orders(Members, act), set("abcdwxyz")
+    ((order,), operand) = orders(SetReply, act), set("abcdwxyz")
     assert len(set(order)) == len(order)
     assert set(order) == act(set("abcdefghij"), operand)
 
 
 def test_members_as_replied_take_any_elements() -> None:
-    ours = Members("abc")
+    ours = SetReply("abc")
     assert list(ours | iter("cd")) == ["a", "b", "c", "d"]
     assert list(ours & iter("xcb")) == ["b", "c"]
     assert list(ours ^ iter("cdd")) == ["a", "b", "d"]
@@ -264,26 +264,26 @@ def test_sorted_set_orders_by_score_then_bytes(todo: list[tuple[str, float | Non
 
 def test_replies_keep_their_shape() -> None:
     assert Pairs([("a", 1.0), ("b", 2.0)]) == ["a", 1.0, "b", 2.0]
-    assert list(Members(["b", "a"])) == ["b", "a"]
-    assert {"a", "b"} == Members(["b", "a"])
+    assert list(SetReply(["b", "a"])) == ["b", "a"]
+    assert {"a", "b"} == SetReply(["b", "a"])
 
 
 def test_the_random_generator_is_splitmix64() -> None:
     """First values for seed 1234567, as published with the algorithm."""
-    dice = Dice(1234567)
-    assert [dice.getrandbits(64) for _ in range(3)] == [
+    rng = SeededRandom(1234567)
+    assert [rng.getrandbits(64) for _ in range(3)] == [
         6457827717110365317,
         3203168211198807973,
         9817491932198370423,
     ]
-    state = dice.getstate()
-    first = [dice.random(), dice.randrange(10), dice.choice("abc")]
-    dice.setstate(state)
-    assert [dice.random(), dice.randrange(10), dice.choice("abc")] == first
-    assert all(0 <= dice.random() < 1 for _ in range(1000))
+    state = rng.getstate()
+    first = [rng.random(), rng.randrange(10), rng.choice("abc")]
+    rng.setstate(state)
+    assert [rng.random(), rng.randrange(10), rng.choice("abc")] == first
+    assert all(0 <= rng.random() < 1 for _ in range(1000))
 
 
-class PlainDice(random.Random):
+class PlainRandom(random.Random):
     """The same generator in plain Python."""
 
     def seed(self, a: Any = 0, version: int = 2) -> None:
@@ -305,32 +305,32 @@ class PlainDice(random.Random):
 
 @pytest.mark.parametrize("seed", [0, 1, 2**63, 2**64 - 1, 1234567])
 def test_the_random_generator_agrees_with_plain_arithmetic(seed: int) -> None:
-    dice, plain = Dice(seed), PlainDice(seed)
+    rng, plain = SeededRandom(seed), PlainRandom(seed)
     for k in (*range(200), 1000):
-        assert dice.getrandbits(k) == plain.getrandbits(k)
-        assert dice.random() == plain.random()
+        assert rng.getrandbits(k) == plain.getrandbits(k)
+        assert rng.random() == plain.random()
     for draw in (
         lambda d: d.randrange(10**30), lambda d: d.choice("abcdef"), lambda d: d.uniform(-1, 1),
         lambda d: d.sample(range(1000), 20), lambda d: d.gauss(0, 1), lambda d: d.randbytes(13),
     ):  # fmt: skip
-        assert draw(dice) == draw(plain)
+        assert draw(rng) == draw(plain)
     items, others = list(range(50)), list(range(50))
-    dice.shuffle(items)
+    rng.shuffle(items)
     plain.shuffle(others)
     assert items == others
-    copied = copy.copy(dice)
-    assert [copied.random(), copied.getrandbits(70)] == [dice.random(), dice.getrandbits(70)]
-    dice.random()
-    assert copied.random() != dice.random()
+    copied = copy.copy(rng)
+    assert [copied.random(), copied.getrandbits(70)] == [rng.random(), rng.getrandbits(70)]
+    rng.random()
+    assert copied.random() != rng.random()
 
 
 def test_the_random_generator_refuses_what_random_refuses() -> None:
-    dice = Dice(1)
+    rng = SeededRandom(1)
     for wrong, error in ((-1, ValueError), (1.5, TypeError), ("3", TypeError)):
         with pytest.raises(error):
-            dice.getrandbits(wrong)  # type: ignore[arg-type]
-    assert dice.random() == Dice(1).random()
-    dice.seed("text")
-    assert dice.random() == Dice(0).random()
-    dice.seed(-1)
-    assert dice.random() == Dice(2**64 - 1).random()
+            rng.getrandbits(wrong)  # type: ignore[arg-type]
+    assert rng.random() == SeededRandom(1).random()
+    rng.seed("text")
+    assert rng.random() == SeededRandom(0).random()
+    rng.seed(-1)
+    assert rng.random() == SeededRandom(2**64 - 1).random()

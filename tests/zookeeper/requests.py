@@ -16,16 +16,16 @@ ACLS = [
 ]  # fmt: skip
 
 
-def random_write(dice: Random, root: str, in_multi: bool = False) -> zk.Request:
-    path = root + dice.choice(PATHS if dice.random() < 0.97 else BAD_PATHS)
-    data, version = dice.choice([None, b"", dice.randbytes(5)]), dice.choice([-1, -1, -1, 0, 1])
-    flags = dice.choice([0, 0, 0, 0, 0, 1, 1, 2, 3, 4])
+def random_write(rng: Random, root: str, in_multi: bool = False) -> zk.Request:
+    path = root + rng.choice(PATHS if rng.random() < 0.97 else BAD_PATHS)
+    data, version = rng.choice([None, b"", rng.randbytes(5)]), rng.choice([-1, -1, -1, 0, 1])
+    flags = rng.choice([0, 0, 0, 0, 0, 1, 1, 2, 3, 4])
     if flags & zk.SEQUENTIAL:
-        path = dice.choice([f"{root}/b/", f"{root}/n-"])
-    acl = dice.choice(ACLS)
-    return dice.choice(
+        path = rng.choice([f"{root}/b/", f"{root}/n-"])
+    acl = rng.choice(ACLS)
+    return rng.choice(
         [
-            *[zk.create(path, data, flags, acl, 1 if in_multi else dice.choice([1, 15]))] * 2,
+            *[zk.create(path, data, flags, acl, 1 if in_multi else rng.choice([1, 15]))] * 2,
             zk.delete(path, version),
             zk.put(path, data, version),
             zk.check(path, version) if in_multi else zk.set_acl(path, acl, version),
@@ -33,18 +33,18 @@ def random_write(dice: Random, root: str, in_multi: bool = False) -> zk.Request:
     )
 
 
-def random_request(dice: Random, root: str) -> zk.Request:
+def random_request(rng: Random, root: str) -> zk.Request:
     """Every ACL lets everybody read: ZooKeeper 3.8.0 notifies even watchers who may not."""
-    path, watch, luck = root + dice.choice(["", *PATHS]), dice.random() < 0.7, dice.random()
+    path, watch, luck = root + rng.choice(["", *PATHS]), rng.random() < 0.7, rng.random()
     if luck < 0.4:
-        return random_write(dice, root)
+        return random_write(rng, root)
     if luck < 0.55:
-        return zk.multi(*(random_write(dice, root, True) for _ in range(dice.randrange(4))))
+        return zk.multi(*(random_write(rng, root, True) for _ in range(rng.randrange(4))))
     if luck < 0.56:
         return zk.add_watch(f"{root}/a", True) if watch else zk.add_watch(f"{root}/b", False)
     if luck < 0.6 and path not in (f"{root}/a", f"{root}/b"):
-        return zk.find_watches(path, dice.randint(1, 3), watch)
+        return zk.find_watches(path, rng.randint(1, 3), watch)
     if path in (f"{root}/a", f"{root}/b"):
         watch = False  # 3.8.0 keeps only one kind of watch per path and client
     reads = [zk.exists(path, watch), zk.get(path, watch), zk.get_acl(path)]
-    return dice.choice([*reads, zk.children(path, watch), zk.children(path, watch, 12)])
+    return rng.choice([*reads, zk.children(path, watch), zk.children(path, watch, 12)])

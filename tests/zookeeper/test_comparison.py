@@ -77,11 +77,11 @@ class Transcript:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_replies_and_notifications_match_zookeeper(ports: list[int], seed: int) -> None:
-    dice, root = Random(seed), f"/{seed}"
+    rng, root = Random(seed), f"/{seed}"
     real, ours = (Transcript(port) for port in ports)
     try:
         steps = [(0, zk.create(root))]
-        steps += [(dice.randrange(2), random_request(dice, root)) for _ in range(400)]
+        steps += [(rng.randrange(2), random_request(rng, root)) for _ in range(400)]
         for number, (who, request) in enumerate(steps):
             assert ours.step(who, request) == real.step(who, request), (number, who, request)
     finally:

@@ -131,7 +131,7 @@ def test_a_pipeline_of_reads_and_writes_runs_in_order(port: int) -> None:
 
 
 def test_bad_input_closes_only_its_own_connection(port: int) -> None:
-    dice = Random(1)
+    rng = Random(1)
     with logged_in(port) as bystander:
         for frame in (zk.number(FRAME_BYTES_MAX + 1), zk.number(-1), zk.blob(zk.encode((1, b"x")))):
             with logged_in(port) as client:
@@ -139,7 +139,7 @@ def test_bad_input_closes_only_its_own_connection(port: int) -> None:
                 assert client.is_closed()
         for _ in range(30):
             with logged_in(port) as client, contextlib.suppress(EOFError, ConnectionError):
-                body = damaged(dice, zk.encode(random_request(dice, "/fuzz")))
+                body = damaged(rng, zk.encode(random_request(rng, "/fuzz")))
                 client.socket.sendall(zk.blob(body))
                 client.receive()
             assert errors(bystander, zk.PING) == [0]

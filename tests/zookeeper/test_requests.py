@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from pyraft_fast.machines.following import Change
 from pyraft_fast.zookeeper import wire
-from pyraft_fast.zookeeper.mirror import Mirror
+from pyraft_fast.zookeeper.mirror import TreeMirror
 from pyraft_fast.zookeeper.tree import NoSession, Session, Tree
 from pyraft_fast.zookeeper.znodes import check_path
 from tests.fuzz.fuzz_zookeeper import difference
@@ -39,8 +39,8 @@ def test_a_multi_is_parsed_whole_or_not_at_all(
 
 @pytest.mark.parametrize("seed", range(3))
 def test_damaged_requests_do_no_harm(seed: int) -> None:
-    dice = Random(seed)
-    assert not any(difference(dice) for _ in range(20))
+    rng = Random(seed)
+    assert not any(difference(rng) for _ in range(20))
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_the_mirror_shows_whole_commands_and_reports_gaps(cluster: Any) -> None:
     tree.execute(7, 1, [], zk.encode(both))
     last = tree.close(7, 1)
     gaps: list[int] = []
-    mirror = Mirror(lambda: gaps.append(mirror.zxid), lambda _: None)
+    mirror = TreeMirror(lambda: gaps.append(mirror.zxid), lambda _: None)
     states: list[tuple[Any, ...]] = []
 
     async def changes() -> AsyncIterator[Change]:

@@ -12,10 +12,10 @@ from typing import Any, Final
 
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.purity.excuses import is_excused
-from pyraft_fast.machines.purity.lookup import Finding, Use
-from pyraft_fast.machines.purity.reading import Reader, cells_of
+from pyraft_fast.machines.purity.lookup import Finding, UsedCode
+from pyraft_fast.machines.purity.reading import Analyzer, cells_of
 from pyraft_fast.machines.purity.sources import is_own
-from pyraft_fast.machines.purity.values import Value, known
+from pyraft_fast.machines.purity.values import AbstractValue, known
 from pyraft_fast.worker.fingerprint import DEFINITIONS_MAX, module_tree, package
 
 logger = logging.getLogger(__name__)
@@ -53,14 +53,14 @@ def examine(function: Callable[..., Any], owner: type | None = None) -> list[Fin
         function = MethodType(type(function).__call__, function)
     home = package(str(getattr(function, "__module__", None)))
     kind = owner or _owner_of(function)
-    given = {} if kind is None else {"self": Value(kind)}
+    given = {} if kind is None else {"self": AbstractValue(kind)}
     if isinstance(function, MethodType):
         given = {"self": known(function.__self__)}
     found: dict[Any, Finding] = {}
     if _lacks_source(getattr(function, "__func__", function)):
         found[None] = Finding(NO_SOURCE, False)
     seen: set[Any] = set()
-    waiting = deque([Use(function, given, ())])
+    waiting = deque([UsedCode(function, given, ())])
     while waiting and len(seen) < DEFINITIONS_MAX:
         use = waiting.popleft()
         code = getattr(use.code, "__code__", None)
@@ -70,7 +70,7 @@ def examine(function: Callable[..., Any], owner: type | None = None) -> list[Fin
         waiting.extend(_inside(use))
         module = _module_of(use.code)
         if is_own(module, home):
-            reader = Reader(module, home, use.trail, found)
+            reader = Analyzer(module, home, use.trail, found)
             reader.read(use)
             waiting.extend(reader.uses)
     return sorted(found.values(), key=lambda one: not one.is_certain)[:FINDINGS_MAX]
@@ -91,7 +91,7 @@ def _module_of(code: Any) -> str:
     return str(code.__globals__.get("__name__")) if isinstance(code, FunctionType) else ""
 
 
-def _inside(use: Use) -> Iterator[Use]:
+def _inside(use: UsedCode) -> Iterator[UsedCode]:
     """The functions wrapped by a bound method or a decorator."""
     code = use.code
     inner: list[Any] = []

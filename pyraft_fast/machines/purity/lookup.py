@@ -16,12 +16,12 @@ from types import FunctionType, MethodType, ModuleType
 from typing import Any, ClassVar, Final, NamedTuple, get_origin
 
 from pyraft_fast.machines.machine import Command
-from pyraft_fast.machines.purity.rules import FUNCTIONS, OUTSIDE, Rule, name_of, rule_of
+from pyraft_fast.machines.purity.rules import FUNCTIONS, OUTSIDE, Ban, name_of, rule_of
 from pyraft_fast.machines.purity.sources import changes_in, is_own, source_of
 from pyraft_fast.machines.purity.values import (
     CONTAINERS,
     UNKNOWN,
-    Value,
+    AbstractValue,
     annotated,
     hints_of,
     is_data,
@@ -41,14 +41,14 @@ class Finding(NamedTuple):
     is_certain: bool  # if not, the program gets a warning and starts
 
 
-class Use(NamedTuple):
+class UsedCode(NamedTuple):
     """Program code that a write uses: a function, a class, or a variable as (module, name).
 
     `given` holds what we know about a function's arguments beyond their annotations.
     """
 
     code: Any
-    given: dict[str, Value]
+    given: dict[str, AbstractValue]
     trail: tuple[str, ...]  # the calls that led here
 
     @property
@@ -68,30 +68,30 @@ class Lookup:
         self.home = home
         self.trail = trail
         self.found = found
-        self.uses: list[Use] = []  # to be read next
+        self.uses: list[UsedCode] = []  # to be read next
         self.known = vars(sys.modules[module])
         depth = module.count(".") + 1 + ("__path__" in self.known)
         self.file = "/".join(file_of(module).split("/")[-depth:])
         self.cells: dict[str, Any] = {}  # closure variables of the current function
         self.own: frozenset[str] | None = None  # its local names; None outside a function
-        self.names: dict[str, Value] = {}  # what we know about them so far
+        self.names: dict[str, AbstractValue] = {}  # what we know about them so far
         self.changed: ast.AST | None = None  # an expression whose object is about to be changed
 
     def is_own(self, module: Any) -> bool:
         """Whether a module belongs to the program."""
         return isinstance(module, str) and is_own(module, self.home)
 
-    def say(
-        self, verb: str, what: ast.AST, rule: Rule, more: str = "", is_certain: bool = True
+    def report(
+        self, verb: str, what: ast.AST, rule: Ban, more: str = "", is_certain: bool = True
     ) -> None:
         """Record a finding, unless there already is one at the same position."""
         line, column = getattr(what, "lineno", 0), getattr(what, "col_offset", 0)
         through = f", through {', '.join(self.trail)}" if self.trail else ""
         place = f"{self.file}:{line}{through}"
-        said = f"{verb} {text_of(what)}{more} ({place}): {rule.why}; {rule.instead}"
-        self.found.setdefault((self.file, line, column, is_certain), Finding(said, is_certain))
+        message = f"{verb} {text_of(what)}{more} ({place}): {rule.why}; {rule.instead}"
+        self.found.setdefault((self.file, line, column, is_certain), Finding(message, is_certain))
 
-    def name(self, node: ast.Name, call: ast.Call | None = None) -> Value:
+    def name(self, node: ast.Name, call: ast.Call | None = None) -> AbstractValue:
         """Resolve a name. `call` is the call expression, if the name is being called."""
         name = node.id
         if name in self.names:
@@ -105,7 +105,9 @@ class Lookup:
         found = getattr(builtins, name, None)
         return UNKNOWN if found is None else self.use(node, known(found), call)
 
-    def member(self, node: ast.Attribute, base: Value, call: ast.Call | None = None) -> Value:
+    def member(
+        self, node: ast.Attribute, base: AbstractValue, call: ast.Call | None = None
+    ) -> AbstractValue:
         """Read `base.name`."""
         name, held = node.attr, base.held
         if isinstance(held, ModuleType):
@@ -135,12 +137,12 @@ class Lookup:
         if found is None:
             return UNKNOWN
         if not is_class and is_data(found) and not isinstance(found, CONTAINERS):
-            return Value(type(found))  # an instance may override it
+            return AbstractValue(type(found))  # an instance may override it
         return self.use(node, known(found, owner), call)
 
     def of_module(
         self, node: ast.expr, found: Any, module: str, name: str, call: ast.Call | None
-    ) -> Value:
+    ) -> AbstractValue:
         """Read a module attribute. Program variables must be constant and equal on all nodes."""
         value = self.use(node, known(found), call)
         for _ in range(IMPORTS_MAX):
@@ -153,33 +155,35 @@ class Lookup:
             module, name = source.imports[name]
         if is_data(found) and name in changes_in(module) and node is not self.changed:
             why = f"line {changes_in(module)[name]} of {module} changes it on each node separately"
-            self.say("reads", node, OUTSIDE._replace(why=why))
+            self.report("reads", node, OUTSIDE._replace(why=why))
         elif name in source.values:
-            self.uses.append(Use((module, name), {}, (*self.trail, name)))
+            self.uses.append(UsedCode((module, name), {}, (*self.trail, name)))
         return value
 
-    def use(self, node: ast.expr, value: Value, call: ast.Call | None) -> Value:
+    def use(self, node: ast.expr, value: AbstractValue, call: ast.Call | None) -> AbstractValue:
         """Report an object that a rule forbids, and queue program code for reading."""
         held = value.held
         rule = self.rule_for(held, call) if value.is_known else None
         if rule is not None:
-            self.say("uses", node, rule, "" if call is None else "()")
+            self.report("uses", node, rule, "" if call is None else "()")
             return UNKNOWN
         if isinstance(held, type) and call is not None:
             trail = (*self.trail, ast.unparse(node))
             kinds = [one for one in held.__mro__ if self.is_own(one.__module__)]
-            self.uses += [Use(one, {"self": value.instance}, trail) for one in kinds]
+            self.uses += [UsedCode(one, {"self": value.instance}, trail) for one in kinds]
         elif isinstance(held, FunctionType | MethodType | functools._lru_cache_wrapper):
             self.follow(node, value, {})
         return value
 
-    def follow(self, node: ast.expr, function: Value, given: dict[str, Value]) -> None:
+    def follow(
+        self, node: ast.expr, function: AbstractValue, given: dict[str, AbstractValue]
+    ) -> None:
         """Queue a function for reading."""
         if function.owner is not None:
             given = {"self": function.owner, "cls": function.owner, **given}
-        self.uses.append(Use(function.held, given, (*self.trail, ast.unparse(node))))
+        self.uses.append(UsedCode(function.held, given, (*self.trail, ast.unparse(node))))
 
-    def rule_for(self, held: Any, call: ast.Call | None) -> Rule | None:
+    def rule_for(self, held: Any, call: ast.Call | None) -> Ban | None:
         """The rule that forbids this use of an object, if any."""
         if isinstance(held, ModuleType):  # a placeholder for a missing import may be a function
             is_fine = call is None or held.__name__ in sys.modules

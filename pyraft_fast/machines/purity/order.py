@@ -30,7 +30,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from pyraft_fast.machines.purity.sources import tree_of
-from pyraft_fast.machines.purity.values import Value, hints_of
+from pyraft_fast.machines.purity.values import AbstractValue, hints_of
 
 IGNORES_ORDER: Final = {len, any, all, set, frozenset, bool, isinstance, math.fsum}
 COMPARES: Final = {sorted, min, max, heapq.nlargest, heapq.nsmallest}  # fine unless items tie
@@ -51,7 +51,7 @@ SAME_HASH: Final = (int, float, complex, decimal.Decimal, fractions.Fraction, uu
 STATEFUL: Final = {"random", "append", "appendleft", "extend", "insert", "popleft", "popitem"}
 
 
-def can_tie(call: ast.Call, item: Value) -> bool:
+def can_tie(call: ast.Call, item: AbstractValue) -> bool:
     """Whether a call such as `max(items, key=...)` may rank two different items the same."""
     key = next((one.value for one in call.keywords if one.arg == "key"), None)
     if key is None or ast.unparse(key) == "None":
@@ -76,9 +76,9 @@ def is_stateful(tree: ast.AST) -> bool:
     return any(isinstance(one, ast.Attribute) and one.attr in STATEFUL for one in ast.walk(tree))
 
 
-def set_inside(kind: Any, seen: tuple[type, ...] = ()) -> Value | None:
+def set_inside(kind: Any, seen: tuple[type, ...] = ()) -> AbstractValue | None:
     """The first set that the text form of this type would show, at any depth."""
-    value = Value(kind)
+    value = AbstractValue(kind)
     if value.is_set:
         return value
     origin = value.origin

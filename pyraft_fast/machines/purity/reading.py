@@ -2,7 +2,7 @@
 
 It finds three kinds of mistake: using something that a rule forbids, changing something outside the
 machine's state, and depending on the order of a set. Any program code that the definition uses is
-collected in `Reader.uses`, to be read next.
+collected in `Analyzer.uses`, to be read next.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, TypeVar, get_args
 
 from pyraft_fast.machines.purity import order
-from pyraft_fast.machines.purity.lookup import Lookup, Use, text_of
-from pyraft_fast.machines.purity.rules import HASH, ORDER, OUTSIDE, ROUNDING, TIES, Rule
+from pyraft_fast.machines.purity.lookup import Lookup, UsedCode, text_of
+from pyraft_fast.machines.purity.rules import HASH, ORDER, OUTSIDE, ROUNDING, TIES, Ban
 from pyraft_fast.machines.purity.sources import (
     Function,
     changed_by,
@@ -30,7 +30,7 @@ from pyraft_fast.machines.purity.sources import (
 )
 from pyraft_fast.machines.purity.values import (
     UNKNOWN,
-    Value,
+    AbstractValue,
     annotated,
     arithmetic,
     container,
@@ -49,7 +49,7 @@ LOGGING: Final = {
 CALLED: Final = {"__init__", "__post_init__", "__call__", "__enter__", "__exit__"}
 
 
-class Reader(Lookup):
+class Analyzer(Lookup):
     """Reads a function, a class or the value of a variable."""
 
     sorts: tuple[ast.Call, ...] = ()  # the function's calls of `.sort()`
@@ -57,13 +57,13 @@ class Reader(Lookup):
 
     # The order of sets
 
-    def say_order(self, node: ast.expr) -> None:
+    def report_order(self, node: ast.expr) -> None:
         """Report that a set is iterated where its order matters."""
         text = text_of(node)
         rule = ORDER if text.endswith("...") else ORDER._replace(instead=f"use sorted({text})")
-        self.say("depends on the order of", node, rule)
+        self.report("depends on the order of", node, rule)
 
-    def check_order(self, items: Value, rule: Rule = ORDER, is_certain: bool = True) -> None:
+    def check_order(self, items: AbstractValue, rule: Ban = ORDER, is_certain: bool = True) -> None:
         """Report a sequence that got its order from a set."""
         if items.order_from is None:
             return
@@ -72,23 +72,23 @@ class Reader(Lookup):
             why = "the order of a set of numbers may change with the Python version"
             rule, is_certain = rule._replace(why=why), False
         verb = "depends on the order of" if is_certain else "may depend on the order of"
-        self.say(verb, node, rule, is_certain=is_certain)
+        self.report(verb, node, rule, is_certain=is_certain)
 
-    def check_text(self, node: ast.expr, value: Value) -> None:
+    def check_text(self, node: ast.expr, value: AbstractValue) -> None:
         """Report a value that is turned into text and contains a set."""
         found = order.set_inside(value.kind)
         if found is not None and not self.is_message:
             rule = ORDER._replace(instead="format sorted(...) of the set")
-            self.check_order(Value(order_from=(node, found)), rule)
+            self.check_order(AbstractValue(order_from=(node, found)), rule)
 
-    def check_stored(self, node: ast.expr, value: Value, declared: Value) -> None:
+    def check_stored(self, node: ast.expr, value: AbstractValue, declared: AbstractValue) -> None:
         """Report a set that is put where a list is declared: it would be stored in its order."""
         if declared.is_a(list, tuple):
             self.check_order(_items_of(node, value))
 
     # Definitions
 
-    def read(self, use: Use) -> None:
+    def read(self, use: UsedCode) -> None:
         """Read a function, a class or a variable."""
         if isinstance(use.code, tuple):
             module, name = use.code
@@ -98,16 +98,16 @@ class Reader(Lookup):
         else:
             self.read_function(use.code, use.given)
 
-    def read_class(self, kind: type, given: dict[str, Value]) -> None:
+    def read_class(self, kind: type, given: dict[str, AbstractValue]) -> None:
         """Read what runs when a class is used: field defaults and implicitly called methods."""
         tree = source_of(self.module).classes.get(kind.__qualname__)
         for node in () if tree is None else tree.body:
             if isinstance(node, ast.AnnAssign) and node.value is not None:
                 self.value(node.value)
             elif isinstance(node, ast.FunctionDef) and node.name in CALLED:
-                self.uses.append(Use(vars(kind).get(node.name), given, self.trail))
+                self.uses.append(UsedCode(vars(kind).get(node.name), given, self.trail))
 
-    def read_function(self, function: FunctionType, given: dict[str, Value]) -> None:
+    def read_function(self, function: FunctionType, given: dict[str, AbstractValue]) -> None:
         """Read a function's defaults and body."""
         tree = tree_of(function)
         if tree is None:
@@ -142,7 +142,7 @@ class Reader(Lookup):
         self.body(tree)
         self.names = kept
 
-    def annotation(self, node: ast.expr | None) -> Value:
+    def annotation(self, node: ast.expr | None) -> AbstractValue:
         """A value of the type that an annotation inside a function names."""
         if not isinstance(node, ast.Subscript):
             return UNKNOWN if node is None else self.value(node).instance
@@ -172,10 +172,10 @@ class Reader(Lookup):
                 self.store(node.target, value if value.is_set and not declared.is_set else declared)
             case ast.AugAssign():
                 if self.value(node.value).is_set and isinstance(node.op, ast.Add):
-                    self.say_order(node.value)
+                    self.report_order(node.value)
                 value = self.names.get(ast.unparse(node.target), UNKNOWN)
                 if value.is_lasting:
-                    self.say("changes", node.target, OUTSIDE)
+                    self.report("changes", node.target, OUTSIDE)
                 self.store(node.target, value)
             case ast.For() | ast.AsyncFor():
                 self.store(node.target, self.iterate(node.iter).item())
@@ -202,7 +202,7 @@ class Reader(Lookup):
             self.check_order(value, TIES)
         value = dataclasses.replace(value, order_from=None)
         if value.is_set and isinstance(first, ast.Tuple | ast.List) and len(first.elts) > 1:
-            self.say_order(node.value)
+            self.report_order(node.value)
         for target in node.targets:
             self.store(target, value)
             if value.is_set and isinstance(target, ast.Attribute | ast.Subscript):
@@ -221,11 +221,11 @@ class Reader(Lookup):
             name = one.asname or one.name.partition(".")[0]
             self.names[name] = known(ModuleType(path) if found is None else found)
 
-    def store(self, target: ast.AST, value: Value) -> None:
+    def store(self, target: ast.AST, value: AbstractValue) -> None:
         """Bind an assignment target, and report it if it outlives the write."""
         match target:
             case ast.Name() if self.own is not None and target.id not in self.own:
-                self.say("sets the variable", target, OUTSIDE)
+                self.report("sets the variable", target, OUTSIDE)
             case ast.Name():
                 self.names[target.id] = value
             case ast.Tuple() | ast.List():
@@ -240,11 +240,11 @@ class Reader(Lookup):
                     self.value(target.slice)
                 self.changed = target.value
                 if self.value(target.value).is_known:
-                    self.say("changes", target, OUTSIDE)
+                    self.report("changes", target, OUTSIDE)
 
     # Expressions
 
-    def value(self, node: ast.AST, free: bool = False) -> Value:
+    def value(self, node: ast.AST, free: bool = False) -> AbstractValue:
         """Read an expression and return what is known about its value.
 
         With `free`, iterating over a set is not reported: the caller either ignores the order or
@@ -252,7 +252,7 @@ class Reader(Lookup):
         """
         match node:
             case ast.Constant():
-                return Value(type(node.value))
+                return AbstractValue(type(node.value))
             case ast.Name():
                 return self.name(node)
             case ast.Attribute():
@@ -270,11 +270,11 @@ class Reader(Lookup):
                 return value
             case ast.Starred() | ast.YieldFrom():
                 items = self.iterate(node.value, free)
-                return Value(items.item().kind, order_from=items.order_from)
+                return AbstractValue(items.item().kind, order_from=items.order_from)
             case ast.FormattedValue():
                 self.check_text(node.value, self.value(node.value))
                 self.value(node.format_spec or ast.Constant(""))
-                return Value(str)
+                return AbstractValue(str)
             case ast.Lambda():
                 self.inner(node)
                 return UNKNOWN
@@ -283,7 +283,7 @@ class Reader(Lookup):
             case _:
                 return self.composed(node, free)
 
-    def composed(self, node: ast.AST, free: bool) -> Value:
+    def composed(self, node: ast.AST, free: bool) -> AbstractValue:
         """Read a container literal or an operator."""
         match node:
             case ast.Set() | ast.List() | ast.Tuple():
@@ -306,7 +306,7 @@ class Reader(Lookup):
                 return arithmetic(left, node.op, right)
             case ast.UnaryOp():
                 operand = self.value(node.operand)
-                return Value(bool if isinstance(node.op, ast.Not) else operand.kind)
+                return AbstractValue(bool if isinstance(node.op, ast.Not) else operand.kind)
             case ast.BoolOp() | ast.IfExp():
                 parts = node.values if isinstance(node, ast.BoolOp) else [node.body, node.orelse]
                 if isinstance(node, ast.IfExp):
@@ -315,20 +315,20 @@ class Reader(Lookup):
             case _:
                 for child in ast.iter_child_nodes(node):
                     self.statement(child)
-                return Value(bool) if isinstance(node, ast.Compare) else UNKNOWN
+                return AbstractValue(bool) if isinstance(node, ast.Compare) else UNKNOWN
 
-    def iterate(self, node: ast.expr, free: bool = False) -> Value:
+    def iterate(self, node: ast.expr, free: bool = False) -> AbstractValue:
         """Read an expression that is iterated, and return its items as a list."""
         value = self.value(node, free)
         if not free and value.is_set:
-            self.say_order(node)
+            self.report_order(node)
         if isinstance(value.held, abc.Iterator):
-            self.say("changes", node, OUTSIDE)
+            self.report("changes", node, OUTSIDE)
         return _items_of(node, value) if free else container(list, value.item())
 
     def comprehension(
         self, node: ast.ListComp | ast.GeneratorExp | ast.SetComp | ast.DictComp, free: bool
-    ) -> Value:
+    ) -> AbstractValue:
         """Read a comprehension in its own scope."""
         kept = self.names
         self.names = dict(kept)
@@ -348,7 +348,7 @@ class Reader(Lookup):
             self.check_order(result)
         return container(set, *values) if kind is set else result
 
-    def call(self, node: ast.Call, free: bool) -> Value:
+    def call(self, node: ast.Call, free: bool) -> AbstractValue:
         """Read a call."""
         base = UNKNOWN
         method = ""
@@ -357,7 +357,7 @@ class Reader(Lookup):
             self.changed = changed = changed_by(node)
             base = self.value(node.func.value)
             if changed is not None and base.is_lasting:
-                self.say("changes", changed, OUTSIDE)
+                self.report("changes", changed, OUTSIDE)
             target = self.member(node.func, base, node)
         elif isinstance(node.func, ast.Name):
             target = self.name(node.func, node)
@@ -373,10 +373,10 @@ class Reader(Lookup):
         if isinstance(function, FunctionType):
             self.hand_over(node, target, values, named)
         if function is hash and not any(one.is_a(*order.SAME_HASH) for one in values):
-            self.say("uses", node, HASH)
+            self.report("uses", node, HASH)
         if method == "pop" and base.is_set:
             text = ast.unparse(node.func).removesuffix(".pop")
-            self.say("uses", node, ORDER._replace(instead=f"remove min({text})"))
+            self.report("uses", node, ORDER._replace(instead=f"remove min({text})"))
         if method == "from_iterable" and base.held is itertools.chain and values:
             items = _items_of(node.args[0], values[0].item())
             if not free:
@@ -388,8 +388,8 @@ class Reader(Lookup):
         return self.result(node, function, values) if result is UNKNOWN else result
 
     def argument(
-        self, node: ast.expr, function: Any, base: Value, method: str, free: bool
-    ) -> Value:
+        self, node: ast.expr, function: Any, base: AbstractValue, method: str, free: bool
+    ) -> AbstractValue:
         """Read a positional argument. `base` and `method` are set for a call of a method."""
         if function in order.COMPARES or function in order.ADDS_UP:
             return self.value(node, free=True)  # see `check_arguments`
@@ -407,7 +407,11 @@ class Reader(Lookup):
         return value
 
     def check_arguments(
-        self, node: ast.Call, function: Any, values: list[Value], named: dict[Any, Value]
+        self,
+        node: ast.Call,
+        function: Any,
+        values: list[AbstractValue],
+        named: dict[Any, AbstractValue],
     ) -> None:
         """Report calls that let the order of a set show through ties, rounding or text."""
         placed = list(zip(node.args, values, strict=True))
@@ -435,7 +439,11 @@ class Reader(Lookup):
                 self.check_stored(*argument, annotated(hints.get(str(name))))
 
     def hand_over(
-        self, node: ast.Call, target: Value, values: list[Value], named: dict[Any, Value]
+        self,
+        node: ast.Call,
+        target: AbstractValue,
+        values: list[AbstractValue],
+        named: dict[Any, AbstractValue],
     ) -> None:
         """Reread a function that is passed sets or shared objects it does not declare."""
         code, hints = target.held.__code__, hints_of(target.held)
@@ -448,13 +456,13 @@ class Reader(Lookup):
         if given:
             self.follow(node.func, target, given)
 
-    def result(self, node: ast.Call, function: Any, values: list[Value]) -> Value:
+    def result(self, node: ast.Call, function: Any, values: list[AbstractValue]) -> AbstractValue:
         """Infer what a call returns."""
         first = values[0] if values else UNKNOWN
         if function is type and len(values) == 1:
             return known(first.origin)
         if function is super and "__class__" in self.cells:
-            return Value(self.cells["__class__"].__mro__[1])
+            return AbstractValue(self.cells["__class__"].__mro__[1])
         if function is getattr and len(values) > 1 and isinstance(node.args[1], ast.Constant):
             name = ast.Attribute(node.args[0], str(node.args[1].value), ast.Load())
             return self.member(ast.copy_location(name, node), first)
@@ -468,30 +476,30 @@ class Reader(Lookup):
         if function in (set, frozenset):
             return container(function, first.item())
         if function in (len, ord) or (function is round and len(values) == 1):
-            return Value(int)
+            return AbstractValue(int)
         if function in (abs, round):
-            return Value(first.kind)
+            return AbstractValue(first.kind)
         if function is collections.defaultdict:
             return container(dict, UNKNOWN, first.instance)
         if isinstance(function, type):
-            return Value(function)
+            return AbstractValue(function)
         if not isinstance(function, FunctionType):
             return UNKNOWN
         hint = hints_of(function).get("return")
         if isinstance(hint, TypeVar):
             return first.instance  # self.other(Stock) is a Stock
         if hint is None and self.is_own(function.__module__) and _returns_set(function):
-            return Value(set)
+            return AbstractValue(set)
         return annotated(hint)
 
 
-def _items_of(node: ast.expr, value: Value) -> Value:
+def _items_of(node: ast.expr, value: AbstractValue) -> AbstractValue:
     """The items of a value as a list, which remembers if a set ordered it."""
     order_from = (node, value) if value.is_set else value.order_from
-    return Value(container(list, value.item()).kind, order_from=order_from)
+    return AbstractValue(container(list, value.item()).kind, order_from=order_from)
 
 
-def _ordered_like(value: Value, sources: list[Value]) -> Value:
+def _ordered_like(value: AbstractValue, sources: list[AbstractValue]) -> AbstractValue:
     """A sequence that inherits its order from `sources`."""
     order_from = next((one.order_from for one in sources if one.order_from), None)
     return dataclasses.replace(value, order_from=order_from)

@@ -9,7 +9,7 @@ import types
 from typing import Any, Final, NamedTuple
 
 
-class Rule(NamedTuple):
+class Ban(NamedTuple):
     """Why a write may not use something, and what to do instead."""
 
     why: str
@@ -17,60 +17,60 @@ class Rule(NamedTuple):
     fine_from: int = 0  # a call with at least this many arguments is fine; 0 means never
 
 
-SYSTEM: Final = Rule(
+SYSTEM: Final = Ban(
     "each node has its own operating system and processes",
     "do that in the caller and pass the result as an argument",
 )
-HASH: Final = Rule(
+HASH: Final = Ban(
     "the hashes of strings and most objects differ between processes", "use zlib.crc32 or hashlib"
 )
-OUTSIDE: Final = Rule(
+OUTSIDE: Final = Ban(
     "it is not replicated, and a restart resets it", "keep it in the machine's state"
 )
-ORDER: Final = Rule("the order of a set differs between nodes", "use sorted(...)")
-TIES: Final = Rule(
+ORDER: Final = Ban("the order of a set differs between nodes", "use sorted(...)")
+TIES: Final = Ban(
     "ties are broken by the order of the set, which differs between nodes",
     "sort it first, or end the key with the item itself, as in key=lambda x: (len(x), x)",
 )
-ROUNDING: Final = Rule(
+ROUNDING: Final = Ban(
     "floats round differently in a different order, and the order of a set differs between nodes",
     "sort it first, or use math.fsum",
 )
 
 # `time.*` covers everything in `time`, and `time.gmtime:1` is fine with one argument. The longest
 # match wins. A class name covers both creating an instance and using a module-level one.
-_TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
+_TABLE: Final[tuple[tuple[Ban | None, str], ...]] = (
     (None, """
         time.strptime time.struct_time random.Random.* numpy.random._generator.Generator.*
         secrets.compare_digest os.path.* os.fspath os.fsencode os.fsdecode os.strerror
     """),
-    (Rule("the time differs between nodes", "use self.now"), """
+    (Ban("the time differs between nodes", "use self.now"), """
         time.* time.gmtime:1 time.strftime:2 datetime.datetime.now datetime.datetime.utcnow
         datetime.datetime.today datetime.date.today django.utils.timezone.now
     """),
-    (Rule("nodes may be in different time zones", "name one, such as datetime.timezone.utc"), """
+    (Ban("nodes may be in different time zones", "name one, such as datetime.timezone.utc"), """
         time.localtime time.mktime time.ctime time.asctime datetime.datetime.astimezone:1
         datetime.datetime.fromtimestamp:2
     """),
-    (Rule("it would block every node", "wait in the caller"), "time.sleep"),
-    (Rule("each node would draw a different number", "use self.random"), """
+    (Ban("it would block every node", "wait in the caller"), "time.sleep"),
+    (Ban("each node would draw a different number", "use self.random"), """
         random.* random.Random:1 numpy.random.* numpy.random.default_rng:1 os.urandom os.getrandom
     """),
-    (Rule(
+    (Ban(
         "each node would generate a different id",
         "use uuid.UUID(int=self.random.getrandbits(128), version=4), or an id from the caller",
     ), "uuid.uuid1 uuid.uuid4 uuid.uuid6 uuid.uuid7 uuid.getnode"),
-    (Rule(
+    (Ban(
         "each node would get a different one", "let the caller make it and pass it as an argument"
     ), "secrets.*"),
-    (Rule("the environment differs between nodes", "pass the value as an argument"), """
+    (Ban("the environment differs between nodes", "pass the value as an argument"), """
         os.environ os._Environ os._Environ.* os.getenv os.getenvb sys.argv platform.*
     """),
     (SYSTEM, "os.* signal.* subprocess.* multiprocessing.* psutil.*"),
-    (Rule("every node would exit, and again after a restart", "raise an error"), """
+    (Ban("every node would exit, and again after a restart", "raise an error"), """
         sys.exit os._exit os.abort
     """),
-    (Rule(
+    (Ban(
         "files differ between nodes, and a restart runs the write again",
         "do that in the caller or in a callback",
     ), """
@@ -79,7 +79,7 @@ _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
         os.path.isfile os.path.isdir os.path.getsize os.path.getmtime os.path.realpath
         os.path.abspath pathlib.Path.* shutil.* tempfile.* glob.* sqlite3.* io.TextIOWrapper
     """),
-    (Rule(
+    (Ban(
         "every node would do that, again at a restart, with different results",
         "do that in the caller, or in a callback of the leader, and pass the result as an argument",
     ), """
@@ -87,22 +87,22 @@ _TABLE: Final[tuple[tuple[Rule | None, str], ...]] = (
         urllib3.* requests.* httpx.* aiohttp.* redis.* boto3.* botocore.* psycopg.* psycopg2.*
         sqlalchemy.engine.* sqlalchemy.orm.session.* pymongo.*
     """),
-    (Rule(
+    (Ban(
         "concurrent work has no place in the log", "do that in the caller or in a callback"
     ), "threading.* asyncio.* concurrent.futures.* queue.*"),
-    (Rule(
+    (Ban(
         "every node would print it, and again at a restart",
         "use logging, or print in the caller or in a callback",
     ), "builtins.print pprint.pprint sys.stdout sys.stderr"),
-    (Rule("every node would ask", "let the caller ask and pass the answer as an argument"), """
+    (Ban("every node would ask", "let the caller ask and pass the answer as an argument"), """
         builtins.input sys.stdin
     """),
-    (Rule(
+    (Ban(
         "object addresses differ between nodes", "compare with `is`, or number the objects"
     ), "builtins.id"),
     (OUTSIDE, "builtins.globals"),
 )  # fmt: skip
-RULES: Final[dict[str, Rule | None]] = {
+RULES: Final[dict[str, Ban | None]] = {
     name.partition(":")[0]: rule and rule._replace(fine_from=int(name.partition(":")[2] or 0))
     for rule, names in _TABLE
     for name in names.split()
@@ -121,7 +121,7 @@ FUNCTIONS: Final = (
 )  # fmt: skip
 
 
-def rule_of(name: str) -> Rule | None:
+def rule_of(name: str) -> Ban | None:
     """The rule for a dotted name, or None if the name is allowed."""
     if name in RULES:
         return RULES[name]

@@ -21,7 +21,7 @@ CHANGING_METHODS: Final = {
 }  # fmt: skip
 
 
-class Source(NamedTuple):
+class ModuleSource(NamedTuple):
     """The definitions of one module."""
 
     functions: dict[tuple[int, str], Function]  # by line and name
@@ -31,9 +31,9 @@ class Source(NamedTuple):
 
 
 @lru_cache(maxsize=256)
-def source_of(module: str) -> Source:
+def source_of(module: str) -> ModuleSource:
     """Index the source of an imported module."""
-    source = Source({}, {}, {}, {})
+    source = ModuleSource({}, {}, {}, {})
     tree = module_tree(module)
     if tree is None:
         return source
@@ -45,7 +45,7 @@ def source_of(module: str) -> Source:
             targets = node.targets if isinstance(node, ast.Assign) else [node.target]
             names = [one.id for one in targets if isinstance(one, ast.Name)]
             source.values.update(dict.fromkeys(names, node.value))
-    _look(tree, "", source)
+    _collect(tree, "", source)
     return source
 
 
@@ -63,7 +63,7 @@ def home_of(node: ast.ImportFrom, names: dict[str, Any]) -> str:
     return resolve_name("." * node.level + (node.module or ""), str(names.get("__package__") or ""))
 
 
-def _look(node: ast.AST, path: str, source: Source) -> None:
+def _collect(node: ast.AST, path: str, source: ModuleSource) -> None:
     """Find the definitions below a statement."""
     for part in BODIES:
         for child in getattr(node, part, ()):
@@ -74,7 +74,7 @@ def _look(node: ast.AST, path: str, source: Source) -> None:
             elif isinstance(child, ast.ClassDef):
                 source.classes[path + child.name] = child
                 inner = f"{path}{child.name}."
-            _look(child, inner, source)
+            _collect(child, inner, source)
 
 
 def tree_of(function: FunctionType) -> Function | None:

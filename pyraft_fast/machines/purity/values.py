@@ -26,13 +26,14 @@ UNSEEN: Final = object()  # stands in for an object that the write creates
 
 
 @dataclass(frozen=True, eq=False)
-class Value:
+class AbstractValue:
     """What an expression stands for, as far as that is known."""
 
     kind: Any = object  # a class, or an annotation such as `dict[str, Order]`
     held: Any = UNSEEN  # the object, if it exists before the write runs
-    owner: Value | None = None  # for a method: the object it is bound to
-    order_from: tuple[ast.expr, Value] | None = None  # for a sequence: the set that ordered it
+    owner: AbstractValue | None = None  # for a method: the object it is bound to
+    # For a sequence: the set that ordered it.
+    order_from: tuple[ast.expr, AbstractValue] | None = None
 
     @property
     def is_known(self) -> bool:
@@ -60,64 +61,66 @@ class Value:
         return self.is_a(abc.Set) and not self.is_a(abc.MappingView)
 
     @property
-    def instance(self) -> Value:
+    def instance(self) -> AbstractValue:
         """An instance of this value, if it is a class."""
-        return Value(self.held) if isinstance(self.held, type) else UNKNOWN
+        return AbstractValue(self.held) if isinstance(self.held, type) else UNKNOWN
 
-    def item(self, is_key: bool = False) -> Value:
+    def item(self, is_key: bool = False) -> AbstractValue:
         """The result of iterating over it, or with `is_key`, of subscripting it."""
         parts = typing.get_args(self.kind)
         if self.is_a(abc.ItemsView):
-            return Value(GenericAlias(tuple, parts))
+            return AbstractValue(GenericAlias(tuple, parts))
         is_mixed = self.is_a(tuple) and any(part not in (parts[0], Ellipsis) for part in parts)
         if not parts or is_mixed:
             return UNKNOWN
         return annotated(parts[-1 if is_key and self.is_a(abc.Mapping) else 0])
 
-    def result(self, method: str) -> Value:
+    def result(self, method: str) -> AbstractValue:
         """What a method of a dict or set returns."""
         parts = typing.get_args(self.kind)
         if self.is_a(abc.Mapping):
             match method:
                 case "keys":
-                    return Value(GenericAlias(abc.KeysView, parts[:1]))
+                    return AbstractValue(GenericAlias(abc.KeysView, parts[:1]))
                 case "items":
-                    return Value(GenericAlias(abc.ItemsView, parts))
+                    return AbstractValue(GenericAlias(abc.ItemsView, parts))
                 case "values":
-                    return Value(GenericAlias(list, parts[-1:]))
+                    return AbstractValue(GenericAlias(list, parts[-1:]))
                 case "get" | "pop" | "setdefault" if parts:
                     return annotated(parts[-1])
         is_same = self.is_set and method in SET_OPERATIONS
-        return Value(self.kind) if is_same or method == "copy" else UNKNOWN
+        return AbstractValue(self.kind) if is_same or method == "copy" else UNKNOWN
 
 
-UNKNOWN: Final = Value()
+UNKNOWN: Final = AbstractValue()
 
 
-def known(held: Any, owner: Value | None = None) -> Value:
+def known(held: Any, owner: AbstractValue | None = None) -> AbstractValue:
     """An object that exists before the write runs."""
     if isinstance(held, DataView):  # the node: changing its data is what handlers are for
-        return Value(type(held))
+        return AbstractValue(type(held))
     if type(held) in (set, frozenset, dict):
         parts = [held, held.values()] if type(held) is dict else [held]
         kinds = [set(map(type, part)) for part in parts]
         if all(len(one) == 1 for one in kinds):
-            return Value(GenericAlias(type(held), tuple(one.pop() for one in kinds)), held, owner)
-    return Value(type(held), held, owner)
+            return AbstractValue(
+                GenericAlias(type(held), tuple(one.pop() for one in kinds)), held, owner
+            )
+    return AbstractValue(type(held), held, owner)
 
 
-def either(*values: Value) -> Value:
+def either(*values: AbstractValue) -> AbstractValue:
     """What is known of a value that may be any of these. Sets and floats take precedence."""
     for value in values:
         if value.is_set or value.order_from:
             return value
     if any(value.is_a(float) for value in values):
-        return Value(float)
+        return AbstractValue(float)
     is_same = all(value.kind == values[0].kind for value in values)
-    return Value(values[0].kind) if is_same else UNKNOWN
+    return AbstractValue(values[0].kind) if is_same else UNKNOWN
 
 
-def arithmetic(left: Value, operator: ast.operator, right: Value) -> Value:
+def arithmetic(left: AbstractValue, operator: ast.operator, right: AbstractValue) -> AbstractValue:
     """The result of a binary operator."""
     if isinstance(operator, ast.BitAnd | ast.BitOr | ast.BitXor | ast.Sub):
         for value in (left, right):
@@ -126,19 +129,21 @@ def arithmetic(left: Value, operator: ast.operator, right: Value) -> Value:
     for kind in (str, timedelta, float, Decimal, Fraction):
         if left.is_a(kind) or right.is_a(kind):
             is_inexact = isinstance(operator, ast.Div) and kind is not float
-            return UNKNOWN if is_inexact else Value(kind)
+            return UNKNOWN if is_inexact else AbstractValue(kind)
     if left.is_a(int) and right.is_a(int):
-        return Value(float if isinstance(operator, ast.Div) else int)
+        return AbstractValue(float if isinstance(operator, ast.Div) else int)
     return UNKNOWN
 
 
-def container(kind: type, *parts: Value) -> Value:
+def container(kind: type, *parts: AbstractValue) -> AbstractValue:
     """A container that the write creates, with what is known about its contents."""
     kinds = tuple(part.kind for part in parts)
-    return Value(GenericAlias(kind, kinds) if any(one is not object for one in kinds) else kind)
+    return AbstractValue(
+        GenericAlias(kind, kinds) if any(one is not object for one in kinds) else kind
+    )
 
 
-def annotated(hint: Any) -> Value:
+def annotated(hint: Any) -> AbstractValue:
     """A value of an annotated type, ignoring wrappers such as `Optional` and `Final`."""
     origin, parts = typing.get_origin(hint), typing.get_args(hint)
     if origin in (typing.Union, UnionType):
@@ -146,7 +151,7 @@ def annotated(hint: Any) -> Value:
         return either(*map(annotated, parts))
     if origin in (typing.Final, typing.ClassVar, typing.Annotated):
         return annotated(parts[0])
-    return Value(hint) if isinstance(origin or hint, type) else UNKNOWN
+    return AbstractValue(hint) if isinstance(origin or hint, type) else UNKNOWN
 
 
 def hints_of(value: Any) -> dict[str, Any]:

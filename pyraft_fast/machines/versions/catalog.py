@@ -14,7 +14,7 @@ from pyraft_fast.worker.data.databases import Databases
 from pyraft_fast.worker.data.store import Store
 
 
-class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """What the catalog says about one machine."""
 
     version: int = 0
@@ -31,7 +31,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
 
-    def but(self, **changes: Any) -> Entry:
+    def but(self, **changes: Any) -> CatalogEntry:
         """A copy with some fields changed."""
         return msgspec.structs.replace(self, **changes)
 
@@ -40,9 +40,9 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
         return msgspec.json.encode(self, order="deterministic")
 
 
-def decode(data: bytes | None) -> Entry:
+def decode(data: bytes | None) -> CatalogEntry:
     """What `encode` wrote; an empty entry for None."""
-    return Entry() if data is None else msgspec.json.decode(data, type=Entry)
+    return CatalogEntry() if data is None else msgspec.json.decode(data, type=CatalogEntry)
 
 
 def checksum(value: Any) -> int:
@@ -50,7 +50,7 @@ def checksum(value: Any) -> int:
     return zlib.crc32(msgspec.json.encode(value, order="deterministic"))
 
 
-def entry_of(databases: Databases, machine: str) -> Entry:
+def entry_of(databases: Databases, machine: str) -> CatalogEntry:
     """The entry of a machine."""
     return decode(databases.enter(MACHINES).data.get(machine))
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 from pyraft_fast._elements import HashOrder
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
-from pyraft_fast.machines.shape import Step
+from pyraft_fast.machines.shape import FieldMigration
 from pyraft_fast.machines.state import StoredDict
 from pyraft_fast.machines.views import END, READ_NAMES
 from pyraft_fast.worker.data.store import Store
@@ -24,7 +24,7 @@ from pyraft_fast.worker.upgrading import MIGRATE
 PAGE_NAMES: Final = 128
 
 
-def converted(step: Step, form: Form, stored: Any, title: str, name: str) -> Any:
+def converted(step: FieldMigration, form: Form, stored: Any, title: str, name: str) -> Any:
     """What is stored in place of an old value. Raises CommandError."""
     try:
         return form.keep(step.function(step.old.fetch(stored)))
@@ -44,7 +44,7 @@ def _hash(name: str) -> int:
 class Conversion:
     """The conversion of one table."""
 
-    def __init__(self, table: StoredDict, step: Step) -> None:
+    def __init__(self, table: StoredDict, step: FieldMigration) -> None:
         self.cursor = 0
         self._table = table
         self._step = step
@@ -64,7 +64,7 @@ class Conversion:
         self._databases.change(self._ahead.number, MIGRATE, lambda store: store.data.update(new))
 
     def prepare(self) -> bool:
-        """A chore: hash some more names. Returns whether any are left."""
+        """A background job: hash some more names. Returns whether any are left."""
         return not self._order.read(self._table.data, READ_NAMES)
 
     def values(self, cursor: int) -> dict[str, Any]:

@@ -25,15 +25,15 @@ from urllib.parse import quote
 
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines.versions.catalog import Entry
+from pyraft_fast.machines.versions.catalog import CatalogEntry
 from pyraft_fast.machines.versions.completion import fills
-from pyraft_fast.machines.versions.forked import Forked
+from pyraft_fast.machines.versions.forked import ForkedJob
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines.versions.steps import step_words
 from pyraft_fast.machines.views import END
 from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL
-from pyraft_fast.worker.upgrading import MIGRATE, Cluster
+from pyraft_fast.worker.upgrading import MIGRATE, MigrationHost
 
 Job: TypeAlias = Generator[float, None, None]
 POLL_SECONDS: Final = 0.005
@@ -43,10 +43,10 @@ RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt t
 FIRST_ITEMS: Final = 16
 
 
-class Driver:
+class MigrationDriver:
     """Drives one machine. `needs` has the newest version of each machine of the program."""
 
-    def __init__(self, lineage: Lineage, cluster: Cluster, needs: dict[str, int]) -> None:
+    def __init__(self, lineage: Lineage, cluster: MigrationHost, needs: dict[str, int]) -> None:
         self._lineage = lineage
         self._cluster = cluster
         self._needs = needs
@@ -91,7 +91,7 @@ class Driver:
 
     def is_shared(self, release: Release) -> bool:
         """Whether all nodes have this very class."""
-        notes = self._cluster.machine_notes()
+        notes = self._cluster.machine_offers()
         offers = [note.get(self._lineage.name, {}).get(release.version) for note in notes.values()]
         return all(offer is not None and offer.code == release.code for offer in offers)
 
@@ -195,9 +195,9 @@ class Driver:
         name = f"before-{lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
         path = os.path.abspath(os.path.join(self._cluster.folder, name))
         # A node alone switches before it serves anybody, while the snapshot is still being written.
-        yield from self._save(path, waits=not is_small or len(self._cluster.machine_notes()) > 1)
+        yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
         needs = {other: at for other, at in self._needs.items() if other != lineage.name and at > 1}
-        entry = Entry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
+        entry = CatalogEntry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
         if fits:
             yield from self._switch(
                 release.step_name, "switch", entry, migration.before, 2 * ITEMS_MAX, is_small
@@ -209,13 +209,13 @@ class Driver:
             f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
         )
 
-    def _fork(self, function: Callable[[], Iterable[Any]]) -> Forked:
+    def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
         def detached() -> Iterable[Any]:
             work = self._lineage.work  # the child has no event loop and no readers to wake
-            work.store.chores.wake = work.feed = None
+            work.store.background_jobs.wake = work.feed = None
             return function()
 
-        return Forked(detached, self._cluster.folder)
+        return ForkedJob(detached, self._cluster.folder)
 
     def _save(self, path: str, waits: bool) -> Job:
         saved = Future(("snapshot",))
@@ -242,7 +242,7 @@ class Driver:
             for title, items in child.results():
                 yield from self._submit(MIGRATE, "load", title, items)
 
-    def _switch(self, name: str, step: str, entry: Entry, *more: Any) -> Job:
+    def _switch(self, name: str, step: str, entry: CatalogEntry, *more: Any) -> Job:
         lineage = self._lineage
         if not self.is_shared(lineage.releases[entry.version]):
             raise TryAgain

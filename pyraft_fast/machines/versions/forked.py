@@ -22,7 +22,7 @@ NICENESS: Final = 5
 LENGTH_BYTES: Final = 4
 
 
-class Forked:
+class ForkedJob:
     """A child that writes what `function` yields to a nameless file in `folder`."""
 
     def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:

@@ -87,7 +87,7 @@ class Release:
         """What the names in its types stand for, by field."""
         return labels_of(self.shape)
 
-    def losses(self, field: str, stored: catalog.Entry, may_grow: bool = True) -> list[str]:
+    def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
         """Why this class cannot read a field that was stored as an entry describes it."""
         return losses(field, stored.schema[field], self.schema.get(field), may_grow) or relabelings(
             field, stored.labels.get(field, {}), self.labels.get(field, {})
@@ -136,13 +136,13 @@ class Lineage:
         self._catalog = work.databases.enter(MACHINES).data
         self._fields = work.databases.enter(self.name).data
         self._stored: bytes | None = None
-        self._entry = catalog.Entry()
+        self._entry = catalog.CatalogEntry()
         self.follow_catalog()
 
     # The state
 
     @property
-    def entry(self) -> catalog.Entry:
+    def entry(self) -> catalog.CatalogEntry:
         """The machine's entry in the catalog."""
         if self._catalog.get(self.name) is not self._stored:
             self.follow_catalog()
@@ -165,9 +165,9 @@ class Lineage:
                     continue
                 table.conversion = table.conversion or Conversion(table, release.shape.steps[name])
                 table.conversion.cursor = entry.converting[name]
-                table.store.chores.add(table.conversion.prepare)
+                table.store.background_jobs.add(table.conversion.prepare)
 
-    def _carried(self, release: Release) -> set[str]:
+    def _kept_fields(self, release: Release) -> set[str]:
         """The fields that a class takes over from the catalog's entry without a converter."""
         entry, shape = self._entry, release.shape
         replaced = {*shape.steps, *shape.kind.machine_drops}
@@ -177,13 +177,13 @@ class Lineage:
     def _kept_defaults(self, release: Release) -> dict[str, Any]:
         """The stored form of the defaults that a class cannot change any more."""
         defaults = self._entry.defaults
-        names = defaults and self._carried(release)
+        names = defaults and self._kept_fields(release)
         return {name: unpackb(one) for name, one in defaults.items() if name in names}
 
     def _complete(self, release: Release) -> set[str]:
         """The fields whose values lack none of the defaults of a class."""
         entry = self._entry
-        names = entry.complete and self._carried(release).intersection(entry.complete)
+        names = entry.complete and self._kept_fields(release).intersection(entry.complete)
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
     @property
@@ -280,11 +280,11 @@ class Lineage:
         return self.entry.schema or (release.schema if release else {})
 
     @property
-    def described(self) -> catalog.Entry:
+    def described(self) -> catalog.CatalogEntry:
         """The version, schema and labels of the state, as far as they are known."""
         release = self.releases.get(self.version)
         labels = self.entry.labels or (release.labels if release else {})
-        return catalog.Entry(self.version, self.schema, labels=labels)
+        return catalog.CatalogEntry(self.version, self.schema, labels=labels)
 
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""

@@ -13,7 +13,7 @@ from pyraft_fast.machines.forms import explained
 from pyraft_fast.machines.machine import NothingYet
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import Part, TooManyItems
-from pyraft_fast.machines.versions.catalog import Entry, stores_of
+from pyraft_fast.machines.versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines.versions.conversion import Conversion, converted
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.schema import TABLE, labels, losses, relabelings, stored_type
@@ -48,7 +48,9 @@ class Migration:
     `stored` describes the stored version. The log supplies it, since a node may lack its class.
     """
 
-    def __init__(self, lineage: Lineage, release: Release, stored: Entry | None = None) -> None:
+    def __init__(
+        self, lineage: Lineage, release: Release, stored: CatalogEntry | None = None
+    ) -> None:
         self._lineage = lineage
         self._work = lineage.work
         self._steps = release.shape.steps
@@ -78,9 +80,9 @@ class Migration:
         release = self.release
         if not (self._lineage.has_complete_values and release.runs_migrate(self.source)):
             return []
-        return [name for name in self._carried() if name in release.with_generated]
+        return [name for name in self._kept_fields() if name in release.with_generated]
 
-    def _carried(self) -> list[str]:
+    def _kept_fields(self) -> list[str]:
         """The fields that the new class takes over as they are."""
         names = sorted(self._schema.keys() - {*self._steps, *self._drops})
         return [name for name in names if not self.release.losses(name, self._stored)]
@@ -110,7 +112,7 @@ class Migration:
 
     def _check_limits(self) -> None:
         """Refuse a stricter `msgspec.Meta`, if stored values could not be read with it."""
-        for field in self._carried():
+        for field in self._kept_fields():
             part = self.release.part_of(field)
             form = part.form_of(field)
             names = part.data if field in self.release.tables else {field} & part.data.keys()

@@ -10,13 +10,19 @@ from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines.state import Work
 from pyraft_fast.machines.versions import catalog
 from pyraft_fast.machines.versions.completion import fills
-from pyraft_fast.machines.versions.driver import Driver
+from pyraft_fast.machines.versions.driver import MigrationDriver
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import Migration
-from pyraft_fast.machines.versions.steps import Steps, step_words
+from pyraft_fast.machines.versions.steps import MigrationSteps, step_words
 from pyraft_fast.machines.views import END
 from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL
-from pyraft_fast.worker.upgrading import MIGRATE, Cluster, MachineVersions, Note, Offer
+from pyraft_fast.worker.upgrading import (
+    MIGRATE,
+    MachineOffer,
+    MachineVersions,
+    MigrationHost,
+    NodeOffers,
+)
 
 OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
 
@@ -28,7 +34,7 @@ class Registry(MachineVersions):
         self._work = work
         self.lineages: dict[str, Lineage] = {}
         self._owners: dict[str, Lineage] = {}  # by command
-        self._drivers: dict[str, Driver] = {}
+        self._drivers: dict[str, MigrationDriver] = {}
 
     def add(self, lineage: Lineage) -> None:
         """Register a machine. The dicts are replaced, since the serving thread may walk them."""
@@ -36,17 +42,17 @@ class Registry(MachineVersions):
         self.lineages = {**self.lineages, lineage.name: lineage}
         self._owners = {**self._owners, **dict.fromkeys(names, lineage)}
 
-    def attach(self, cluster: Cluster) -> None:
+    def attach(self, cluster: MigrationHost) -> None:
         self.cluster = cluster
         self._drivers = {}
 
-    def _driver(self, lineage: Lineage) -> Driver:
+    def _driver(self, lineage: Lineage) -> MigrationDriver:
         if lineage.name not in self._drivers:
             needs = {name: one.newest.version for name, one in self.lineages.items()}
-            self._drivers[lineage.name] = Driver(lineage, self.cluster, needs)
+            self._drivers[lineage.name] = MigrationDriver(lineage, self.cluster, needs)
         return self._drivers[lineage.name]
 
-    def examine(self) -> Note:
+    def examine(self) -> NodeOffers:
         for lineage in self.lineages.values():
             lineage.examine()
             if self._work.store.level < MACHINES_LEVEL:  # as it is while a snapshot is loaded
@@ -55,7 +61,7 @@ class Registry(MachineVersions):
                 lineage.start_views()
         return {
             name: {
-                number: Offer(release.code, not self._obstacle(lineage, number))
+                number: MachineOffer(release.code, not self._obstacle(lineage, number))
                 for number, release in lineage.releases.items()
             }
             for name, lineage in self.lineages.items()
@@ -137,7 +143,7 @@ class Registry(MachineVersions):
             return
         driver = self._drivers.get(words[1])
         with nullcontext() if driver is None else driver.timing():
-            Steps(self._work, words[1], self.lineages).apply(*words[2:])
+            MigrationSteps(self._work, words[1], self.lineages).apply(*words[2:])
 
     def entries_at_once(self, lineage: Lineage) -> Iterator[list[Any]]:
         """The entries that bring a machine to its newest version, where pauses do not matter.
@@ -157,7 +163,7 @@ class Registry(MachineVersions):
             elif entry.spare:
                 yield step_words(lineage, MIGRATE, "discard")
             elif current is not None and not lineage.is_recorded(current):
-                data = catalog.Entry(**lineage.record(current)).encode()
+                data = catalog.CatalogEntry(**lineage.record(current)).encode()
                 yield step_words(lineage, MIGRATE, "note", data)
             elif current is not None and lineage.incomplete(current):
                 field = lineage.incomplete(current)[0]
@@ -168,7 +174,7 @@ class Registry(MachineVersions):
                 for field in migration.prefilled:
                     yield from _fill_entries(lineage, release, field)
                 migration.rehearse(0)
-                data = catalog.Entry(**lineage.record(release)).encode()
+                data = catalog.CatalogEntry(**lineage.record(release)).encode()
                 yield step_words(
                     lineage, release.step_name, "switch", data, {}, migration.before, 0, True
                 )
@@ -181,7 +187,7 @@ class Registry(MachineVersions):
 
     def report(self) -> dict[str, Any]:
         """What RAFT.VERSIONS answers."""
-        databases, notes = self._work.databases, self.cluster.machine_notes()
+        databases, notes = self._work.databases, self.cluster.machine_offers()
         machines = {}
         for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
             entry, version = catalog.entry_of(databases, name), self.stored_version(name)

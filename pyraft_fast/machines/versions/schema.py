@@ -12,7 +12,16 @@ from typing import Any, Final
 
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines.codecs import Choice, Codec, Deque, Items, Map, Record, Row, Scalar
+from pyraft_fast.machines.codecs import (
+    Choice,
+    Codec,
+    Deque,
+    ItemsCodec,
+    MapCodec,
+    RecordCodec,
+    Scalar,
+    TupleCodec,
+)
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.shape import VERSION, Shape
 
@@ -48,15 +57,15 @@ def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:
     match codec:
         case Scalar():
             return {name: {} for info in codec.infos for name in _names(info)}
-        case Items():
+        case ItemsCodec():
             name = "set" if codec.cls in (set, frozenset) else "list"
             name = "deque" if isinstance(codec, Deque) else name
             return {name: {"[]": describe(codec.item, outer)}}
-        case Row():
+        case TupleCodec():
             return {
                 "tuple": {f"[{at}]": describe(one, outer) for at, one in enumerate(codec.items)}
             }
-        case Map():
+        case MapCodec():
             keys, values = describe(codec.key, outer), describe(codec.item, outer)
             return {"dict": {".keys()": keys, "[]": values}}
         case Choice():
@@ -65,11 +74,11 @@ def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:
                 for one in codec.members
                 for name, parts in describe(one, outer).items()
             }
-        case Record() if codec not in outer:
+        case RecordCodec() if codec not in outer:
             fields = {}
-            for at, (slot, inner) in enumerate(codec.fields):
-                name = f"[{at}]" * codec.is_array + f".{slot.stored_name}"
-                fields[name + OPTIONAL * (not slot.is_required)] = describe(inner, (*outer, codec))
+            for at, (field, inner) in enumerate(codec.fields):
+                name = f"[{at}]" * codec.is_array + f".{field.stored_name}"
+                fields[name + OPTIONAL * (not field.is_required)] = describe(inner, (*outer, codec))
             return {"record": fields}
     return {f"enclosing record {outer.index(codec)}": {}}
 
@@ -99,19 +108,19 @@ def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Label
         case Scalar():
             enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
             own = {name: repr(one.value) for cls in enums for name, one in cls.__members__.items()}
-        case Items():
+        case ItemsCodec():
             inner = [("[]", codec.item)]
-        case Row():
+        case TupleCodec():
             inner = [(f"[{at}]", one) for at, one in enumerate(codec.items)]
-        case Map():
+        case MapCodec():
             inner = [(".keys()", codec.key), ("[]", codec.item)]
         case Choice():
             tags = {one: "".join(f"({tag})" for tag in codec.tags[one].values())
                     for one in codec.tags}  # fmt: skip
             inner = [(tags.get(one, ""), one) for one in codec.members]
-        case Record() if codec not in outer:
-            slots, outer = [slot for slot, _ in codec.fields], (*outer, codec)
-            inner = [(f".{slot.stored_name}", one) for slot, one in codec.fields]
+        case RecordCodec() if codec not in outer:
+            slots, outer = [field for field, _ in codec.fields], (*outer, codec)
+            inner = [(f".{field.stored_name}", one) for field, one in codec.fields]
             own = {one.name: one.stored_name for one in slots if one.name != one.stored_name}
             if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
                 own[KEY_FIELDS] = f"({', '.join(one.stored_name for one in slots)})"

@@ -1,8 +1,8 @@
 """The log entries that change a machine's catalog entry, as every node applies them.
 
-An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `Steps`. It takes
-effect only if the catalog entry still has that serial, so a step that is proposed twice, or by two
-leaders, runs once.
+An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `MigrationSteps`.
+It takes effect only if the catalog entry still has that serial, so a step that is proposed twice,
+or by two leaders, runs once.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.state import TooManyItems, Work
-from pyraft_fast.machines.versions.catalog import Entry, decode, entry_of, stored_version
+from pyraft_fast.machines.versions.catalog import CatalogEntry, decode, entry_of, stored_version
 from pyraft_fast.machines.versions.lineage import Lineage
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration, swap
 from pyraft_fast.machines.views import END
@@ -27,11 +27,11 @@ def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[
     return [name, lineage.name, lineage.entry.serial, step, *arguments]
 
 
-def _description(entry: Entry) -> tuple[Any, ...]:
+def _description(entry: CatalogEntry) -> tuple[Any, ...]:
     return entry.version, entry.schema, entry.labels
 
 
-class Steps:
+class MigrationSteps:
     """Applies one entry. Each step returns the new catalog entry."""
 
     def __init__(self, work: Work, machine: str, lineages: dict[str, Lineage]) -> None:
@@ -47,7 +47,7 @@ class Steps:
         before, store = self._entry, self._work.store
         if serial != before.serial:
             return
-        after: Entry = getattr(self, step)(*arguments).but(serial=serial + 1)
+        after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
         store.outcome.add([after.version, after.converting])  # whether the step took effect
         self._databases.change(
             MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
@@ -58,19 +58,19 @@ class Steps:
         if self._commands is not None:
             if lineage is not None:
                 lineage.stop_views()
-                store.notes.touch(lineage.version_key)
+                store.tracker.touch(lineage.version_key)
             if self._work.feed is not None:
                 self._work.feed.replaced()
             commands = {**store.agreement.commands}
-            for name, said in self._commands.items():
+            for name, meaning in self._commands.items():
                 commands.pop(name, None)
-                if said:
-                    commands[name] = read_value(said)
+                if meaning:
+                    commands[name] = read_value(meaning)
             store.agree(store.agreement._replace(commands=commands, index=store.version))
         elif _description(before) != _description(after):
             store.agree(store.agreement)  # nodes compare their programs with it again
 
-    def note(self, data: bytes) -> Entry:
+    def note(self, data: bytes) -> CatalogEntry:
         """Record a schema, a problem, or that the machine is frozen."""
         entry = decode(data).but(converting=self._entry.converting)  # cursors follow the items
         is_current = stored_version(self._databases, self._machine) in (0, entry.version)
@@ -78,7 +78,7 @@ class Steps:
 
     # Storing defaults; see `completion`
 
-    def fill(self, title: str, items: list[Any]) -> Entry:
+    def fill(self, title: str, items: list[Any]) -> CatalogEntry:
         """Replace values by their complete form, unless a command has written them since."""
 
         def put(store: Store) -> None:
@@ -91,7 +91,7 @@ class Steps:
             view.update(items[::3])
         return self._entry
 
-    def filled(self, field: str, has_generated: bool) -> Entry:
+    def filled(self, field: str, has_generated: bool) -> CatalogEntry:
         """Record that a field is complete. Readers of changes have yet to see generated values."""
         if has_generated and self._work.feed is not None:
             self._work.feed.replaced()
@@ -101,7 +101,7 @@ class Steps:
 
     def switch(
         self, data: bytes, commands: dict[str, Any], before: bytes, items_max: int, is_all: bool
-    ) -> Entry:
+    ) -> CatalogEntry:
         """Put the new version in charge. With `is_all`, convert its tables right away."""
         entry, lineage = decode(data), self._lineages[self._machine]
         migration = Migration(lineage, lineage.releases[entry.version], decode(before))
@@ -120,7 +120,7 @@ class Steps:
             self._entry = self.convert(name, END)
         return self._entry
 
-    def convert(self, table: str, cursor: int) -> Entry:
+    def convert(self, table: str, cursor: int) -> CatalogEntry:
         """Move the cursor of a conversion."""
         entry = self._entry
         if table not in entry.converting:
@@ -135,7 +135,7 @@ class Steps:
 
     # Replacing the state by one that the leader has computed
 
-    def load(self, title: str, items: list[Any]) -> Entry:
+    def load(self, title: str, items: list[Any]) -> CatalogEntry:
         """Add items to the next contents of a store.
 
         They come as one flat list, because a list for each would set off full garbage collections.
@@ -148,7 +148,7 @@ class Steps:
         self._databases.change(title + SPARE, MIGRATE, put)
         return self._entry.but(spare=sorted({*self._entry.spare, title}))
 
-    def replace(self, data: bytes, commands: dict[str, Any]) -> Entry:
+    def replace(self, data: bytes, commands: dict[str, Any]) -> CatalogEntry:
         """Put the loaded contents and the new version in charge."""
         if not self._entry.is_frozen:  # another leader has called the migration off
             return self._entry
@@ -157,7 +157,7 @@ class Steps:
         self._commands = commands
         return decode(data).but(spare=self._entry.spare)
 
-    def discard(self) -> Entry:
+    def discard(self) -> CatalogEntry:
         """Delete some items of a spare store."""
 
         def delete(store: Store) -> bool:

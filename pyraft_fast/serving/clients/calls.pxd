@@ -5,7 +5,7 @@ from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.worker.gate cimport Caller, Gate
 
 
-cdef class Calls:
+cdef class CallQueue:
     cdef public Reader reader
     cdef public Py_ssize_t count
     cdef public object held

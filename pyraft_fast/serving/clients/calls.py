@@ -11,7 +11,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.reader import IDLE_SCORE_MIN, Reader
+from pyraft_fast.serving.replica.reader import NOOP_SCORE_MIN, Reader
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.worker.data.copies import handed_out
@@ -42,7 +42,7 @@ class Call(Origin):
         self.words = words
         self.offset = offset
         self.future = future
-        self.calls: Calls | None = None  # while it counts there
+        self.calls: CallQueue | None = None  # while it counts there
         self.value: Any = NO_ANSWER
 
     def deliver(self, value: Any, source: Any) -> None:
@@ -75,7 +75,7 @@ class Call(Origin):
         self.finish(error)
 
 
-class Calls:
+class CallQueue:
     """Takes calls through the gate, in their order. Loop thread only, except for `send_lent`."""
 
     def __init__(self, rows: Rows, reader: Reader, retry_later: Callable[[], None]) -> None:
@@ -104,17 +104,17 @@ class Calls:
             self._retry_later()
 
     def send_lent(self, call: Call, now: float) -> bool:
-        """Propose a plain write from the thread that calls it; see `Proposer.lend`.
+        """Propose a plain write from the thread that calls it; see `Proposer.get_for_update`.
 
         On any obstacle it returns False, and `submit` has to decide. That includes all cases in
         which the gate would look at the data or run the program's validators.
         """
         reader, words = self.reader, call.words
         row = self._rows.for_calls.get(words[0]) if words and type(words[0]) is str else None
-        if row is None or not row.write or row.prepare is not None or row.carried is not None:
+        if row is None or not row.write or row.prepare is not None or row.unwrap is not None:
             return False
         gate = reader.gate
-        if row.idle_score >= IDLE_SCORE_MIN or gate.router is not None or gate.is_full:
+        if row.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
             return False
         if gate.admit(self._borrower, row, words) is not None:
             return False
@@ -122,7 +122,7 @@ class Calls:
         self.count += 1
         try:
             is_sent = reader.proposer.send_lent(call, words, now)
-            row.tally.calls += is_sent
+            row.stats.calls += is_sent
         except CommandError:
             pass
         finally:
@@ -137,7 +137,7 @@ class Calls:
         if reader.holder is not None and reader.holder.hold(call, value):
             return False
         if self.count == 1 and not self.held and reader.gate.closed is None:
-            reader.proposer.lend()
+            reader.proposer.get_for_update()
         return True
 
     def retry(self) -> None:
@@ -157,7 +157,7 @@ class Calls:
         if verdict is WAIT:
             return False
         if verdict is not None:
-            (self._rows.unknown if row is None else row.tally).refuse(verdict)
+            (self._rows.unknown if row is None else row.stats).refuse(verdict)
             call.finish(verdict)
             return True
         row = row.chosen_by(words)
@@ -184,15 +184,15 @@ class Calls:
         if row.write and reader.proposer.full:
             call.finish(too_many_calls())
             return
-        row.tally.calls += 1
+        row.stats.calls += 1
         call.calls = self
         self.count += 1
-        if call.level is None:
-            call.level = reader.read_queue.default
+        if call.read_mode is None:
+            call.read_mode = reader.read_queue.default
         if not row.write:
             reader.read(call, row, call.words)
             call.settle()  # a local read is answered already
-        elif call.offset > 0 or not reader.write_idle(call, row, call.words):
+        elif call.offset > 0 or not reader.write_noop(call, row, call.words):
             self._write(call, row.offset)
 
     def write_last(self, call: Call) -> None:

@@ -35,7 +35,7 @@ cdef class Connection(Origin):
     cdef public Py_ssize_t unanswered
     cdef public Py_ssize_t unconfirmed
     cdef public Py_ssize_t due_bytes
-    cdef public Py_ssize_t unweighed
+    cdef public Py_ssize_t unestimated
     cdef public bint blocked
     cdef public object parked
     cdef public object transaction
@@ -63,7 +63,7 @@ cdef class Connection(Origin):
     cpdef pump(self)
     @cython.locals(commands=list, taken=Py_ssize_t)
     cdef _dispatch(self)
-    @cython.locals(room=Py_ssize_t, commands=list)
+    @cython.locals(available=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
         row=Row, words=list, group=ReadGroup, taken=Py_ssize_t, reader=Reader, proposer=Proposer,
@@ -75,16 +75,16 @@ cdef class Connection(Origin):
     cdef ReadGroup _read(self, Row row, list words, ReadGroup group)
     cdef _write(self, Row row, list words)
     cdef bint _may_write(self, Row row, list words) except -1
-    @cython.locals(times=Py_ssize_t, weight=Py_ssize_t)
-    cdef bint _has_room_for(self, Row row, list words) except -1
-    @cython.locals(row=Row, words=list, writes=Py_ssize_t, weight=Py_ssize_t)
+    @cython.locals(times=Py_ssize_t, reply_bytes=Py_ssize_t)
+    cdef bint _has_space_for(self, Row row, list words) except -1
+    @cython.locals(row=Row, words=list, writes=Py_ssize_t, reply_bytes=Py_ssize_t)
     cpdef bint reserve_replies(self, list commands) except -1
-    cdef Py_ssize_t _weight(self, Row row, list words) except? -1
+    cdef Py_ssize_t _reply_bytes(self, Row row, list words) except? -1
     @cython.locals(full=bint, want=bint)
     cdef _update_reading(self)
     cpdef deliver(self, value, source)
     cpdef proceed(self)
-    cpdef hear(self, message)
+    cpdef receive(self, message)
     cdef push(self, bytearray messages)
     cdef _schedule_push(self, Py_ssize_t unread)
     cpdef flush(self)
@@ -103,7 +103,7 @@ cdef class Fanout(Origin):
     cdef public dict listeners
 
     @cython.locals(listener=Connection)
-    cpdef tell(self, dict listeners, message)
-    @cython.locals(listeners=dict, told=bytearray, listener=Connection)
+    cpdef broadcast(self, dict listeners, message)
+    @cython.locals(listeners=dict, pushed=bytearray, listener=Connection)
     cpdef flush(self)
     cpdef proceed(self)

@@ -30,8 +30,8 @@ from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import monitoring, transactions
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.long_reads import in_steps
-from pyraft_fast.serving.clients.parked import Parked
-from pyraft_fast.serving.clients.subscribing import Listening
+from pyraft_fast.serving.clients.parked import ParkedReply
+from pyraft_fast.serving.clients.subscribing import SubscriberMode
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.bounds import bounds
@@ -40,7 +40,7 @@ from pyraft_fast.serving.replica.propose import SWEEP_SECONDS
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import NOWHERE, Row
 from pyraft_fast.worker.gate import WAIT, Caller
-from pyraft_fast.worker.notifications.channels import Message, tell_each
+from pyraft_fast.worker.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast.worker.table import http_error, is_http
 
 logger = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ logger = logging.getLogger(__name__)
 TAKE_MAX = 1024  # commands taken from the parser at a time
 SMALL_OUTPUT_BYTES = 4096
 SPEAK, SKIP, MUTE = range(3)  # CLIENT REPLY ON, SKIP, OFF
-WEIGHED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
+ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
 _append: Any = deque.append  # faster than looking them up; see `origin`
 _popleft: Any = deque.popleft
 
@@ -59,8 +59,8 @@ class Connection(Origin):
     def __init__(self, front: Front) -> None:
         super().__init__()
         self.front = front
-        self.rows: Any = front.rows  # `Rows`, or `Tracked` while the client caches keys
-        self.level = front.reader.read_queue.default
+        self.rows: Any = front.rows  # `Rows`, or `TrackedClient` while the client caches keys
+        self.read_mode = front.reader.read_queue.default
         self.offset = 0  # selects the database; see `worker.data.databases`
         self.known = front.rows.known  # cached rows of that database
         self.parser = Parser()
@@ -76,16 +76,16 @@ class Connection(Origin):
         self.unanswered = 0  # bytes received since all commands were last answered
         self.unconfirmed = 0  # pieces of output that wait for a majority's digests
         self.due_bytes = 0  # estimated reply size of the writes in flight
-        self.unweighed = 0  # single-key writes since the last estimate
+        self.unestimated = 0  # single-key writes since the last estimate
         self.blocked = False  # later commands must wait for the running one
-        self.parked: Parked | None = None  # set if that command may wait indefinitely
-        self.transaction: Transaction | Listening | None = None
+        self.parked: ParkedReply | None = None  # set if that command may wait indefinitely
+        self.transaction: Transaction | SubscriberMode | None = None
         self.has_input = False  # the parser may hold more commands
         self.closing = False
         self.reading = True
         self.is_held = False  # the gate told its next command to wait
         self.has_ended = False  # the client sends no more
-        self.caller: Any = Caller()  # its `permissions.Identity`, once it is connected
+        self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
         self.seen = self.born = 0.0  # last input and creation, by `front.clock`
         self.is_evictable = True  # by `maxmemory-clients`
         self.sent_bytes = 0
@@ -227,13 +227,13 @@ class Connection(Origin):
 
     def _pull(self) -> list[list[str]]:
         """Parse the next commands, up to the pipeline limit."""
-        room = bounds.pipeline_commands_max - self.waiting - len(self.late)
-        if room <= 0:
+        available = bounds.pipeline_commands_max - self.waiting - len(self.late)
+        if available <= 0:
             self.has_input = True
             return []
-        room = min(room, TAKE_MAX)
-        commands = self.parser.take(room)
-        self.has_input = len(commands) == room
+        available = min(available, TAKE_MAX)
+        commands = self.parser.take(available)
+        self.has_input = len(commands) == available
         return commands
 
     def run(self, commands: list[list[str]]) -> int:
@@ -260,7 +260,7 @@ class Connection(Origin):
             if row.waits_if is not None:
                 row = row.chosen_by(words)
             elif row.is_long is not None and self.transaction is None and row.is_long(words):
-                row = in_steps(row, self.level, front.calls)
+                row = in_steps(row, self.read_mode, front.calls)
             if isinstance(self.transaction, Transaction):
                 transaction = self.transaction
                 if transaction.has_writes:
@@ -275,14 +275,14 @@ class Connection(Origin):
             elif row.read:
                 group = self._read(row, words, group)
             elif (
-                row.idle is not None
-                and len(words) >= row.idle_least
-                and reader.is_idle(self, row, words)
+                row.noop is not None
+                and len(words) >= row.noop_least
+                and reader.is_noop(self, row, words)
             ):
-                row.tally.calls += 1
-                group = reader.join_idle(self, row, words, group)
+                row.stats.calls += 1
+                group = reader.join_noop(self, row, words, group)
             elif row.at_once:
-                row.tally.calls += 1
+                row.stats.calls += 1
                 self.reply(row.function(self, words))
             else:
                 if group is not None:
@@ -336,25 +336,25 @@ class Connection(Origin):
         error = transactions.refused(self, row, error)
         if self.rows is not self.front.rows:
             self.rows.advance(words[0].lower())
-        (self.front.rows.unknown if row is None else row.tally).refuse(error)
+        (self.front.rows.unknown if row is None else row.stats).refuse(error)
         self.reply(error)
 
     def _read(self, row: Row, words: list[str], group: ReadGroup | None) -> ReadGroup | None:
         front = self.front
-        row.tally.calls += 1
+        row.stats.calls += 1
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
         if front.promised and not (
             front.promised.keys().isdisjoint(words) or self.caller.reads_locally
         ):
             front.proposer.follow(self)
-        if front.proposer.may_ride(self):
-            front.proposer.ride(self, row, words)
+        if front.proposer.may_piggyback(self):
+            front.proposer.piggyback(self, row, words)
             return group
         return front.reader.join(self, row, words, group)
 
     def run_alone(self, row: Row, words: list[str]) -> None:
         """Run a command that no other command of this connection may overtake."""
-        row.tally.calls += 1
+        row.stats.calls += 1
         if row.connection:
             self.last_command = row.name
             value = row.perform(self, words)
@@ -366,12 +366,12 @@ class Connection(Origin):
             self.reply(value.value, row)
         else:
             self.block()
-            self.parked = value if isinstance(value, Parked) else None
+            self.parked = value if isinstance(value, ParkedReply) else None
             call_soon = self.front.loop.call_soon_threadsafe
             value.add_done_callback(lambda done: call_soon(self.unblock, done.value, row))
 
     def _write(self, row: Row, words: list[str]) -> None:
-        row.tally.calls += 1
+        row.stats.calls += 1
         try:
             self.front.proposer.write(self, words, row.offset)
         except CommandError as error:
@@ -379,48 +379,52 @@ class Connection(Origin):
 
     def _may_write(self, row: Row, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch."""
-        if self.read_count and self.read_count > self.front.proposer.rides_left(self):
+        if self.read_count and self.read_count > self.front.proposer.piggybacks_left(self):
             return False
-        return row.weigh is None or len(words) < row.weigh_least or self._has_room_for(row, words)
+        return (
+            row.estimate_reply is None
+            or len(words) < row.estimate_least
+            or self._has_space_for(row, words)
+        )
 
-    def _has_room_for(self, row: Row, words: list[str]) -> bool:
+    def _has_space_for(self, row: Row, words: list[str]) -> bool:
         """Reserve room for the estimated reply of a write. Returns False if too much is due."""
         times = 1
         if self.waiting == 0:
             self.due_bytes = 0
         if len(words) == 2:
-            self.unweighed += 1
-            if self.unweighed < WEIGHED_ONE_IN:
+            self.unestimated += 1
+            if self.unestimated < ESTIMATED_ONE_IN:
                 return True
-            times = WEIGHED_ONE_IN
-        weight = times * self._weight(row, words)
-        if self.waiting and self.due_bytes + weight > bounds.due_bytes_max:
+            times = ESTIMATED_ONE_IN
+        reply_bytes = times * self._reply_bytes(row, words)
+        if self.waiting and self.due_bytes + reply_bytes > bounds.due_bytes_max:
             return False
-        self.due_bytes += weight
-        self.unweighed = 0
+        self.due_bytes += reply_bytes
+        self.unestimated = 0
         return True
 
     def reserve_replies(self, commands: list[tuple[Row, list[str]]]) -> bool:
         """Whether a transaction can join the open batch, as `_may_write` decides for one write."""
-        writes = weight = 0
+        writes = reply_bytes = 0
         for row, words in commands:
             writes += row.write
-            if row.weigh is not None and len(words) >= row.weigh_least:
-                weight += self._weight(row, words)
+            if row.estimate_reply is not None and len(words) >= row.estimate_least:
+                reply_bytes += self._reply_bytes(row, words)
         if not writes:
             return True
-        if self.read_count + len(commands) - writes > self.front.proposer.rides_left(self):
+        if self.read_count + len(commands) - writes > self.front.proposer.piggybacks_left(self):
             return False
         if self.waiting:
-            weight += self.due_bytes
-        if weight > bounds.due_bytes_max:
+            reply_bytes += self.due_bytes
+        if reply_bytes > bounds.due_bytes_max:
             return False
-        self.due_bytes = weight
+        self.due_bytes = reply_bytes
         return True
 
-    def _weight(self, row: Row, words: list[str]) -> int:
+    def _reply_bytes(self, row: Row, words: list[str]) -> int:
         try:
-            return 0 if row.weigh is None else row.weigh(self.front.host, words)
+            return 0 if row.estimate_reply is None else row.estimate_reply(self.front.host, words)
         except RaftException:
             return 0
         except BaseException as error:
@@ -479,12 +483,12 @@ class Connection(Origin):
         if self.late_at == self.answered:
             self.emit_late()
 
-    def hear(self, message: Message) -> None:
+    def receive(self, message: PubSubMessage) -> None:
         """Send a message at the end of this turn."""
         self.push(message.encoded[self.proto] or message.encode(self.proto))
 
     def push(self, messages: bytearray) -> None:
-        """Like `hear`, for messages that are already encoded."""
+        """Like `receive`, for messages that are already encoded."""
         out = self.out
         out += messages
         if not self.dirty or len(out) > SUBSCRIBER_BYTES_MAX:
@@ -667,7 +671,8 @@ class Connection(Origin):
 
 
 class Fanout(Origin):
-    """A `Courier` that collects a channel's messages during a turn and delivers them in one piece.
+    """A `Broadcaster` that collects a channel's messages during a turn and delivers them in one
+    piece.
 
     Appending each message to each subscriber is the main cost of PUBLISH. Only RESP2 subscribers
     are served this way, because in RESP3 replies could fall between the messages.
@@ -682,12 +687,12 @@ class Fanout(Origin):
     def is_own(self) -> bool:
         return self.applier.ops is not None
 
-    def tell(self, listeners: dict[Connection, None], message: Message) -> None:
+    def broadcast(self, listeners: dict[Connection, None], message: PubSubMessage) -> None:
         if listeners is not self.listeners:
             self.flush()
             for listener in listeners:
                 if listener.proto != 2:
-                    tell_each(listeners, message)
+                    deliver_each(listeners, message)
                     return
             self.listeners = listeners
             if not self.dirty:
@@ -700,9 +705,9 @@ class Fanout(Origin):
     def flush(self) -> None:
         listeners, self.listeners = self.listeners, None
         if listeners is not None:
-            told, self.out = self.out, bytearray()
+            pushed, self.out = self.out, bytearray()
             for listener in listeners:
-                listener.push(told)
+                listener.push(pushed)
 
     def proceed(self) -> None:
         self.flush()

@@ -27,7 +27,7 @@ from pyraft_fast.serving.clients import (
 from pyraft_fast.serving.clients.client_memory import unsent_bytes
 from pyraft_fast.serving.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast.serving.clients.transactions import Transaction
-from pyraft_fast.serving.replica.reads import Level
+from pyraft_fast.serving.replica.reads import ReadMode
 from pyraft_fast.serving.replica.row import NOWHERE
 from pyraft_fast.sharding.commands import COMMANDS as LINKS
 from pyraft_fast.worker import base_worker
@@ -296,7 +296,7 @@ def client_list(connection: Connection, words: Words) -> Any:
             chosen = [one for one in chosen if type_of(one) == wanted]
         else:
             raise CommandError("syntax error")
-    lines = {one: f"{describe(one)} consistency={one.level.wanted}\n" for one in set(chosen)}
+    lines = {one: f"{describe(one)} consistency={one.read_mode.wanted}\n" for one in set(chosen)}
     return Verbatim("".join(lines[one] for one in chosen))
 
 
@@ -424,7 +424,7 @@ def client_unblock(connection: Connection, words: Words) -> Any:
 def client_consistency(connection: Connection, words: Words) -> Any:
     """CLIENT CONSISTENCY [linearizable | lease | local | max-age MS | default]."""
     if len(words) == 2:
-        return str(connection.level.wanted).replace(":", " ")
+        return str(connection.read_mode.wanted).replace(":", " ")
     read_queue = connection.front.reader.read_queue
     if len(words) == 3 and words[2].lower() == "default":
         _read_at(connection, read_queue.default)
@@ -436,8 +436,8 @@ def client_consistency(connection: Connection, words: Words) -> Any:
     return OK
 
 
-def _read_at(connection: Connection, level: Level) -> None:
-    connection.level = level
+def _read_at(connection: Connection, level: ReadMode) -> None:
+    connection.read_mode = level
     connection.caller.reads_locally = level is connection.front.reader.read_queue.local
 
 

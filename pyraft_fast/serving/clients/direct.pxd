@@ -1,12 +1,12 @@
 cimport cython
 
 from pyraft_fast.serving.clients.front cimport Front
-from pyraft_fast.serving.replica.rounds cimport Level
+from pyraft_fast.serving.replica.rounds cimport ReadMode
 from pyraft_fast.serving.replica.row cimport Row
 from pyraft_fast.worker.gate cimport Caller, Gate
 
 
-cdef class Read:
+cdef class DirectRead:
     cdef public Row row
     cdef public Py_ssize_t fines
 
@@ -27,11 +27,11 @@ cdef class DirectReads:
     cdef bint _must_repeat
     cdef public unsigned long thread
 
-    @cython.locals(level=Level, read=Read)
+    @cython.locals(level=ReadMode, read=DirectRead)
     cpdef run(self, words, wanted)
-    cdef Read _find(self, name)
-    cdef bint _admits(self, Level level, Read read, words) except -1
+    cdef DirectRead _find(self, name)
+    cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
     @cython.locals(row=Row, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint)
-    cdef _read(self, Level level, Read read, words)
+    cdef _read(self, ReadMode level, DirectRead read, words)
     cdef _perform(self, Row row, words)
-    cdef _count(self, Level level, Row row, words, long long took_ns)
+    cdef _count(self, ReadMode level, Row row, words, long long took_ns)

@@ -18,11 +18,11 @@ from threading import get_ident
 from typing import Any, Final
 
 from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
-from pyraft_fast.future import Answered, Future
+from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.link.native import has_greenlets
 from pyraft_fast.read_level import ReadLevel
 from pyraft_fast.serving.clients.front import Front
-from pyraft_fast.serving.replica.rounds import Level
+from pyraft_fast.serving.replica.rounds import ReadMode
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.worker.data.copies import copied, handed_out
@@ -41,7 +41,7 @@ BURST_NS: Final = 2_000_000
 READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock is coarse
 
 
-class Read:
+class DirectRead:
     """A command that only reads, and never blocks."""
 
     def __init__(self, row: Row) -> None:
@@ -61,7 +61,7 @@ class DirectReads:
         self._caller = Caller()
         # Replies may have to be held back, and a greenlet must not hold the locks of a thread.
         self._is_possible = shard.reader.holder is None and not has_greenlets()
-        self._reads: dict[str, Read | None] = {}  # looked up in the serving thread
+        self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
         self._rows_version = -1
         self._ended_ns = 0  # when the last read ended
         self._burst_ns = 0
@@ -72,7 +72,7 @@ class DirectReads:
     def run(self, words: list[Any], wanted: ReadLevel | None) -> Future | None:
         """Run a read at a level, or at the node's. Returns None if it cannot run here and now."""
         queue = self._queue
-        level: Level = queue.default if wanted is None else queue.level(wanted)
+        level: ReadMode = queue.default if wanted is None else queue.level(wanted)
         if level.is_current is None or not self._is_possible or self.thread:
             return None
         read = self._find(words[0])
@@ -105,13 +105,13 @@ class DirectReads:
         It may come from a signal handler, so it cannot inherit the read's level. If it comes from
         the read itself, repeating that in the serving thread gives the usual answer.
         """
-        level: Level = self._queue.default if wanted is None else self._queue.level(wanted)
+        level: ReadMode = self._queue.default if wanted is None else self._queue.level(wanted)
         if level.is_current is not None and level.is_current():
             return True
         self._must_repeat = True
         return False
 
-    def _find(self, name: str) -> Read | None:
+    def _find(self, name: str) -> DirectRead | None:
         """A command by its name. A new name is looked up for the next time."""
         if self._rows_version == self._shard.rows.version and name in self._reads:
             return self._reads[name]
@@ -124,10 +124,10 @@ class DirectReads:
         version = rows.version
         row = rows.find_at(0, name)
         known = self._reads if version == self._rows_version else {}
-        self._reads = {**known, name: Read(row) if row is not None and row.read else None}
+        self._reads = {**known, name: DirectRead(row) if row is not None and row.read else None}
         self._rows_version = version
 
-    def _admits(self, level: Level, read: Read, words: list[Any]) -> bool:
+    def _admits(self, level: ReadMode, read: DirectRead, words: list[Any]) -> bool:
         """Whether the data may be read now, and are as current as the level requires."""
         shard = self._shard
         if shard.rows.version != self._rows_version or self._reads.get(words[0]) is not read:
@@ -142,7 +142,7 @@ class DirectReads:
         except InvariantError:  # the ring has just been closed
             return False
 
-    def _read(self, level: Level, read: Read, words: list[Any]) -> Future | None:
+    def _read(self, level: ReadMode, read: DirectRead, words: list[Any]) -> Future | None:
         queue, row = self._queue, read.row
         began_ns = queue.steady_ns()
         self._host.store.begin_read(queue.clock_ms)
@@ -155,7 +155,7 @@ class DirectReads:
             return None
         ended_ns = queue.steady_ns()
         self._count(level, row, words, ended_ns - began_ns)
-        row.tally.missed += value is None
+        row.stats.missed += value is None
         if ended_ns - began_ns > SLOW_NS:
             read.fines += SLOW_FINE
         has_paused = began_ns - self._ended_ns > PAUSE_NS
@@ -163,14 +163,14 @@ class DirectReads:
             self._burst_ns, self._ended_ns = 0, began_ns
         self._burst_ns += max(ended_ns - self._ended_ns, READ_NS_MIN)
         self._ended_ns = ended_ns
-        return Answered(words, value, has_paused)
+        return CompletedFuture(words, value, has_paused)
 
     def _perform(self, row: Row, words: list[Any]) -> Any:
         """Like `Row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
         try:
             return self._context.run(row.function, self._host, copied(words))
         except RaftException as error:
-            row.tally.fail(error)
+            row.stats.fail(error)
             return error
         except Exception as error:
             return row.failure(error)
@@ -187,10 +187,10 @@ class DirectReads:
             return isinstance(error, SystemExit)
         return False
 
-    def _count(self, level: Level, row: Row, words: list[Any], took_ns: int) -> None:
+    def _count(self, level: ReadMode, row: Row, words: list[Any], took_ns: int) -> None:
         level.at_once.count += 1
-        row.tally.calls += 1
-        row.tally.times.add(took_ns, 1)
+        row.stats.calls += 1
+        row.stats.times.add(took_ns, 1)
         self._front.stats.commands += 1
         stopwatch = self._front.reader.stopwatch
         if took_ns >= stopwatch.slow_ns and stopwatch.on_slow is not None:

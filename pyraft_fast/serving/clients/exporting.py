@@ -20,9 +20,9 @@ from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import BACKUPS_MAX, KIB
 from pyraft_fast.protocol.replies import NO_REPLY, Status
-from pyraft_fast.rdb.files import Library, write_file
+from pyraft_fast.rdb.files import RdbLibrary, write_file
 from pyraft_fast.serving.clients.calls import Call
-from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.clients.parked import ParkedReply
 from pyraft_fast.serving.snapshots.backups import IDLE_SECONDS
 from pyraft_fast.serving.snapshots.snapshot import close_all_but, fork, give_way
 from pyraft_fast.worker.commands.dumping import rdb_entries
@@ -56,7 +56,7 @@ def sync(connection: Any, words: Words) -> Export:
     return Export(connection)
 
 
-class Export(Parked):
+class Export(ParkedReply):
     """One transfer. It starts after a linearizable read, so it has every acknowledged write."""
 
     def __init__(self, connection: Any) -> None:
@@ -66,7 +66,7 @@ class Export(Parked):
         self._loop = connection.front.loop
         self._pipe = self._pid = 0
         read = Call(["raft.clock"], 0, Future())
-        read.level = connection.front.reader.read_queue.strict
+        read.read_mode = connection.front.reader.read_queue.strict
         read.future.add_done_callback(lambda done: self._loop.call_soon(self._start, done.value))
         connection.front.calls.submit(read)
         connection.front.flush_soon()
@@ -135,7 +135,7 @@ def _write_and_exit(store: Store, file: Any) -> NoReturn:
         close_all_but(file.fileno())
         marker = secrets.token_hex(20).encode()
         entries = rdb_entries(store.dump_items(), store.shift_ms)
-        supported = (one for one in entries if isinstance(one, Library) or not one.trouble)
+        supported = (one for one in entries if isinstance(one, RdbLibrary) or not one.trouble)
         file.write(b"$EOF:%s\r\n" % marker)
         file.writelines(write_file(supported))
         file.write(marker)

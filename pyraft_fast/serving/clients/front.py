@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
 from pyraft_fast.limits import CLIENTS_MAX
 from pyraft_fast.serving.clients import subscribing
-from pyraft_fast.serving.clients.calls import Calls
+from pyraft_fast.serving.clients.calls import CallQueue
 from pyraft_fast.serving.clients.client_memory import ClientMemory, unsent_bytes
 from pyraft_fast.serving.clients.slow_log import SlowLog
 from pyraft_fast.serving.replica.propose import SWEEP_SECONDS
 from pyraft_fast.serving.replica.reader import Reader
 from pyraft_fast.serving.replica.rows import Rows
-from pyraft_fast.serving.soon import Soon
+from pyraft_fast.serving.soon import DeferredCall
 from pyraft_fast.settings import Settings
 
 if TYPE_CHECKING:
@@ -57,14 +57,14 @@ class Front:
         self.flush_soon = flush_soon
         self.rows, self.reader = rows, reader
         self.host, self.gate, self.proposer = reader.host, reader.gate, reader.proposer
-        self.retry_later = Soon(loop, self.resume, SWEEP_SECONDS)
-        self.calls = Calls(rows, reader, self.retry_later)
+        self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
+        self.calls = CallQueue(rows, reader, self.retry_later)
         self.clients: dict[int, Connection] = {}
         self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
         self.monitors: dict[Connection, None] = {}
         self.promised: dict[Any, int] = {}  # keys that waiting clients are taking from
         self.permissions: Any = None  # `Permissions`
-        self.watching: Any = None  # `Watching`
+        self.watching: Any = None  # `ClientWatches`
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch)
         self.is_parting = False  # the node stops: a refusal also ends its connection

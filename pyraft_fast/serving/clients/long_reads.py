@@ -9,24 +9,24 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast.future import Future
-from pyraft_fast.serving.clients.calls import Call, Calls
-from pyraft_fast.serving.replica.reads import Level
+from pyraft_fast.serving.clients.calls import Call, CallQueue
+from pyraft_fast.serving.replica.reads import ReadMode
 from pyraft_fast.serving.replica.row import Row
 
 
-def in_steps(row: Row, level: Level, calls: Calls) -> Row:
+def in_steps(row: Row, level: ReadMode, calls: CallQueue) -> Row:
     """A row that blocks its connection until the read `row` has built its answer."""
 
     def read(node: Any, words: Any) -> Any:
-        node.store.chores.may_answer = True
+        node.store.background_jobs.may_answer = True
         try:
             return row.function(node, words)
         finally:
-            node.store.chores.may_answer = False
+            node.store.background_jobs.may_answer = False
 
     def begin(node: Any, words: Any) -> Future:
         call = Call(words, row.offset, Future(words))
-        call.level = level
+        call.read_mode = level
         calls.resume(call, row.as_read(read))
         return call.future
 

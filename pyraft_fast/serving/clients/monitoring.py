@@ -11,7 +11,7 @@ from pyraft_fast.protocol.replies import Map, Status, Verbatim
 from pyraft_fast.serving.clients.shown import quoted, shortened
 from pyraft_fast.serving.clients.slow_log import NS_PER_US
 from pyraft_fast.worker.data.databases import database_at
-from pyraft_fast.worker.notifications.channels import Message
+from pyraft_fast.worker.notifications.channels import PubSubMessage
 from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.words import Words, arity_error, integer, option, subcommand_error
 
@@ -122,10 +122,10 @@ def latency(connection: Connection, words: Words) -> Any:
 
 
 def _histograms(connection: Connection, names: list[str]) -> Map:
-    tallies = connection.front.rows.tallies
+    command_stats = connection.front.rows.command_stats
     found = Map()
-    for name in names or sorted(tallies):
-        times = tallies[name].times if name in tallies else None
+    for name in names or sorted(command_stats):
+        times = command_stats[name].times if name in command_stats else None
         if times is None or not times.count:
             continue
         classes = Map()
@@ -166,9 +166,9 @@ def _ms(nanoseconds: int) -> str:
 # MONITOR
 
 
-def _line(text: str) -> Message:
+def _line(text: str) -> PubSubMessage:
     """Encode a line for monitors. It is a simple string in both protocols."""
-    message, line = Message(), bytearray(f"+{text}\r\n".encode())
+    message, line = PubSubMessage(), bytearray(f"+{text}\r\n".encode())
     message.encoded = [None, None, line, line]
     return message
 
@@ -193,4 +193,4 @@ def show(connection: Connection, words: list[str]) -> None:
     shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
     line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
     for one in list(connection.front.monitors):
-        one.hear(line)
+        one.receive(line)

@@ -7,7 +7,7 @@ from typing import Any
 from pyraft_fast.future import Future
 
 
-class Parked(Future):
+class ParkedReply(Future):
     """A future whose caller can stop waiting. `otherwise` is its answer on a timeout."""
 
     __slots__ = ("otherwise",)

@@ -20,13 +20,13 @@ from pyraft_fast.protocol.replies import NO_REPLY
 from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.clients.connection import Connection
 from pyraft_fast.serving.clients.connection_commands import describe, local_address
-from pyraft_fast.serving.clients.door import Door
+from pyraft_fast.serving.clients.door import StartupGuard
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.transactions import Transaction
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.row import Row
-from pyraft_fast.sharding.trust import Proof
-from pyraft_fast.worker.acl.acting import AS, AS_READER, CARRIED, carrier_of
+from pyraft_fast.sharding.trust import ProofState
+from pyraft_fast.worker.acl.acting import AS, AS_READER, WRAPPED_AT, wrapper_of
 from pyraft_fast.worker.acl.catalogue import Catalogue
 from pyraft_fast.worker.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
 from pyraft_fast.worker.acl.plans import PLANS_MAX, Plan, plan_of
@@ -34,15 +34,15 @@ from pyraft_fast.worker.acl.refusals import refused, refused_at_exec
 from pyraft_fast.worker.acl.user import COMMAND, OPTION, Denial, User
 from pyraft_fast.worker.acl.users import DEFAULT, LEVEL
 from pyraft_fast.worker.admin.cluster import refuse_probe
-from pyraft_fast.worker.commands.once import CARRIED as ONCE_CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.commands.once import WRAPPED_AT as ONCE_WRAPPED_AT
 from pyraft_fast.worker.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast.worker.notifications.channels import PATTERN
 
 Words = list[str]
 
 
-class Identity(Caller):
+class ClientIdentity(Caller):
     """A client, as the gate sees it."""
 
     user: User
@@ -50,9 +50,9 @@ class Identity(Caller):
     def __init__(self, permissions: Permissions, connection: Connection) -> None:
         super().__init__(LOADING_WAIT_SECONDS)
         self.is_client = True
-        self.reads_locally = connection.level is connection.front.reader.read_queue.local
+        self.reads_locally = connection.read_mode is connection.front.reader.read_queue.local
         self.provisional: str | None = None  # its rules, if they may have been out of date
-        self.proof: Proof | None = None  # that it is a node of another group
+        self.proof: ProofState | None = None  # that it is a node of another group
         self._permissions = permissions
         # A cycle would keep closed connections in `used_memory` until the next collection.
         self._connection: Any = weakref.ref(connection)
@@ -65,12 +65,12 @@ class Permissions:
     """Authenticates and authorizes the clients of one node. Loop thread only."""
 
     def __init__(
-        self, front: Front, door: Door, applier: Applier,
+        self, front: Front, startup_guard: StartupGuard, applier: Applier,
         refuse_stranger: Callable[[bool, str, str], RaftException | None],
     ) -> None:  # fmt: skip
         self.users = users = front.host.store.databases.users
         self._front = front
-        self._door = door
+        self._startup_guard = startup_guard
         self._applier = applier
         self._refuse_stranger = refuse_stranger  # in protected mode
         self._catalogue = Catalogue(front.host.worker_map[0].table)
@@ -88,7 +88,7 @@ class Permissions:
             return answer()
         except WrongPass:
             if front.gate.startup is not None:  # the password may be newer than our copy
-                raise self._door.refusal()[0] from None
+                raise self._startup_guard.refusal()[0] from None
             if front.gate.unavailable() is not None or front.host.store.level < LEVEL:
                 self._deny_password(connection, words)
                 raise
@@ -113,7 +113,7 @@ class Permissions:
         options = [word.upper() for word in words]
         at = options.index("AUTH", 1) + 1 if name == "hello" else 1
         user = words[at] if len(words) > 2 else DEFAULT
-        self.users.denials.note(PASSWORD, TOPLEVEL, name, user, describe(connection))
+        self.users.denials.record(PASSWORD, TOPLEVEL, name, user, describe(connection))
 
     def become(self, connection: Connection, user: User) -> None:
         """Record that a client has authenticated as this user."""
@@ -123,7 +123,7 @@ class Permissions:
 
     def begin(self, connection: Connection) -> RaftException | None:
         """Treat a client as new. Returns an error if protected mode keeps it out."""
-        connection.caller = Identity(self, connection)
+        connection.caller = ClientIdentity(self, connection)
         self.become(connection, self.users.known[DEFAULT])
         connection.caller.is_authenticated = self.users.lets_in
         return self._refuse_stranger(self.users.lets_in, connection.peer, local_address(connection))
@@ -156,7 +156,7 @@ class Permissions:
         in_multi = isinstance(connection.transaction, Transaction)
         if denial.about != OPTION:
             where, shown = MULTI if in_multi else TOPLEVEL, describe(connection)
-            self.users.denials.note(denial.about, where, denial.name, caller.user.name, shown)
+            self.users.denials.record(denial.about, where, denial.name, caller.user.name, shown)
         return refused_at_exec(denial) if in_multi and not caller.is_queueing else refused(denial)
 
     def _plan(self, user: User, command: Signature) -> Plan | None:
@@ -177,11 +177,11 @@ class Permissions:
         themselves in RAFT.AS.
         """
         if words[0].lower() == ONCE:
-            words = words[ONCE_CARRIED:]
-        if words[0].lower() in (AS, AS_READER) and len(words) > CARRIED:
+            words = words[ONCE_WRAPPED_AT:]
+        if words[0].lower() in (AS, AS_READER) and len(words) > WRAPPED_AT:
             if words[1] != user.name:
                 return Denial(COMMAND, 0, words[0].lower())
-            words = words[CARRIED:]
+            words = words[WRAPPED_AT:]
         spec = self._catalogue.find(words)
         if spec is None or not self._catalogue.fits(words):
             return None  # it will be refused
@@ -195,11 +195,11 @@ class Permissions:
         """Add the user's name to a script. Other commands are returned as they are."""
         if not row.spec.runs_script and row.name != ONCE:
             return row, words
-        at = ONCE_CARRIED if row.name == ONCE else 0
-        carrier = carrier_of(words[at].lower())
-        if not carrier:
+        at = ONCE_WRAPPED_AT if row.name == ONCE else 0
+        wrapper = wrapper_of(words[at].lower())
+        if not wrapper:
             return row, words
-        words = [*words[:at], carrier, connection.caller.user.name, *words[at:]]
+        words = [*words[:at], wrapper, connection.caller.user.name, *words[at:]]
         found = connection.rows.find(words[0], row.offset)
         return found or row.failing(refused(Denial(COMMAND, 0, row.name))), words
 
@@ -207,7 +207,7 @@ class Permissions:
 
     def _changed(self, name: str) -> None:
         """Update the connections of a changed or deleted user, or of all if `name` is empty."""
-        self._door.users_changed()
+        self._startup_guard.users_changed()
         for connection in list(self._front.clients.values()):
             caller = connection.caller
             if name and caller.user.name != name:
@@ -228,7 +228,9 @@ class Permissions:
         subscriber = subscribing.find(connection)
         names = {} if subscriber is None else subscriber.names
         if not all(
-            user.may_hear(name, kind == PATTERN) for kind, those in names.items() for name in those
+            user.may_subscribe(name, kind == PATTERN)
+            for kind, those in names.items()
+            for name in those
         ):
             self._close(connection)
         parked = connection.parked
@@ -248,7 +250,7 @@ class Permissions:
             return
         client = applier.author()
         shown = describe(client) if isinstance(client, Connection) else ""
-        self.users.denials.note(denial.about, SCRIPT, denial.name, user.name, shown)
+        self.users.denials.record(denial.about, SCRIPT, denial.name, user.name, shown)
 
 
 def _part(connection: Connection) -> None:

@@ -12,9 +12,9 @@ from typing import Final
 
 from pyraft_fast.errors import broken
 from pyraft_fast.security.certificates import ClientContexts, files_of, reason_of
-from pyraft_fast.security.kept import Kept
-from pyraft_fast.security.lobby import Lobby
-from pyraft_fast.security.tunnel import make_room
+from pyraft_fast.security.kept import Reloadable
+from pyraft_fast.security.lobby import PendingHandshakes
+from pyraft_fast.security.tunnel import make_buffer
 from pyraft_fast.serving.clients.accepting import ClientPort
 from pyraft_fast.serving.clients.connection import Connection
 from pyraft_fast.serving.clients.front import Front
@@ -25,7 +25,7 @@ logger = logging.getLogger(__name__)
 
 HANDSHAKES_MAX: Final = 1024  # under way
 HANDSHAKE_SECONDS_MAX: Final = 10.0
-SAY_SECONDS: Final = 10.0  # between warnings about failed handshakes
+WARN_SECONDS: Final = 10.0  # between warnings about failed handshakes
 
 
 class Ports:
@@ -48,19 +48,21 @@ class Ports:
         self._front = front
         self._settings = settings
         self._silent_until = 0.0
-        self._context: Kept[ClientContexts] | None = None
+        self._context: Reloadable[ClientContexts] | None = None
         if settings.tls_port:
-            self._context = Kept(
+            self._context = Reloadable(
                 "certificate for clients",
                 lambda: ClientContexts(settings),
                 ClientContexts.check_successor,
                 lambda: files_of(settings),
                 logger.warning,
             )
-            self._room = make_room()
+            self._buffer = make_buffer()
             # Silent connections must not take all descriptors before the oldest is closed.
             files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-            self._lobby = Lobby(loop, min(HANDSHAKES_MAX, files_max // 2), HANDSHAKE_SECONDS_MAX)
+            self._handshakes = PendingHandshakes(
+                loop, min(HANDSHAKES_MAX, files_max // 2), HANDSHAKE_SECONDS_MAX
+            )
         is_plain = settings.tls_port != settings.port
         self._ports = [make_port(loop, listener, self._plain if is_plain else self._secured)]
         for other in others:
@@ -81,13 +83,15 @@ class Ports:
         context = self.tls_context()
         if context is None:
             raise broken("a port for TLS has certificates")
-        return SecuredStream(self._plain, context, self._room, self._lobby, self._not_secured)
+        return SecuredStream(
+            self._plain, context, self._buffer, self._handshakes, self._not_secured
+        )
 
     def _not_secured(self, error: Exception | None) -> None:
         """Log a failed handshake, at a limited rate."""
         now = self._loop.time()
         if error is not None and now >= self._silent_until:
-            self._silent_until = now + SAY_SECONDS
+            self._silent_until = now + WARN_SECONDS
             logger.warning("TLS handshake with a client failed: %s", reason_of(error))
 
     def second_passed(self) -> None:
@@ -95,10 +99,10 @@ class Ports:
         if self._context is not None:
             self._context.get()
 
-    def facts(self) -> list[dict[str, object]]:
+    def info(self) -> list[dict[str, object]]:
         """Describe the certificate for monitoring, if there is one."""
         kept = self._context
-        return [] if kept is None else [{**kept.facts(), "expires": kept.get().expires}]
+        return [] if kept is None else [{**kept.info(), "expires": kept.get().expires}]
 
     def stop_accepting(self) -> None:
         """Close the listeners. Existing connections stay open."""

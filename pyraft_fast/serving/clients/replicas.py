@@ -10,8 +10,8 @@ import math
 from typing import Any, Final
 
 from pyraft_fast.future import Future
-from pyraft_fast.serving.clients.parked import Parked
-from pyraft_fast.worker.admin.copies import Wanted
+from pyraft_fast.serving.clients.parked import ParkedReply
+from pyraft_fast.worker.admin.copies import CopyRequest
 from pyraft_fast.worker.words import Words
 
 FIRST_PAUSE_SECONDS: Final = 0.001
@@ -20,14 +20,14 @@ PAUSE_SECONDS_MAX: Final = 0.1
 
 def wait(connection: Any, words: Words) -> Any:
     """Answer at once if a majority is enough, or else once the copies exist."""
-    wanted = Wanted(connection.front.host, words)
+    wanted = CopyRequest(connection.front.host, words)
     return wanted.reply() if wanted.is_met else Replication(connection.front, wanted, words)
 
 
-class Replication(Parked):
+class Replication(ParkedReply):
     """Polls consensus until enough nodes have what was committed when the client asked."""
 
-    def __init__(self, front: Any, wanted: Wanted, words: Words) -> None:
+    def __init__(self, front: Any, wanted: CopyRequest, words: Words) -> None:
         super().__init__(words)
         self.otherwise = wanted.reply()
         self._host, self._loop, self._wanted = front.host, front.loop, wanted

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from pyraft_fast.security.lobby import Lobby
+from pyraft_fast.security.lobby import PendingHandshakes
 from pyraft_fast.security.tunnel import Tunnel
 from pyraft_fast.serving.clients.connection import Connection
 
@@ -19,11 +19,13 @@ class SecuredStream(Tunnel):
         self,
         make: Callable[[], Connection],
         context: ssl.SSLContext,
-        room: memoryview,
-        lobby: Lobby,
+        buffer: memoryview,
+        handshakes: PendingHandshakes,
         failed: Callable[[Exception | None], None],
     ) -> None:
-        super().__init__(None, context, room, is_server=True, lobby=lobby, failed=failed)
+        super().__init__(
+            None, context, buffer, is_server=True, handshakes=handshakes, failed=failed
+        )
         self._make = make
 
     def _begin(self) -> None:
@@ -36,11 +38,11 @@ class SecuredStream(Tunnel):
         parser = connection.parser
         size, count, is_full = 0, 1, True
         while self._is_reading and (is_full or self._incoming.pending):
-            room = parser.get_buffer()
-            count = self._read(room)
+            buffer = parser.get_buffer()
+            count = self._read(buffer)
             if count <= 0:
                 break
-            is_full = count == len(room)
+            is_full = count == len(buffer)
             parser.buffer_updated(count)
             size += count
         if size:

@@ -18,7 +18,7 @@ NS_PER_US: Final = 1000
 NS_PER_MS: Final = 1_000_000
 
 
-class Slow(NamedTuple):
+class SlowLogEntry(NamedTuple):
     """A SLOWLOG entry. It names no client if the command was sent to another node."""
 
     number: int
@@ -36,7 +36,7 @@ class SlowLog:
         self._stopwatch = stopwatch
         self._count = 0
         self._log_ns = self._event_ns = NEVER_NS
-        self.commands: deque[Slow] = deque()
+        self.commands: deque[SlowLogEntry] = deque()
         self.seconds: deque[tuple[int, int]] = deque(maxlen=SECONDS_KEPT)  # (epoch, ms)
         self.worst_ms = 0  # since the last reset
 
@@ -45,7 +45,7 @@ class SlowLog:
         self._log_ns = NEVER_NS if settings.slow_us < 0 else settings.slow_us * NS_PER_US
         self._event_ns = settings.latency_ms * NS_PER_MS or NEVER_NS
         self.commands = deque(self.commands, settings.slow_log_max)
-        self._stopwatch.report(min(self._log_ns, self._event_ns), self._note)
+        self._stopwatch.report(min(self._log_ns, self._event_ns), self._record)
 
     def forget_events(self) -> int:
         """Clear the latency history. Returns the number of event types that had samples."""
@@ -54,12 +54,12 @@ class SlowLog:
         self.worst_ms = 0
         return found
 
-    def _note(self, took_ns: int, words: Any, origin: Any) -> None:
+    def _record(self, took_ns: int, words: Any, origin: Any) -> None:
         now = int(time.time())
         if took_ns >= self._log_ns:
             client = getattr(origin, "connection", origin)  # of a transaction
             self.commands.append(
-                Slow(
+                SlowLogEntry(
                     self._count, now, took_ns // NS_PER_US,
                     shortened(words, WORDS_MAX, LENGTH_MAX),
                     getattr(client, "peer", NO_PEER), getattr(client, "name", ""),

@@ -22,7 +22,7 @@ from pyraft_fast.worker.notifications.channels import (
     PATTERN,
     SHARDED,
     Channels,
-    Message,
+    PubSubMessage,
 )
 from pyraft_fast.worker.spec import SPECS, Commands
 
@@ -39,14 +39,14 @@ ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit
 Words = list[str]
 
 
-class Backlog:
+class InitialMessages:
     """Collects the messages to send right after a subscription is confirmed."""
 
     def __init__(self, out: bytearray, proto: int) -> None:
         self._out = out
         self._proto = proto
 
-    def hear(self, message: Message) -> None:
+    def receive(self, message: PubSubMessage) -> None:
         self._out += message.encode(self._proto)
 
 
@@ -157,7 +157,10 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
     verb = words[0].lower()
     kind = verb.removesuffix("subscribe")
     channels = channels_of(connection)
-    subscriber, heard = find(connection) or Subscriber(connection), Backlog(out, connection.proto)
+    subscriber, backlog = (
+        find(connection) or Subscriber(connection),
+        InitialMessages(out, connection.proto),
+    )
     if sum(map(len, subscriber.names.values())) + len(words) - 1 > SUBSCRIPTIONS_MAX:
         error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
         encode_into(out, error, connection.proto)
@@ -170,7 +173,7 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
         if name not in subscriber.names[kind]:
             subscriber.names[kind][name] = None
             channels.join(connection, kind, name)
-            new.join(heard, kind, name)
+            new.join(backlog, kind, name)
         encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
 
 
@@ -237,14 +240,14 @@ def end_sharded(host: Host, has_left: Callable[[str], bool]) -> None:
     for connection, subscriber in list(host.store.channels.clients.items()):
         for name in list(filter(has_left, subscriber.names[SHARDED])):
             _leave(subscriber, SHARDED, [name])
-            connection.hear(Message("sunsubscribe", name, subscriber.count(SHARDED)))
+            connection.receive(PubSubMessage("sunsubscribe", name, subscriber.count(SHARDED)))
         limit(connection)
 
 
 def close_all(host: Host, reason: str) -> None:
     """This node misses messages: disconnect its subscribers and invalidate client caches."""
     host.store.changes.tracking.forget()
-    host.store.channels.courier.flush()
+    host.store.channels.broadcaster.flush()
     clients: list[Connection] = list(host.store.channels.clients)
     if clients:
         host.log_warn(f"disconnecting {len(clients)} subscribers: {reason}")
@@ -256,7 +259,7 @@ def close_all(host: Host, reason: str) -> None:
 # Restrictions on RESP2 subscribers
 
 
-class Listening:
+class SubscriberMode:
     """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
 
     def accept(self, connection: Connection, row: Row, words: Words) -> None:
@@ -269,7 +272,7 @@ class Listening:
             connection.reply(_out_of_place(row.name, words))
 
 
-LISTENING: Final = Listening()
+LISTENING: Final = SubscriberMode()
 
 
 def limit(connection: Connection) -> None:

@@ -18,7 +18,7 @@ from pyraft_fast.limits import TRACKED_BYTES_MAX
 from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import Row
-from pyraft_fast.worker.notifications.channels import Message
+from pyraft_fast.worker.notifications.channels import PubSubMessage
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pyraft_fast.serving.replica.rows import Rows
 
 CHANNEL: Final = "__redis__:invalidate"  # for RESP2 clients
-NOTED_BYTES: Final = 128  # overhead per tracked key and client
+TRACKED_BYTES: Final = 128  # overhead per tracked key and client
 BCAST, OPTIN, OPTOUT, NOLOOP = OPTIONS = "bcast", "optin", "optout", "noloop"
 
 Words = list[str]
@@ -36,19 +36,19 @@ Words = list[str]
 class DeferredMessage(Origin):
     """A message that must follow the answer of a transaction, which read before the change."""
 
-    def __init__(self, connection: Connection, message: Message) -> None:
+    def __init__(self, connection: Connection, message: PubSubMessage) -> None:
         super().__init__()
         self._connection = connection
         self._message = message
 
     def proceed(self) -> None:
-        self._connection.hear(self._message)
+        self._connection.receive(self._message)
 
 
-class Tracked:
+class TrackedClient:
     """A client's tracking state. It wraps the connection's `Rows` to see every read."""
 
-    def __init__(self, tracking: Tracking, connection: Connection) -> None:
+    def __init__(self, tracking: TrackingTable, connection: Connection) -> None:
         self.connection = connection
         self.tracking = tracking
         self.modes: frozenset[str] = frozenset()
@@ -82,7 +82,7 @@ class Tracked:
         keys_of, function = row.spec.keys.of, row.function
 
         def run(node: Any, words: Words) -> Any:
-            self.tracking.note(self, keys_of(words))
+            self.tracking.record(self, keys_of(words))
             return function(node, words)
 
         noting = row.as_read(run)
@@ -91,52 +91,52 @@ class Tracked:
 
     # Invalidation
 
-    def tell(self, keys: list[Any] | None) -> None:
+    def invalidate(self, keys: list[Any] | None) -> None:
         """Invalidate `keys`, or everything if it is None."""
         if not self.redirect:
             if self.connection.proto == 3:
-                self._say(Message("invalidate", keys))
+                self._send(PubSubMessage("invalidate", keys))
             return
         target = self.connection.front.clients.get(self.redirect)
         if target is None:
             self.is_broken = True
             if self.connection.proto == 3:
-                self._say(Message("tracking-redir-broken", self.redirect))
+                self._send(PubSubMessage("tracking-redir-broken", self.redirect))
         elif target.proto == 3:
-            target.hear(Message("invalidate", keys))
+            target.receive(PubSubMessage("invalidate", keys))
         elif subscribing.find(target) is not None:
-            target.hear(Message("message", CHANNEL, keys))
+            target.receive(PubSubMessage("message", CHANNEL, keys))
 
-    def _say(self, message: Message) -> None:
+    def _send(self, message: PubSubMessage) -> None:
         connection = self.connection
         if connection.blocked and self.reads_together:
             DeferredMessage(connection, message).wake(connection.front.proposer.dirty)
             connection.front.flush_soon()
         else:
-            connection.hear(message)
+            connection.receive(message)
 
 
-class Tracking(Origin):
+class TrackingTable(Origin):
     """A node's tracking clients, and the keys that they may have cached. Loop thread only."""
 
     def __init__(self, front: Front, applier: Applier, switched: Callable[[], None]) -> None:
         super().__init__()
         self._front = front
         self._changed: dict[Any, Any] = {}  # keys to broadcast, each with its only writer, if any
-        self.clients: dict[Connection, Tracked] = {}
+        self.clients: dict[Connection, TrackedClient] = {}
         self._applier = applier
         self._switched = switched
         # Connection ids by key. Ids of closed connections are skipped.
         self._readers: OrderedDict[Any, dict[int, None]] = OrderedDict()
-        self._by_number: dict[int, Tracked] = {}
+        self._by_number: dict[int, TrackedClient] = {}
         self._size = 0
-        self._broadcast: dict[str, dict[Tracked, None]] = {}  # by prefix
+        self._broadcast: dict[str, dict[TrackedClient, None]] = {}  # by prefix
 
-    def begin(self, connection: Connection, modes: frozenset[str], redirect: int) -> Tracked:
+    def begin(self, connection: Connection, modes: frozenset[str], redirect: int) -> TrackedClient:
         """Turn tracking on for a client, or change its options."""
         client = self.clients.get(connection)
         if client is None:
-            client = self.clients[connection] = connection.rows = Tracked(self, connection)
+            client = self.clients[connection] = connection.rows = TrackedClient(self, connection)
             self._by_number[connection.id] = client
             connection.enter(connection.offset)
             if len(self.clients) == 1:
@@ -161,22 +161,22 @@ class Tracking(Origin):
             self._size = 0
             self._switched()
 
-    def broadcast(self, client: Tracked, prefixes: Iterable[str]) -> None:
+    def broadcast(self, client: TrackedClient, prefixes: Iterable[str]) -> None:
         """Subscribe a client to all keys with these prefixes."""
         for prefix in prefixes:
             client.prefixes[prefix] = None
             self._broadcast.setdefault(prefix, {})[client] = None
 
-    def note(self, client: Tracked, keys: list[Any]) -> None:
+    def record(self, client: TrackedClient, keys: list[Any]) -> None:
         """Record that a client has read these keys."""
         client.reads_together = client.connection.blocked
         for key in keys:
             readers = self._readers.setdefault(key, {})
             if client.connection.id not in readers:
                 readers[client.connection.id] = None
-                self._size += len(key) + NOTED_BYTES
+                self._size += len(key) + TRACKED_BYTES
         while self._size > TRACKED_BYTES_MAX:
-            self._tell_readers(next(iter(self._readers)), by_command=False)
+            self._invalidate_readers(next(iter(self._readers)), by_command=False)
 
     def changed(self, keys: list[Any] | None, by_command: bool = True) -> None:
         """Invalidate `keys`, or everything if it is None. `by_command` is False for expiry."""
@@ -185,7 +185,7 @@ class Tracking(Origin):
             return
         for key in keys:
             if key in self._readers:
-                self._tell_readers(key, by_command)
+                self._invalidate_readers(key, by_command)
         if self._broadcast:
             author, changed = self._applier.author() if by_command else None, self._changed
             for key in keys:
@@ -204,21 +204,21 @@ class Tracking(Origin):
                 if NOLOOP in client.modes:
                     keys = [key for key in found if changed[key] is not client.connection]
                 if keys:
-                    client.tell(keys)
+                    client.invalidate(keys)
 
-    def _tell_readers(self, key: Any, by_command: bool) -> None:
+    def _invalidate_readers(self, key: Any, by_command: bool) -> None:
         readers = self._readers.pop(key)
-        self._size -= len(readers) * (len(key) + NOTED_BYTES)
+        self._size -= len(readers) * (len(key) + TRACKED_BYTES)
         for number in readers:
             client = self._by_number.get(number)
             if client is None:
                 continue
             if by_command and self._is_own(client):
-                self.note(client, [key])  # NOLOOP: keep tracking the key for the next change
+                self.record(client, [key])  # NOLOOP: keep tracking the key for the next change
             else:
-                client.tell([key])
+                client.invalidate([key])
 
-    def _is_own(self, client: Tracked) -> bool:
+    def _is_own(self, client: TrackedClient) -> bool:
         """Whether a client with NOLOOP sent the command being applied."""
         return NOLOOP in client.modes and self._applier.author() is client.connection
 
@@ -228,16 +228,16 @@ class Tracking(Origin):
         self._changed.clear()
         self._size = 0
         for client in list(self.clients.values()):
-            client.tell(None)
+            client.invalidate(None)
 
 
-def tracking_of(connection: Connection) -> Tracking:
-    """The `Tracking` of the connection's node."""
-    tracking: Tracking = connection.front.host.store.changes.tracking
+def tracking_of(connection: Connection) -> TrackingTable:
+    """The `TrackingTable` of the connection's node."""
+    tracking: TrackingTable = connection.front.host.store.changes.tracking
     return tracking
 
 
-def find(connection: Connection) -> Tracked | None:
+def find(connection: Connection) -> TrackedClient | None:
     """A connection's tracking state, or None if tracking is off."""
     return tracking_of(connection).clients.get(connection)
 

@@ -12,7 +12,7 @@ from pyraft_fast.serving.clients.tracking import (
     OPTIN,
     OPTIONS,
     OPTOUT,
-    Tracked,
+    TrackedClient,
     find,
     tracking_of,
 )
@@ -64,7 +64,7 @@ def _read_options(connection: Connection, words: Words) -> tuple[frozenset[str],
     return frozenset(modes), redirect, prefixes
 
 
-def _check(client: Tracked | None, modes: frozenset[str], prefixes: list[str]) -> None:
+def _check(client: TrackedClient | None, modes: frozenset[str], prefixes: list[str]) -> None:
     """Raise CommandError if the options conflict with each other or with the current ones."""
     before = frozenset() if client is None else client.modes
     again = (

@@ -1,8 +1,8 @@
 """MULTI and EXEC: a client's commands take effect together, with nothing between them.
 
 Each command is checked as far as possible without data, and answered with QUEUED. EXEC puts them
-all into one batch, which every node applies in one go. Reads ride in that batch at their positions.
-A transaction with only reads runs as a single read, at the connection's read level.
+all into one batch, which every node applies in one go. Reads piggyback on that batch at their
+positions. A transaction with only reads runs as a single read, at the connection's read level.
 
 A short transaction of data commands is pipelined like a single command. Any other one waits for its
 client's earlier commands, and holds back the later ones until it is answered.
@@ -34,11 +34,11 @@ from pyraft_fast.limits import (
     TRANSACTION_STEPS_MAX,
 )
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.serving.clients.parked import Parked
+from pyraft_fast.serving.clients.parked import ParkedReply
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
-from pyraft_fast.serving.replica.timing import Tally
+from pyraft_fast.serving.replica.timing import CommandStats
 from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data.databases import database_at, inside
 from pyraft_fast.worker.gate import WAIT
@@ -49,12 +49,13 @@ from pyraft_fast.worker.words import arity_error, subcommand_error
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
-    from pyraft_fast.worker.data.watches import Watch, Watched
+    from pyraft_fast.worker.data.watches import Watch, WatchEntry
 
 SELECT: Final = "select"
 QUEUED: Final = Status("QUEUED")
 REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
-UNREPORTED: Final = Tally()  # of transactions that only read; their commands are counted instead
+# Of transactions that only read; their commands are counted instead.
+UNREPORTED: Final = CommandStats()
 
 
 class Transaction(Origin):
@@ -67,7 +68,7 @@ class Transaction(Origin):
         Origin.__init__(self)
         self.connection = connection
         self._front = connection.front
-        self.level = connection.level
+        self.read_mode = connection.read_mode
         self.offset = connection.offset  # of the database that the next command works in
         self.commands: list[tuple[Row, list[str]]] = []
         self._priced = 0  # how many of them do work that depends on the data
@@ -167,7 +168,7 @@ class Transaction(Origin):
             return True
         writes = False  # the gate may have replaced some by their errors
         for row, _ in self.commands:
-            row.tally.calls += 1
+            row.stats.calls += 1
             writes = writes or row.write
         # If the slot moves before the batch is applied, each command with a key refuses to run.
         # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
@@ -313,7 +314,7 @@ def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
 
 def _at_once(value: Any) -> Any:
     """No command waits inside a transaction."""
-    if not isinstance(value, Parked):
+    if not isinstance(value, ParkedReply):
         return value
     value.leave(value.otherwise)
     return value.otherwise
@@ -333,12 +334,12 @@ def _steps_of(commands: list[tuple[Row, list[str]]], host: Any) -> int:
     return steps
 
 
-def discard(connection: Connection) -> Watched | None:
+def discard(connection: Connection) -> WatchEntry | None:
     """End a client's transaction, if it has one, and its watch. Returns the watch."""
     if isinstance(connection.transaction, Transaction):
         connection.transaction = None
     connection.caller.is_queueing = False
-    watched: Watched | None = connection.front.watching.leave(connection)
+    watched: WatchEntry | None = connection.front.watching.leave(connection)
     return watched
 
 

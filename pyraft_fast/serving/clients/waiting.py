@@ -22,8 +22,8 @@ from weakref import WeakSet
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.serving.clients.calls import Call
-from pyraft_fast.serving.clients.parked import Parked
-from pyraft_fast.serving.replica.reader import IDLE_SCORE_MIN
+from pyraft_fast.serving.clients.parked import ParkedReply
+from pyraft_fast.serving.replica.reader import NOOP_SCORE_MIN
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.spec import Source
 from pyraft_fast.worker.waiting import Wait
@@ -41,7 +41,7 @@ STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands 
 AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
 
 
-class Waiter(Parked):
+class Waiter(ParkedReply):
     """A blocked caller, and the future of its answer."""
 
     __slots__ = (
@@ -99,7 +99,7 @@ class Waiter(Parked):
         return self.row.spec.give_back is not None
 
 
-class Attempt(Call):
+class WaiterCall(Call):
     """One run of a waiter's command."""
 
     __slots__ = ("promised", "waiter")
@@ -147,8 +147,8 @@ class Waits:
                 self.loop.call_soon(self._next_turn)
             self._starts += 1
             waiter = self._new.popleft()
-            waiter.row.idle_score = IDLE_SCORE_MIN  # if there seems to be nothing, skip the log
-            self._front.reader.sample_idle(waiter.row, list(waiter.cmd))
+            waiter.row.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
+            self._front.reader.sample_noop(waiter.row, list(waiter.cmd))
             self._try(waiter)
 
     def _next_turn(self) -> None:
@@ -176,17 +176,17 @@ class Waits:
         if words is None:
             return
         waiter.is_trying = True
-        attempt = Attempt(words, waiter.worker_offset, Future(words))
+        attempt = WaiterCall(words, waiter.worker_offset, Future(words))
         attempt.waiter, attempt.promised = waiter, ()
         if waiter.wait is not None and waiter.wait.takes:
-            waiter.row.idle_score = 0  # there is something now
+            waiter.row.noop_score = 0  # there is something now
             attempt.promised = waiter.keys
             for key in waiter.keys:
                 self._front.promised[key] = self._front.promised.get(key, 0) + 1
         attempt.future.add_done_callback(lambda done: self._tried(attempt, done.value))
         self._front.calls.resume(attempt, waiter.row)
 
-    def _tried(self, attempt: Attempt, value: Any) -> None:
+    def _tried(self, attempt: WaiterCall, value: Any) -> None:
         waiter, promised = attempt.waiter, self._front.promised
         waiter.is_trying = False
         for key in attempt.promised:
@@ -317,18 +317,18 @@ class Waits:
             else:
                 self.end(waiter, error)
 
-    def look(self) -> None:
+    def start_tracking(self) -> None:
         """Start recording changes to keys that have waiters."""
         for database, queues in self._queues.items():
-            self._store(database).notes.ask(queues)
+            self._store(database).tracker.ask(queues)
 
-    def look_away(self) -> Keys:
+    def stop_tracking(self) -> Keys:
         """Stop recording, and return the keys that were touched."""
         hits = {}
         for database in self._queues:
-            notes = self._store(database).notes
-            notes.ask(None)
-            hits[database] = notes.take_hits()
+            tracker = self._store(database).tracker
+            tracker.ask(None)
+            hits[database] = tracker.take_hits()
         return hits
 
     def _store(self, database: int) -> Store:
@@ -348,9 +348,9 @@ class Waits:
             value = self._store(database).data.get(key)
             for group, queue in list(queues[key].items()):
                 if group is None:
-                    chosen = [waiter for waiter in queue if _room(waiter, key, value) > 0]
+                    chosen = [waiter for waiter in queue if _capacity(waiter, key, value) > 0]
                 else:  # wake only as many as there are elements
-                    chosen = list(islice(queue, max(0, _room(next(iter(queue)), key, value))))
+                    chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, value))))
                 for waiter in chosen:
                     if group is not None and waiter.row.write:
                         self._try(waiter)  # ahead of whatever the pushing client sends next
@@ -366,5 +366,5 @@ def _group_of(wait: Wait) -> tuple[Any] | None:
     return (wait.share,) if wait.takes else None
 
 
-def _room(waiter: Waiter, key: Any, value: Any) -> int:
+def _capacity(waiter: Waiter, key: Any, value: Any) -> int:
     return 0 if waiter.wait is None else waiter.wait.room(key, value)

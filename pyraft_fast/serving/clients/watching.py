@@ -17,14 +17,14 @@ from pyraft_fast.future import Future
 from pyraft_fast.limits import WATCH_BYTES_MAX
 from pyraft_fast.protocol.replies import NIL_ARRAY
 from pyraft_fast.serving.clients.calls import Call
-from pyraft_fast.serving.replica.apply import RIDING
+from pyraft_fast.serving.replica.apply import PIGGYBACKED
 from pyraft_fast.serving.replica.row import NOWHERE
 from pyraft_fast.serving.replica.rows import nowhere
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 from pyraft_fast.worker.data.databases import database_at
 from pyraft_fast.worker.data.store import Context
-from pyraft_fast.worker.data.watches import EXEC, LEVEL, UNWATCH, WATCH, Watch, Watched, cost_of
+from pyraft_fast.worker.data.watches import EXEC, LEVEL, UNWATCH, WATCH, Watch, WatchEntry, cost_of
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.connection import Connection
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
 
 
-class Watching:
+class ClientWatches:
     """The watches of this node's clients. Loop thread only."""
 
     def __init__(self, front: Front, shard: Shard) -> None:
@@ -45,7 +45,7 @@ class Watching:
         watches = front.host.store.watches
         watches.execute = self._execute
         watches.counts = self._counts
-        self.by_client: dict[Connection, Watched] = {}
+        self.by_client: dict[Connection, WatchEntry] = {}
         self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
         self._number = 0
 
@@ -70,18 +70,18 @@ class Watching:
         words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
         proposer.write(client, words, SYSTEM_OFFSET)
         databases = (*known.databases, number) if is_new else known.databases
-        self.by_client[client] = Watched(known.watch, nbytes, databases)
+        self.by_client[client] = WatchEntry(known.watch, nbytes, databases)
 
-    def _new(self) -> Watched:
+    def _new(self) -> WatchEntry:
         self._number += 1
         watch = Watch(self._shard.applier.incarnation, self._front.proposer.start, self._number)
-        return Watched(watch, 0, ())
+        return WatchEntry(watch, 0, ())
 
-    def leave(self, client: Connection) -> Watched | None:
+    def leave(self, client: Connection) -> WatchEntry | None:
         """Remove and return a client's watch."""
         return self.by_client.pop(client, None)
 
-    def propose(self, transaction: Transaction, watched: Watched | None) -> Watch:
+    def propose(self, transaction: Transaction, watched: WatchEntry | None) -> Watch:
         """Log a transaction that runs only if its watch is intact and its slot is still here.
 
         Returns the name of the entry, which is that of the watch. Raises CommandError.
@@ -121,7 +121,7 @@ class Watching:
     def _counts(self) -> bool:
         """Whether a replicated command is running, rather than a read on this node alone."""
         applier = self._shard.applier
-        return applier.applying and not applier.position & RIDING
+        return applier.applying and not applier.position & PIGGYBACKED
 
     def _execute(self, node: Context, words: Words) -> Any:
         """Apply a watched EXEC. Returns nil if the watch is broken."""
@@ -137,7 +137,7 @@ class Watching:
         if is_watched and not is_whole:
             return NIL_ARRAY
         store, applier = node.store, self._shard.applier
-        store.notes.end(EXEC, store.data, store.deadlines)  # each write has notes of its own
+        store.tracker.end(EXEC, store.data, store.deadlines)  # each write is tracked by itself
         place = applier.position
         if transaction is None:
             for number, write in enumerate(writes, 1):
@@ -149,7 +149,7 @@ class Watching:
                 number, write = next(left)
                 answer = self._run(write, place | number << INSIDE_BITS)
             else:
-                applier.position = place | RIDING
+                applier.position = place | PIGGYBACKED
                 answer = row.perform(node, asked)
             transaction.encode(answer)
         return []

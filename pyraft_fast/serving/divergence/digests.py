@@ -39,7 +39,7 @@ ANSWER: Final = 2
 NEVER: Final = (1 << 63) - 1
 
 
-class Report(NamedTuple):
+class DigestReport(NamedTuple):
     """A node's applied index, its sums at that index, and its latest digests."""
 
     mode: str
@@ -49,14 +49,14 @@ class Report(NamedTuple):
     pairs: list[tuple[int, int]]
 
 
-class Ask(NamedTuple):
+class DigestRequest(NamedTuple):
     """A request for the digests of a range of entries, or of one entry and its commands."""
 
     low: int
     high: int
 
 
-class Answer(NamedTuple):
+class DigestReply(NamedTuple):
     """What is still known of the entries that were asked for."""
 
     low: int
@@ -75,19 +75,19 @@ class _Head(Struct, array_like=True):
 _BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a report or an answer
 
 
-def encode(note: Report | Ask | Answer) -> bytes:
+def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
     """A note as bytes; msgpack."""
-    if isinstance(note, Report):
+    if isinstance(note, DigestReport):
         sums = [*note.sampled, *(note.every or ())]
         flat = [word for pair in note.pairs for word in pair]
         return packb([REPORT, VERSION, MODES.index(note.mode), note.index, sums, flat])
-    if isinstance(note, Ask):
+    if isinstance(note, DigestRequest):
         return packb([ASK, VERSION, note.low, note.high])
     flat = [word for pair in note.pairs for word in pair]
     return packb([ANSWER, VERSION, note.low, note.high, flat, note.commands])
 
 
-def decode(data: bytes) -> Report | Ask | Answer | None:
+def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply | None:
     """The note in bytes of another node; None for one of another version.
 
     Raises ProtocolError for anything malformed.
@@ -97,14 +97,14 @@ def decode(data: bytes) -> Report | Ask | Answer | None:
     if head.version != VERSION:
         return None
     if head.kind == ASK:
-        return Ask(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
+        return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
     low, high, first, second = convert(fields[2:6], _BODY, what)
     try:
         if head.kind == REPORT:
             every = Sum(first[2], first[3]) if len(first) == 4 else None
-            return Report(MODES[low], high, Sum(first[0], first[1]), every, _pairs(second))
+            return DigestReport(MODES[low], high, Sum(first[0], first[1]), every, _pairs(second))
         if head.kind == ANSWER:
-            return Answer(low, high, _pairs(first), second)
+            return DigestReply(low, high, _pairs(first), second)
     except (ValueError, IndexError) as error:
         raise ProtocolError(f"{what} is malformed: {error}") from error
     raise ProtocolError(f"{what} of kind {head.kind!r:.40}")
@@ -114,7 +114,7 @@ def _pairs(words: list[int]) -> list[tuple[int, int]]:
     return list(zip(words[::2], words[1::2], strict=True))
 
 
-class Peer:
+class PeerDigests:
     """What digests tell us about another node."""
 
     __slots__ = ("_bases", "agreed", "differs", "early", "exact", "mode", "waiting")
@@ -125,7 +125,7 @@ class Peer:
         self.differs = 0  # the first index at which they were known not to be; 0: never
         self.exact = False  # `differs` is exactly the entry with a different digest
         self.early: dict[int, int] = {}  # digests of entries that are not applied here yet
-        self.waiting: list[Report] = []  # sums at such indexes
+        self.waiting: list[DigestReport] = []  # sums at such indexes
         # Differences of sums that began at different places: (over all entries, begins) -> words
         self._bases: dict[tuple[bool, int, int], int] = {}
 
@@ -145,7 +145,7 @@ class Peer:
             self.differs, self.exact = index, exact
 
 
-class Verdict(NamedTuple):
+class StopReason(NamedTuple):
     """Why this node must stop.
 
     `index` is the first entry known to differ if `exact`, and otherwise the first index after
@@ -165,7 +165,7 @@ class Judge:
     def __init__(self, nid: str, track: Track) -> None:
         self._nid = nid
         self._track = track
-        self._peers: dict[str, Peer] = {}
+        self._peers: dict[str, PeerDigests] = {}
         self._incarnations: dict[str, int] = {}
         self._voters: list[str] = []
         self.waits = False  # we hold reports about entries not yet applied here
@@ -181,9 +181,9 @@ class Judge:
             if self._incarnations.get(nid) != incarnations.get(nid):
                 del self._peers[nid]
         self._incarnations = incarnations
-        self._look()
+        self._check()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         peers = self._peers.values()
         self.waits = any(peer.early or peer.waiting for peer in peers)
         self.is_asked_for_all = ALL in (self._track.mode, *(peer.mode for peer in peers))
@@ -193,13 +193,13 @@ class Judge:
         """Whether there is nobody to compare with."""
         return not self._incarnations
 
-    def heard(self, nid: str, report: Report) -> None:
+    def receive(self, nid: str, report: DigestReport) -> None:
         """Process another node's report. Reports from non-members are ignored."""
         if nid not in self._incarnations or not self._track.every:
             return
         peer = self._peers.get(nid)
         if peer is None:
-            peer = self._peers[nid] = Peer()
+            peer = self._peers[nid] = PeerDigests()
         peer.mode = report.mode
         if report.mode == OFF:
             return
@@ -213,7 +213,7 @@ class Judge:
             self._compare_sums(peer, report)
         elif len(peer.waiting) < WAITING_MAX:
             peer.waiting.append(report._replace(pairs=[]))
-        self._look()
+        self._check()
 
     def applied(self) -> None:
         """Compare newly applied entries with the reports that arrived early."""
@@ -226,14 +226,14 @@ class Judge:
                 peer.waiting = [report for report in peer.waiting if report.index > index]
                 for report in due:
                     self._compare_sums(peer, report)
-        self._look()
+        self._check()
 
-    def _compare(self, peer: Peer, index: int, digest: int) -> None:
+    def _compare(self, peer: PeerDigests, index: int, digest: int) -> None:
         mine = self._track.digest_of(index)
         if mine is not None and mine != digest:
             peer.differ(index, True)
 
-    def _compare_sums(self, peer: Peer, report: Report) -> None:
+    def _compare_sums(self, peer: PeerDigests, report: DigestReport) -> None:
         mine = self._track.at(report.index)
         if mine is None:
             return
@@ -250,7 +250,7 @@ class Judge:
 
     # Conclusions
 
-    def verdict(self) -> Verdict | None:
+    def verdict(self) -> StopReason | None:
         """Why this node must stop, if it must."""
         differing = self.differing()
         if not differing:
@@ -261,7 +261,7 @@ class Judge:
             return None
         first = min(voters, key=lambda nid: (not differing[nid].exact, differing[nid].differs))
         peer = differing[first]
-        return Verdict(
+        return StopReason(
             peer.differs, peer.exact, peer.agreed, sorted(voters), len(voters) >= majority
         )
 
@@ -270,7 +270,7 @@ class Judge:
         differs = [peer.differs for nid, peer in self.differing().items() if nid in self._voters]
         return bool(differs) and self.agreed() < min(differs)
 
-    def differing(self) -> dict[str, Peer]:
+    def differing(self) -> dict[str, PeerDigests]:
         """The nodes whose data are known to differ from ours."""
         return {nid: peer for nid, peer in self._peers.items() if peer.differs}
 
@@ -295,11 +295,11 @@ class Judge:
             return 0
         return NEVER if peer.mode == OFF else peer.agreed
 
-    def report(self) -> Report:
+    def report(self) -> DigestReport:
         """Build this node's report."""
         track = self._track
         pairs = track.take_fresh(PAIRS_MAX)
-        return Report(track.mode, track.index, track.sampled, track.all, pairs)
+        return DigestReport(track.mode, track.index, track.sampled, track.all, pairs)
 
 
 def first_difference(mine: list[tuple[int, int]], theirs: list[tuple[int, int]]) -> int:

@@ -17,25 +17,25 @@ from typing import Any, Final, Protocol
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.serving.divergence.digests import (
     PAIRS_MAX,
-    Answer,
-    Ask,
+    DigestReply,
+    DigestReport,
+    DigestRequest,
     Judge,
-    Report,
-    Verdict,
+    StopReason,
     decode,
     encode,
     first_command,
     first_difference,
 )
 from pyraft_fast.serving.divergence.diverged import mark_diverged
-from pyraft_fast.serving.divergence.holding import Holder
+from pyraft_fast.serving.divergence.holding import HeldReplies
 from pyraft_fast.serving.divergence.running_digest import ALL, ENTRIES_MAX, Track
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.members import Members
 
 logger = logging.getLogger(__name__)
 
-TELL_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every process there is
+REPORT_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every process there is
 HALT_SECONDS: Final = 0.5  # between serving nothing and stopping: time to ask, and to be asked
 UNDECIDED_SECONDS: Final = 0.5  # for the other voters to take sides, before clients are held
 EXIT_DIVERGED: Final = 4
@@ -74,18 +74,20 @@ class Guard:
         self.halted = False
         self.is_undecided = False  # it may be this node that is wrong
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
-        self.holder: Holder | None = None
+        self.holder: HeldReplies | None = None
         if mode == ALL:
-            self.holder = Holder(loop, lambda: self.track.index, lambda: self.agreed, owner.arm)
+            self.holder = HeldReplies(
+                loop, lambda: self.track.index, lambda: self.agreed, owner.arm
+            )
         self._host = host
         self._loop = loop
         self._owner = owner
         self._folder = folder
-        self._told = 0.0  # loop time of the last note about this node
-        self._will_tell = self._will_decide = False
+        self._reported_at = 0.0  # loop time of the last note about this node
+        self._will_report = self._will_decide = False
         self._judged = 0  # the index at the last `turn`
         self._warned: set[str] = set()
-        self._verdict: Verdict | None = None
+        self._verdict: StopReason | None = None
         self._culprit = ""
 
     def members(self, members: Members) -> None:
@@ -109,48 +111,48 @@ class Guard:
             if waited:
                 judge.applied()
             if judge.is_asked_for_all or (track.fresh and self._is_due()):
-                self._tell()
-            elif track.has_new_outcomes and not self._will_tell:
-                self._will_tell = True
-                wait = self._told + TELL_SECONDS - self._loop.time()
-                self._loop.call_later(max(wait, 0.0), self._tell_outcomes)
+                self._send_report()
+            elif track.has_new_outcomes and not self._will_report:
+                self._will_report = True
+                wait = self._reported_at + REPORT_SECONDS - self._loop.time()
+                self._loop.call_later(max(wait, 0.0), self._send_outcomes)
             if waited or self.holder is not None:
                 self._changed()
         return not self.halted
 
     def _is_due(self) -> bool:
         """Whether to report now. Reports are batched unless replies are waiting for them."""
-        return self.holder is not None or self._loop.time() - self._told >= TELL_SECONDS
+        return self.holder is not None or self._loop.time() - self._reported_at >= REPORT_SECONDS
 
-    def _tell_outcomes(self) -> None:
-        self._will_tell = False
+    def _send_outcomes(self) -> None:
+        self._will_report = False
         if self.track.has_new_outcomes:
             self.tick()
 
     def tick(self) -> None:
         """Repeat our report about once a second, since notes can be lost."""
         if not self.halted:
-            self._tell()
+            self._send_report()
 
-    def _tell(self) -> None:
-        self._told = self._loop.time()
+    def _send_report(self) -> None:
+        self._reported_at = self._loop.time()
         if self.judge.alone:
             self.track.take_fresh(0)
         else:
             self._owner.send_note("", encode(self.judge.report()))
 
-    def heard(self, nid: str, data: bytes) -> None:
+    def receive(self, nid: str, data: bytes) -> None:
         """Handle a note from another node."""
         try:
             note = decode(data)
         except ProtocolError as error:
             logger.warning("node %s: %s", nid, error)
             return
-        if isinstance(note, Report):
+        if isinstance(note, DigestReport):
             if not self.halted:
-                self.judge.heard(nid, note)
+                self.judge.receive(nid, note)
                 self._changed()
-        elif isinstance(note, Ask):
+        elif isinstance(note, DigestRequest):
             self._answer(nid, note)
         elif note is not None and self.halted:
             self._answered(nid, note)
@@ -213,11 +215,12 @@ class Guard:
 
     # The end
 
-    def _halt(self, verdict: Verdict) -> None:
+    def _halt(self, verdict: StopReason) -> None:
         self.halted = True
         self._verdict = verdict
         self._owner.halt()
-        self._tell()  # the others must know what this node had, or they could not judge themselves
+        # The others must know what this node had, or they could not judge themselves.
+        self._send_report()
         text = f"data differ from those of {_nodes(verdict.others)} at entry {verdict.index}"
         self._host.log_error(f"{text}; no longer serving clients")
         try:
@@ -231,15 +234,15 @@ class Guard:
     def _ask(self, low: int, high: int) -> None:
         if self._verdict is not None:
             for nid in self._verdict.others:
-                self._owner.send_note(nid, encode(Ask(low, high)))
+                self._owner.send_note(nid, encode(DigestRequest(low, high)))
 
-    def _answer(self, nid: str, ask: Ask) -> None:
+    def _answer(self, nid: str, ask: DigestRequest) -> None:
         details = self.track.details(ask.low) if ask.low == ask.high else None
         commands = [] if details is None else list(details.digests)
         pairs = self.track.between(ask.low, ask.high, PAIRS_MAX)
-        self._owner.send_note(nid, encode(Answer(ask.low, ask.high, pairs, commands)))
+        self._owner.send_note(nid, encode(DigestReply(ask.low, ask.high, pairs, commands)))
 
-    def _answered(self, nid: str, answer: Answer) -> None:
+    def _answered(self, nid: str, answer: DigestReply) -> None:
         verdict = self._verdict
         if verdict is None or self._culprit:
             return
@@ -250,7 +253,9 @@ class Guard:
                 self._verdict = verdict._replace(index=index, exact=True)
                 self._ask(index, index)
             elif len(answer.pairs) == PAIRS_MAX:
-                self._owner.send_note(nid, encode(Ask(answer.pairs[-1][0] + 1, answer.high)))
+                self._owner.send_note(
+                    nid, encode(DigestRequest(answer.pairs[-1][0] + 1, answer.high))
+                )
         elif answer.low == answer.high == verdict.index:
             details = self.track.details(verdict.index)
             place = -1 if details is None else first_command(details.digests, answer.commands)
@@ -267,7 +272,7 @@ class Guard:
         if verdict is not None:
             self._owner.fail(self._text(verdict), EXIT_DIVERGED)
 
-    def _text(self, verdict: Verdict) -> str:
+    def _text(self, verdict: StopReason) -> str:
         whose = (
             "those of the majority"
             if verdict.known
@@ -278,7 +283,7 @@ class Guard:
             where += f" or an earlier one, after entry {verdict.agreed}"
         return f"this node's data differ from {whose} since {where}: {self._what(verdict)}. {CURE}"
 
-    def _what(self, verdict: Verdict) -> str:
+    def _what(self, verdict: StopReason) -> str:
         if self._culprit:
             return self._culprit
         low = verdict.index if verdict.exact else verdict.agreed + 1
@@ -292,7 +297,7 @@ class Guard:
             f"{_nodes(verdict.others)}"
         )
 
-    def facts(self) -> dict[str, Any]:
+    def info(self) -> dict[str, Any]:
         """What INFO shows of the guard."""
         judge = self.judge
         return {

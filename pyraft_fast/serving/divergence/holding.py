@@ -22,7 +22,7 @@ LAPSED: Final = (
 )
 
 
-class Receiver(Protocol):
+class ReplyRecipient(Protocol):
     """The recipient of a held reply."""
 
     def release(self, answer: Any) -> None:
@@ -32,17 +32,17 @@ class Receiver(Protocol):
         """The reply will never be sent."""
 
 
-class Held(NamedTuple):
+class HeldReply(NamedTuple):
     """One answer on hold until `due` is agreed on."""
 
     due: int
     deadline: float
-    receiver: Receiver
+    receiver: ReplyRecipient
     answer: Any
     nbytes: int
 
 
-class Holder:
+class HeldReplies:
     """Answers of one node on hold, oldest first. Loop thread only.
 
     `applied` and `agreed` tell how far this node and a majority are; `arm` asks for `sweep`.
@@ -59,7 +59,7 @@ class Holder:
         self._applied = applied
         self._agreed = agreed
         self._arm = arm
-        self._held: deque[Held] = deque()
+        self._held: deque[HeldReply] = deque()
         self._nbytes = 0
 
     @property
@@ -67,7 +67,7 @@ class Holder:
         """Whether nothing is on hold."""
         return not self._held
 
-    def hold(self, receiver: Receiver, answer: Any, nbytes: int = 0) -> bool:
+    def hold(self, receiver: ReplyRecipient, answer: Any, nbytes: int = 0) -> bool:
         """Keep an answer back; False when it may leave at once."""
         due = self._applied()
         if not self._held and self._agreed() >= due:
@@ -77,7 +77,7 @@ class Holder:
             return True
         self._nbytes += nbytes
         deadline = self._loop.time() + ANSWER_SECONDS
-        self._held.append(Held(due, deadline, receiver, answer, nbytes))
+        self._held.append(HeldReply(due, deadline, receiver, answer, nbytes))
         self._arm()
         return True
 

@@ -2,7 +2,7 @@
 
 An example: a node acknowledges `bank.pay a` at entry 50 and is killed. It starts again with another
 `FEE` in its environment, so entry 50 stores 80 instead of 99. The node notices that before it
-answers anybody, and stands still (`upgrades.standstill`): it fetches the data from another node, or
+answers anybody, and stalls (`upgrades.standstill`): it fetches the data from another node, or
 exits if there is none.
 
 A single node only warns if a plain handler may be the cause. Programs written for pyraft call
@@ -21,7 +21,7 @@ from pyraft_fast.serving.upgrades.programs import Unable
 from pyraft_fast.serving.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage.disk import Disk
-from pyraft_fast.storage.outcomes import OutcomeFiles, Record
+from pyraft_fast.storage.outcomes import OutcomeFiles, OutcomeRecord
 
 SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
 CURE: Final = (
@@ -51,7 +51,8 @@ class OutcomeLog:
         self._outcome: Outcome = host.store.outcome
         self._files: OutcomeFiles | None = None
         self._incarnation = 0
-        self._recorded: dict[int, Record] = {}  # by index, for the entries still to be replayed
+        # By index, for the entries still to be replayed.
+        self._recorded: dict[int, OutcomeRecord] = {}
         self._spans: list[tuple[int, int, int]] = []  # (since, index, term) that records cover
         self.recorded_index = 0  # the last entry that an earlier run has recorded
         self._since = 0  # entries after this one are not in any record yet
@@ -75,7 +76,7 @@ class OutcomeLog:
             self._warn_of_disk(error)
         self._previous_index = self.recorded_index
 
-    def _load(self, record: Record) -> None:
+    def _load(self, record: OutcomeRecord) -> None:
         since, index, term, machines, keys = record
         if machines or keys or index in self._recorded:
             self._recorded[index] = record

@@ -17,7 +17,7 @@ from bisect import bisect_right
 from collections import deque
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._digest import Noted, mix
+from pyraft_fast._digest import DigestedRow, mix
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.worker.data.store import Store
 
@@ -38,7 +38,7 @@ class Sum(NamedTuple):
     total: int
 
 
-class Digested(NamedTuple):
+class DigestedEntry(NamedTuple):
     """A digested entry and the sums up to it. `every` is None except in mode `all`.
 
     For the last entry of a snapshot only the sums are known, and `digest` is None.
@@ -50,7 +50,7 @@ class Digested(NamedTuple):
     every: Sum | None
 
 
-class Details(NamedTuple):
+class EntryDetails(NamedTuple):
     """The commands of one digested entry."""
 
     names: list[str]
@@ -86,17 +86,17 @@ class Track:
 
     def begin(self) -> None:
         """An entry that is digested is about to apply."""
-        self._store.notes.take()
-        self._store.databases.is_noting = True
+        self._store.tracker.take()
+        self._store.databases.is_digesting = True
         self._removed = self._store.removed
 
-    def noted(self, row: Row) -> Noted:
+    def digested(self, row: Row) -> DigestedRow:
         """The row to run in place of `row` inside this entry."""
-        noted = row.noted
-        if noted is None:
+        digested = row.digested
+        if digested is None:
             store = self._store.databases.at(row.offset)
-            noted = row.noted = Noted(row, store.notes, store.data, store.deadlines)
-        return noted
+            digested = row.digested = DigestedRow(row, store.tracker, store.data, store.deadlines)
+        return digested
 
     def end(self, index: int) -> None:
         """The entry is applied."""
@@ -104,9 +104,9 @@ class Track:
         if not self.every:
             return
         digest = outcome
-        if self._store.databases.is_noting:
-            digest, noted = self._digest_notes(index)
-            digest, log = mix(digest, outcome) if outcome else digest, noted + log
+        if self._store.databases.is_digesting:
+            digest, digested = self._digest_touched(index)
+            digest, log = mix(digest, outcome) if outcome else digest, digested + log
             self._all_total = (self._all_total + mix(index, digest)) & WORD
             self.fresh.append((index, digest))
         if index % SAMPLE_EVERY == 0:
@@ -124,10 +124,10 @@ class Track:
         if log and self.has_peers:
             self._keep_details(index, log)
 
-    def _digest_notes(self, index: int) -> tuple[int, list[Any]]:
+    def _digest_touched(self, index: int) -> tuple[int, list[Any]]:
         """The digest of the keys that the entry changed, and its commands with their digests."""
-        self._store.databases.is_noting = False
-        log = self._store.databases.take_notes()
+        self._store.databases.is_digesting = False
+        log = self._store.databases.take_touched()
         digest = mix(index, self._store.removed - self._removed)
         for word in log[1::2]:
             digest = mix(digest, word)
@@ -156,7 +156,7 @@ class Track:
         fresh, self.fresh, self.has_new_outcomes = self.fresh, [], False
         return fresh[-most:]
 
-    def at(self, index: int) -> Digested | None:
+    def at(self, index: int) -> DigestedEntry | None:
         """The newest digested entry up to `index`, with the sums as they were at `index`.
 
         None where that is not known: not applied yet, or too long ago.
@@ -167,7 +167,7 @@ class Track:
         at = self._order[place - 1]
         digest, total, all_total = self._known[at]
         every = Sum(self._all_since, all_total) if self.mode == ALL else None
-        return Digested(at, digest, Sum(self._since, total), every)
+        return DigestedEntry(at, digest, Sum(self._since, total), every)
 
     def is_sampled(self, index: int) -> bool:
         """Whether all commands of an entry are digested."""
@@ -185,10 +185,10 @@ class Track:
         pairs = ((index, known[index][0]) for index in found)
         return [(index, digest) for index, digest in pairs if digest is not None][:most]
 
-    def details(self, index: int) -> Details | None:
+    def details(self, index: int) -> EntryDetails | None:
         """The commands of an entry, if they are still known."""
         known = self._details.get(index)
-        return None if known is None else Details(known[0], list(known[1]))
+        return None if known is None else EntryDetails(known[0], list(known[1]))
 
     def names_between(self, low: int, high: int) -> list[str]:
         """The digested commands in the entries from `low` to `high`, as far as they are known."""
@@ -212,8 +212,8 @@ class Track:
         for kept in (self._known, self._order, self._details, self._details_order):
             kept.clear()
         self._commands = 0
-        self._store.outcome.take()  # a standstill leaves its entry unfinished
-        self._digest_notes(index)
+        self._store.outcome.take()  # an apply stall leaves its entry unfinished
+        self._digest_touched(index)
         if self.every:
             self._known[index] = (None, self._total, self._all_total)
             self._order.append(index)

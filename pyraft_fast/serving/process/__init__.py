@@ -1,1 +1,1 @@
-"""The life of the serving process: start, status, signals, stop and the consensus child."""
+"""The lifecycle of the serving process: start, status, signals, stop and the consensus child."""

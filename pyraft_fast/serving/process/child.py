@@ -1,4 +1,4 @@
-"""The serving loop's connection to the consensus process: the pipe, the ring and the slot.
+"""The serving loop's connection to the consensus process: the pipe, the ring and the mailbox.
 
 Messages are sent at once, or queued in order while the pipe is full. Incoming messages become
 events. When the pipe closes, the process counts as dead.
@@ -16,12 +16,12 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
+from pyraft_fast._slot import ADDED_WAKE, NOT_ADDED
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.link import pipe
 from pyraft_fast.link.native import has_greenlets
 from pyraft_fast.link.system import OS, System
-from pyraft_fast.serving.replica.consensus_link import Events, Request
+from pyraft_fast.serving.replica.consensus_link import ConsensusEvents, ConsensusRequest
 from pyraft_fast.serving.replica.propose import Shortcut
 from pyraft_fast.serving.replica.shard import Spawn
 from pyraft_fast.settings import Settings
@@ -32,7 +32,8 @@ REAP_SECONDS: Final = 0.1  # a process that closed its pipe is about to be gone
 BACKLOG_PARTS_MAX: Final = 10_000  # beyond this, read requests and notes are dropped
 PARTS_MAX: Final = 64  # of one write
 REQUESTS: Final[dict[str, Any]] = {
-    "change": pipe.Change, "transfer": pipe.Transfer, "status": pipe.Status, "leave": pipe.Leave,
+    "change": pipe.ChangeRequest, "transfer": pipe.TransferRequest, "status": pipe.StatusRequest,
+    "leave": pipe.Leave,
 }  # fmt: skip
 
 
@@ -50,7 +51,7 @@ class ConsensusChild:
         listen_fd: int,
         lock_fd: int,
         loop: asyncio.AbstractEventLoop,
-        events: Events,
+        events: ConsensusEvents,
         system: System = OS,
     ) -> None:
         self._wake, self._clear = system.wake, system.clear
@@ -62,17 +63,18 @@ class ConsensusChild:
         self.release = self._child.reader.release
         self.sleep = self._child.reader.sleep
         self.lease = self._child.reader.posted
-        self._slot = self._child.slot
-        shortcut = Shortcut(self._slot.put, partial(system.wake, self._child.to_consensus))
+        self._mailbox = self._child.mailbox
+        shortcut = Shortcut(self._mailbox.put, partial(system.wake, self._child.to_consensus))
         self.shortcut = None if has_greenlets() else shortcut  # they must not hold a thread's lock
-        self._heard_bytes = self._child.reader.heard
+        self._received_bytes = self._child.reader.received
         self._given_bytes = 0  # total written or queued for the pipe
-        self._proposed_bytes = 0  # end of the last batch in the pipe; the slot must not overtake it
+        # End of the last batch in the pipe; the mailbox must not overtake it.
+        self._proposed_bytes = 0
         self._decoder = pipe.Decoder()
         self._backlog: deque[bytes | memoryview] = deque()
         self._open = True
         loop.add_reader(self._pipe.fileno(), self._readable)
-        loop.add_reader(self._child.to_serving, self._bell)
+        loop.add_reader(self._child.to_serving, self._on_wakeup)
         self._send(pipe.Start(settings.for_consensus()))
 
     @property
@@ -82,31 +84,31 @@ class ConsensusChild:
     # Sending
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        may_pass = self._heard_bytes() >= self._proposed_bytes
-        if may_pass and self._is_added(self._slot.put(start, batch, count, payload)):
+        may_pass = self._received_bytes() >= self._proposed_bytes
+        if may_pass and self._is_added(self._mailbox.put(start, batch, count, payload)):
             return True
         self._write(pipe.propose_head(start, batch, count, len(payload)), payload)
         self._proposed_bytes = self._given_bytes
         return False
 
     def add(self, count: int, payload: bytes) -> bool:
-        return self._is_added(self._slot.add(count, payload))
+        return self._is_added(self._mailbox.add(count, payload))
 
     def _is_added(self, added: int) -> bool:
-        """Interpret the slot's result, and wake consensus if it asked for that."""
-        if added == ADDED_TELL:
+        """Interpret the mailbox's result, and wake consensus if it asked for that."""
+        if added == ADDED_WAKE:
             self._wake(self._child.to_consensus)
         return added != NOT_ADDED
 
     def is_behind(self) -> bool:
-        return self._open and self._heard_bytes() != self._given_bytes
+        return self._open and self._received_bytes() != self._given_bytes
 
     def read(self, context: int, by_lease: bool) -> None:
         if len(self._backlog) < BACKLOG_PARTS_MAX:
-            self._send(pipe.Read(context, by_lease))
+            self._send(pipe.ReadRequest(context, by_lease))
 
     def applied(self, index: int) -> None:
-        self._send(pipe.Applied(index))
+        self._send(pipe.AppliedIndex(index))
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         self._send(pipe.SnapshotTaken(path, index, term))
@@ -115,12 +117,12 @@ class ConsensusChild:
         self._send(pipe.Fetch(index))
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        self._send(pipe.Clock(follows_wall, advance_ms))
+        self._send(pipe.ClockUpdate(follows_wall, advance_ms))
 
-    def attend(self, is_so: bool) -> None:
-        self._send(pipe.Attends(is_so))
+    def set_has_waiters(self, is_so: bool) -> None:
+        self._send(pipe.HasWaiters(is_so))
 
-    def request(self, request_id: int, request: Request) -> None:
+    def request(self, request_id: int, request: ConsensusRequest) -> None:
         self._send(REQUESTS[request.name](request_id, *request.fields))
 
     def digests(self, nid: str, note: bytes) -> None:
@@ -180,7 +182,7 @@ class ConsensusChild:
         self._decoder.buffer_updated(count)
         try:
             for message in self._decoder.messages():
-                self._heard(message)
+                self._receive(message)
                 if not self._open:
                     return
         except ProtocolError as error:
@@ -188,19 +190,19 @@ class ConsensusChild:
             self._child.kill()
             self._gone()
 
-    def _heard(self, message: pipe.Message) -> None:
+    def _receive(self, message: pipe.Message) -> None:
         events = self._events
-        if isinstance(message, pipe.RoleFact):
+        if isinstance(message, pipe.RoleStatus):
             events.role(message)
-        elif isinstance(message, pipe.Done):
+        elif isinstance(message, pipe.RequestResult):
             events.done(message.request_id, message.value, message.error_code, message.error_text)
         elif isinstance(message, pipe.Resend):
             events.resend()
         elif isinstance(message, pipe.DigestsFrom):
             events.digests(message.nid, message.note)
-        elif isinstance(message, pipe.Log):
+        elif isinstance(message, pipe.LogLine):
             events.log(message.level, message.text)
-        elif isinstance(message, pipe.SnapshotWanted):
+        elif isinstance(message, pipe.SnapshotRequest):
             events.snapshot()
         elif isinstance(message, pipe.Fatal):
             events.fatal(message.exit_status, message.text)
@@ -218,7 +220,7 @@ class ConsensusChild:
             self._child.wait(REAP_SECONDS)
         self._events.ended(self._child.how())
 
-    def _bell(self) -> None:
+    def _on_wakeup(self) -> None:
         self._clear(self._child.to_serving)
         self._events.records()
 

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast.serving.process.signals import LOOK_SECONDS
+from pyraft_fast.serving.process.signals import POLL_SECONDS
 
 PREFIX: Final = "pyraft-ending-"
 
@@ -24,7 +24,7 @@ def stop_with_program(
     """
 
     def run() -> None:
-        while not stopped.wait(LOOK_SECONDS):
+        while not stopped.wait(POLL_SECONDS):
             if not any(map(_keeps_alive, threading.enumerate())):
                 stop()
                 stopped.wait()

@@ -36,8 +36,8 @@ from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process import child, facts, forks, observing, startup
 from pyraft_fast.serving.process.exposed import exposure
 from pyraft_fast.serving.process.restoring import restored
-from pyraft_fast.serving.process.service import Service
-from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.serving.process.service import NodeService
+from pyraft_fast.serving.replica.consensus_link import ConsensusRequest
 from pyraft_fast.serving.replica.members import NOBODY, Members
 from pyraft_fast.serving.replica.roles import NO_ROLE
 from pyraft_fast.serving.replica.row import UNLIMITED, Row
@@ -45,9 +45,9 @@ from pyraft_fast.serving.replica.shard import Spawn
 from pyraft_fast.settings import Settings
 from pyraft_fast.storage.lock import lock_folder
 from pyraft_fast.worker.data.copies import copied, handed_out
-from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.data.dice import SeededRandom
 from pyraft_fast.worker.gate import Caller
-from pyraft_fast.worker.waiting import Look
+from pyraft_fast.worker.waiting import PendingRead
 
 logger = logging.getLogger(__name__)
 
@@ -59,14 +59,14 @@ SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
 CHILD_STOP_SHARE: Final = 0.75  # of the stop timeout, for handing over leadership
 
 
-class Remote(Protocol):
+class RemoteEngine(Protocol):
     """The node in another process of this server; see `relay`. Its methods are the engine's."""
 
-    status: dict[str, Any]  # some of its facts
+    status: dict[str, Any]  # some of its INFO fields
 
     def submit(self, words: Sequence[Any], offset: int) -> Future: ...
     def catch_up(self) -> Future: ...
-    def read(self, name: str, function: Callable[[], Any]) -> Look: ...
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead: ...
     def cluster(self) -> int: ...
 
 
@@ -86,7 +86,7 @@ class Engine:
     ) -> None:
         self._host = host
         self.configure(settings)
-        self.remote: Callable[[], Remote | None] | None = None  # set while calls go elsewhere
+        self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere
         self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
         self._spawn = spawn
         self._lock = threading.Lock()
@@ -95,7 +95,7 @@ class Engine:
         self._loop: asyncio.AbstractEventLoop | None = None
         self.on_event: Callable[[], None] | None = None  # called when the role may have changed
         self._callbacks = Callbacks(host)
-        self._service: Service | None = None
+        self._service: NodeService | None = None
         self._listeners: list[socket.socket] = []
         self._lock_fd = -1
         self._calls: deque[Call] = deque()
@@ -110,13 +110,13 @@ class Engine:
         self.port = settings.port
         self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
 
-    def _elsewhere(self) -> Remote | None:
+    def _elsewhere(self) -> RemoteEngine | None:
         """Where calls go, unless they go to this process."""
         remote = self.remote
         return None if remote is None or self.in_loop() else remote()
 
     def _reported(self) -> dict[str, Any] | None:
-        """The facts about the node, if it is in another process."""
+        """The node's INFO fields, if it is in another process."""
         remote = None if self._loop is not None and self.running else self._elsewhere()
         return None if remote is None else remote.status
 
@@ -125,40 +125,40 @@ class Engine:
     @property
     def role(self) -> str:
         """leader, follower, candidate, learner, joining or removed."""
-        if (facts := self._reported()) is not None:
-            return str(facts.get("role", NO_ROLE.role))
+        if (info := self._reported()) is not None:
+            return str(info.get("role", NO_ROLE.role))
         service = self._service
         return service.shard.role.role if service is not None else NO_ROLE.role
 
     @property
     def leader(self) -> str:
         """The leader's id, or "" if none is known."""
-        if (facts := self._reported()) is not None:
-            return str(facts.get("leader_nid", ""))
+        if (info := self._reported()) is not None:
+            return str(info.get("leader_nid", ""))
         service = self._service
         return service.shard.role.leader_nid if service is not None else ""
 
     @property
     def term(self) -> int:
         """The current term, as consensus last said."""
-        if (facts := self._reported()) is not None:
-            return int(facts.get("term", 0))
+        if (info := self._reported()) is not None:
+            return int(info.get("term", 0))
         service = self._service
         return service.shard.role.term if service is not None else 0
 
     @property
     def applied_index(self) -> int:
         """Index of the last applied log entry."""
-        if (facts := self._reported()) is not None:
-            return int(facts.get("index", 0))
+        if (info := self._reported()) is not None:
+            return int(info.get("index", 0))
         service = self._service
         return service.shard.applier.index if service is not None else 0
 
     @property
     def snapshot_index(self) -> int:
         """Index of the newest snapshot (0: none)."""
-        if (facts := self._reported()) is not None:
-            return int(facts.get("snapshot_index", 0))
+        if (info := self._reported()) is not None:
+            return int(info.get("snapshot_index", 0))
         service = self._service
         return service.shard.saving.index if service is not None else 0
 
@@ -174,15 +174,15 @@ class Engine:
         return self.members.cluster if remote is None else remote.cluster()
 
     @property
-    def random(self) -> Dice:
+    def random(self) -> SeededRandom:
         """A random source that gives a handler the same numbers on every node.
 
         Other threads get a separate one, so that they cannot disturb a handler's sequence.
         """
         service = self._service
         if service is None or not self.in_loop():
-            return Dice(time.time_ns())
-        return service.shard.applier.dice
+            return SeededRandom(time.time_ns())
+        return service.shard.applier.rng
 
     @property
     def started_ms(self) -> int:
@@ -195,21 +195,21 @@ class Engine:
         """Whether the serving thread is running."""
         return not self._ended.is_set()
 
-    def facts(self) -> dict[str, Any]:
-        """The facts for INFO; see `worker.admin.info`."""
+    def info(self) -> dict[str, Any]:
+        """The fields for INFO; see `worker.admin.info`."""
         if (reported := self._reported()) is not None:
             return {**facts.gather(self._host, self.settings, None), **reported}
         return facts.gather(self._host, self.settings, self._service)
 
     def observe(self) -> Future:
-        """Gather the facts for monitoring, on the serving loop."""
+        """Gather the figures for monitoring, on the serving loop."""
         future = Future(("observe",))
         gather = partial(observing.gather, self._host, self.settings)
         return self._in_loop_soon(future, lambda service: future.set(gather(service)))
 
-    def may_look(self, name: str, password: str) -> bool:
+    def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the node's status."""
-        return self.knows_users and self._host.store.databases.users.may_look(name, password)
+        return self.knows_users and self._host.store.databases.users.may_view(name, password)
 
     @property
     def knows_users(self) -> bool:
@@ -217,7 +217,9 @@ class Engine:
         service = self._service
         if service is None or not service.shard.started.done():
             return False
-        return service.shard.is_current or (service.door.has_copy and service.door.allows(["info"]))
+        return service.shard.is_current or (
+            service.startup_guard.has_copy and service.startup_guard.allows(["info"])
+        )
 
     def tls_context(self) -> ssl.SSLContext | None:
         """The context for a new TLS client, or None without `--tls-port`. Raises TryAgain."""
@@ -297,7 +299,7 @@ class Engine:
         self._loop = loop
         forks.watch(self)
         self._callbacks = Callbacks(self._host, self.on_event)
-        self._service = Service(
+        self._service = NodeService(
             self._host,
             self.settings,
             self._callbacks,
@@ -321,7 +323,7 @@ class Engine:
         if self._loop is not None:
             self._loop.close()
 
-    def _run(self, loop: asyncio.AbstractEventLoop, service: Service) -> None:
+    def _run(self, loop: asyncio.AbstractEventLoop, service: NodeService) -> None:
         # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
         asyncio.set_event_loop(loop)
@@ -369,7 +371,7 @@ class Engine:
                 logger.error("the serving thread did not stop within %s s", timeout)
             self._release_resources()
             self._is_started = False
-        self._callbacks.tell("on_shutdown")
+        self._callbacks.notify("on_shutdown")
         self._callbacks.stop(timeout)
 
     def join(self, timeout: float | None = None) -> bool:
@@ -461,7 +463,7 @@ class Engine:
                 self._submit_inside(service, call)
                 return future
         if service is not None and level is not None:
-            call.level = service.shard.read_queue.level(level)
+            call.read_mode = service.shard.read_queue.level(level)
         is_lent = service is not None and self._loop is not None and service.shard.proposer.is_lent
         # A write does not overtake calls that the serving thread has yet to see.
         if service and is_lent and not (offset or self._calls) and service.send_lent(call):
@@ -481,7 +483,7 @@ class Engine:
                 self._refuse_calls()
         return future
 
-    def _submit_inside(self, service: Service, call: Call) -> None:
+    def _submit_inside(self, service: NodeService, call: Call) -> None:
         row: Any = service.shard.rows.find_at(call.offset, call.words[0]) if call.words else None
         verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
         if verdict is not None:
@@ -532,7 +534,7 @@ class Engine:
             call.finish(TryAgain("the node is not running; the command was not executed"))
 
     def _ask(self, name: str, *fields: Any) -> Future:
-        future, request = Future((name, *fields)), Request(name, fields)
+        future, request = Future((name, *fields)), ConsensusRequest(name, fields)
         return self._in_loop_soon(future, lambda service: service.shard.ask(future, request))
 
     def _settings_changed(self) -> None:
@@ -540,9 +542,9 @@ class Engine:
         if self.in_loop() and self._service is not None:
             self._service.apply_settings()
         else:
-            self._in_loop_soon(Future(("config",)), Service.apply_settings)
+            self._in_loop_soon(Future(("config",)), NodeService.apply_settings)
 
-    def _in_loop_soon(self, future: Future, action: Callable[[Service], object]) -> Future:
+    def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
         """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
         if self.in_loop() or self.in_direct_read():
             future.giver = threading.get_ident()
@@ -566,7 +568,7 @@ class Engine:
         """`catch_up` in this process, even if `remote` is set."""
         future = Future(("catch up",))
 
-        def has_read(service: Service, reading: Future) -> None:
+        def has_read(service: NodeService, reading: Future) -> None:
             is_young = service.shard.applier.founded_ms >= service.shard.started_ms
             age = service.system.monotonic() - service.born
             if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling(is_young):
@@ -574,32 +576,32 @@ class Engine:
             else:
                 future.set(service.shard.gate.unavailable() or reading.value)
 
-        def read(service: Service) -> None:
+        def read(service: NodeService) -> None:
             service.front.reader.catch_up().add_done_callback(partial(has_read, service))
 
         return self._in_loop_soon(future, read)
 
-    def read(self, name: str, function: Callable[[], Any]) -> Look:
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
         """Run a function of this program as a read; see `machines.following`."""
         remote = self._elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 
-    def read_here(self, name: str, function: Callable[[], Any]) -> Look:
+    def read_here(self, name: str, function: Callable[[], Any]) -> PendingRead:
         """`read` in this process, even if `remote` is set."""
-        look = Look(name)
+        pending = PendingRead(name)
 
-        def begin(service: Service) -> None:
+        def begin(service: NodeService) -> None:
             row = Row(
                 name, lambda node, words: function(), 1, UNLIMITED, service.shard.rows.failures
             )
             row.read = True
             waiting = service.waits.begin(row, [name], 0)
-            waiting.add_done_callback(lambda done: look.set(done.value))
-            look.parked(waiting.abandon)
+            waiting.add_done_callback(lambda done: pending.set(done.value))
+            pending.parked(waiting.abandon)
             service.shard.settle()
 
-        self._in_loop_soon(look, begin)
-        return look
+        self._in_loop_soon(pending, begin)
+        return pending
 
     def change(self, op: str, nid: str, addr: str = "") -> Future:
         """Change the membership: op as `RaftNode.request_change` says; the answer is True."""

@@ -31,23 +31,23 @@ class Exit:
         """Record a failure, and make `status` the exit status of the process."""
         self.status, self.reason = status, reason
         _unseen[self] = None
-        _tell()
+        _notify()
 
     def see(self) -> None:
         """The program has read the status, so leave the exit status to it."""
         if self in _unseen:
             del _unseen[self]
-            _tell()
+            _notify()
 
 
 _unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest first
 
 
-def _tell() -> None:
+def _notify() -> None:
     exit_with(next((one.status for one in list(_unseen)), 0))
 
 
-def is_heard(logger: logging.Logger, level: int) -> bool:
+def has_log_handler(logger: logging.Logger, level: int) -> bool:
     """Whether the program has a log handler that accepts `level`."""
     at: logging.Logger | None = logger if logger.isEnabledFor(level) else None
     while at is not None:
@@ -57,7 +57,7 @@ def is_heard(logger: logging.Logger, level: int) -> bool:
     return False
 
 
-def say(line: str) -> None:
+def print_error(line: str) -> None:
     """Write a line to standard error, unless it is closed or nothing reads it."""
     if sys.stderr is not None and not getattr(sys.stderr, "closed", False):
         handler = handler_for(sys.stderr)

@@ -10,26 +10,26 @@ from pyraft_fast.settings import Settings
 
 def exposure(settings: Settings) -> list[str]:
     """Return a warning for each way that strangers could access the node."""
-    said = []
-    if settings.has_door and settings.accept_unproven:
-        said.append(
+    warnings = []
+    if settings.has_peer_auth and settings.accept_unproven:
+        warnings.append(
             "--accept-unproven lets nodes connect without authentication; when all nodes have "
             "their secret or certificate, start this one without it"
         )
     if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
-        return said
+        return warnings
     if _lets_anyone_in(settings) and not settings.protected:
-        said.append(
+        warnings.append(
             f"other machines can reach port {settings.port}, and it needs no password, so anyone "
             "can read and change all data. Set one with --requirepass, or keep other machines out "
             "with --protected"
         )
-    if not (settings.has_door or _is_private(settings.bind_host)):
-        said.append(
+    if not (settings.has_peer_auth or _is_private(settings.bind_host)):
+        warnings.append(
             f"other machines can reach port {settings.port + 1}, so anyone can act as a node of "
             "this cluster: give all nodes the same --cluster-secret-file"
         )
-    return said
+    return warnings
 
 
 def _is_private(host: str) -> bool:

@@ -1,6 +1,6 @@
-"""Gathers the facts for INFO and related commands from what the serving loop already knows.
+"""Gathers the fields for INFO and related commands from what the serving loop already knows.
 
-Nothing here waits. Facts about consensus come from its last status, which is at most a second old.
+Nothing here waits. Those about consensus come from its last status, which is at most a second old.
 `worker.admin.info` documents the keys.
 """
 
@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from pyraft_fast.limits import CLIENTS_MAX
 from pyraft_fast.serving.host import Host
-from pyraft_fast.serving.process.service import Service
-from pyraft_fast.serving.replica.members import Member
+from pyraft_fast.serving.process.service import NodeService
+from pyraft_fast.serving.replica.members import MemberInfo
 from pyraft_fast.serving.replica.roles import LETTERS, REMOVED
 from pyraft_fast.settings import Settings
 from pyraft_fast.version import VERSION
@@ -20,14 +20,14 @@ from pyraft_fast.version import VERSION
 PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")
 
 
-def known_members(service: Service) -> list[Member]:
+def known_members(service: NodeService) -> list[MemberInfo]:
     """List the members. A removed node leaves itself out, although its own log still lists it."""
     is_out = service.shard.role.role == REMOVED
     nid = service.settings.nid
     return [m for m in service.shard.applier.members.members if not (is_out and m.nid == nid)]
 
 
-def members_of(service: Service) -> list[dict[str, Any]]:
+def members_of(service: NodeService) -> list[dict[str, Any]]:
     """List the members, with their progress if this node leads."""
     peers = {peer.get("nid"): peer for peer in service.status.get("peers", [])}
     listed = []
@@ -47,27 +47,27 @@ def _links(settings: Settings) -> str:
     return ",".join([*shown, "tls"] if settings.tls_cluster else shown) or "open"
 
 
-def _part_of(role: str, nid: str, members: list[Member]) -> str:
+def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
     """Return the role to display: a learner that is never promoted is an observer."""
     if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
         return "observer"
     return role
 
 
-def _statistics(service: Service) -> dict[str, Any]:
-    """Return client, command and memory statistics. The tallies are live objects."""
+def _statistics(service: NodeService) -> dict[str, Any]:
+    """Return client, command and memory statistics. The command statistics are live objects."""
     return {
-        **service.shard.memory.facts(),
+        **service.shard.memory.info(),
         "connected_clients": len(service.front.clients),
         "clients_max": service.front.clients_max,
         "evicted_clients": service.front.stats.evicted,
-        "tallies": service.shard.rows.tallies,
-        "other_tallies": (service.shard.rows.unknown, service.shard.proposer.refused),
+        "command_stats": service.shard.rows.command_stats,
+        "other_stats": (service.shard.rows.unknown, service.shard.proposer.refused),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
     }
 
 
-def _snapshots(service: Service) -> dict[str, Any]:
+def _snapshots(service: NodeService) -> dict[str, Any]:
     writer = service.shard.saving.writer
     return {
         "saving": writer.busy,
@@ -78,8 +78,8 @@ def _snapshots(service: Service) -> dict[str, Any]:
     }
 
 
-def gather(host: Host, settings: Settings, service: Service | None) -> dict[str, Any]:
-    """Return one flat dict. Without a service, it has only the facts known before the start."""
+def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[str, Any]:
+    """Return one flat dict. Without a service, it has only the fields known before the start."""
     found: dict[str, Any] = {
         "version": VERSION,
         "nid": settings.nid,
@@ -140,10 +140,10 @@ def gather(host: Host, settings: Settings, service: Service | None) -> dict[str,
         consensus_restarts=service.shard.restarts.total,
         **{f"reads_{level}": count for level, count in service.shard.read_queue.reads.items()},
         pending_batches=service.shard.proposer.pending_batches,
-        **service.shard.guard.facts(),
-        **service.shard.versions.facts(),
+        **service.shard.guard.info(),
+        **service.shard.versions.info(),
         clock_off_ms=service.shard.clocks.off_ms,
-        **service.readiness.facts(),
+        **service.readiness.info(),
         **_statistics(service),
     )
     return found

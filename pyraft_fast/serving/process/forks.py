@@ -12,17 +12,17 @@ from collections.abc import Iterable
 from typing import Final, Protocol
 
 
-class Forked(Protocol):
+class ForkCleanup(Protocol):
     """An object that must be cleaned up in a forked child."""
 
     def forked(self) -> None:
         """Release inherited resources, and refuse further work."""
 
 
-_RUNNING: Final[weakref.WeakSet[Forked]] = weakref.WeakSet()
+_RUNNING: Final[weakref.WeakSet[ForkCleanup]] = weakref.WeakSet()
 
 
-def watch(thing: Forked) -> None:
+def watch(thing: ForkCleanup) -> None:
     """Call `thing.forked()` in every child that this process forks from now on."""
     _RUNNING.add(thing)
 

@@ -10,7 +10,7 @@ from pyraft_fast.future import Future
 from pyraft_fast.serving.clients import subscribing
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.front import Front
-from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.serving.replica.consensus_link import ConsensusRequest
 from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.shard import Shard
 from pyraft_fast.sharding.agent import Agent
@@ -20,11 +20,11 @@ from pyraft_fast.sharding.replica import Replica
 from pyraft_fast.sharding.router import ARRIVING
 from pyraft_fast.sharding.slots import NONE
 from pyraft_fast.sharding.state import FIRST, FROZEN, LEVEL
-from pyraft_fast.sharding.views import View
+from pyraft_fast.sharding.views import TopologyView
 from pyraft_fast.worker.table import unknown_command
 
 
-class Served(Protocol):
+class GroupHost(Protocol):
     """The parts of `Service` that are used here."""
 
     shard: Shard
@@ -36,10 +36,10 @@ class Served(Protocol):
     def propose(self, level: int, words: list[Any]) -> Future: ...
 
 
-class Grouping(Replica):
+class GroupReplica(Replica):
     """Loop thread only."""
 
-    def __init__(self, service: Served) -> None:
+    def __init__(self, service: GroupHost) -> None:
         shard = self._shard = service.shard
         super().__init__(shard.host, shard.settings, shard.loop, shard.rows.router)
         self.agent: Agent | None = None
@@ -76,8 +76,8 @@ class Grouping(Replica):
 
     def _announce(self) -> None:
         has_keys = any(store.data for store in self.host.store.databases.selectable())
-        say = self.host.log_warn if has_keys else self.host.log_info
-        say(
+        log = self.host.log_warn if has_keys else self.host.log_info
+        log(
             "this cluster has become group 0, because a node was started with --groups or --group. "
             "Applications need cluster clients, and get CROSSSLOT for keys in several slots; "
             "CLUSTER UNGROUP is the way back"
@@ -121,7 +121,7 @@ class Grouping(Replica):
         for client in self._service.front.clients.values():
             if client.caller.provisional is None:  # `Permissions.review` deals with the others
                 client.caller.is_authenticated = False
-        self.host.store.databases.users.look()  # lets them in again if the cluster is open
+        self.host.store.databases.users.refresh()  # lets them in again if the cluster is open
 
     def _send_away(self) -> None:
         """Redirect the clients that wait or listen in slots which have left."""
@@ -136,9 +136,13 @@ class Grouping(Replica):
         """Change users or settings: in all groups, if there are several."""
         return self.agent.change(words) if self.agent else self._service.propose(level, words)
 
-    def facts(self) -> dict[str, Any]:
-        """The facts for monitoring."""
-        return {} if self.agent is None or self.router.is_joining else View(self.agent).facts()
+    def figures(self) -> dict[str, Any]:
+        """The figures for monitoring."""
+        return (
+            {}
+            if self.agent is None or self.router.is_joining
+            else TopologyView(self.agent).figures()
+        )
 
     @property
     def is_idle(self) -> bool:
@@ -162,7 +166,7 @@ class Grouping(Replica):
         return self._shard.role.leader_nid
 
     def used_bytes(self) -> int:
-        return int(self._shard.memory.facts()["used_memory"])
+        return int(self._shard.memory.info()["used_memory"])
 
     def members(self) -> list[dict[str, Any]]:
         peers = {peer.get("nid"): peer for peer in self._service.status.get("peers", [])}
@@ -187,7 +191,7 @@ class Grouping(Replica):
 
     def transfer(self, nid: str) -> Future:
         done = Future(("transfer",))
-        self._shard.ask(done, Request("transfer", [nid]))
+        self._shard.ask(done, ConsensusRequest("transfer", [nid]))
         return done
 
     def resume_clients(self) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process import facts
-from pyraft_fast.serving.process.service import Service
+from pyraft_fast.serving.process.service import NodeService
 from pyraft_fast.settings import NO_EVICTION, Settings
 
 TICKS: Final = os.sysconf("SC_CLK_TCK")
@@ -35,13 +35,13 @@ def usage_of(pid: int) -> Usage:
         return Usage(0.0, 0)
 
 
-def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
-    """Return the facts of INFO plus those for monitoring. Loop thread only."""
+def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, Any]:
+    """Return the fields of INFO plus those for monitoring. Loop thread only."""
     found = facts.gather(host, settings, service)
     service.readiness.report()  # the other nodes must know before a probe does
     writer, ports = service.shard.saving.writer, service.ports
     found.update(
-        credentials=service.status.get("credentials", []) + (ports.facts() if ports else []),
+        credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
         evicts=settings.eviction != NO_EVICTION,
         processes={
             "serving": usage_of(os.getpid()),
@@ -63,7 +63,7 @@ def gather(host: Host, settings: Settings, service: Service) -> dict[str, Any]:
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),
-        **service.grouping.facts(),
+        **service.grouping.figures(),
     )
     return found
 

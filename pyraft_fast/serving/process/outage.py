@@ -29,7 +29,7 @@ class Outage:
         self._since: float | None = None
         self._warned_at: float | None = None
 
-    def look(self, is_serving: bool, now: float) -> None:
+    def check(self, is_serving: bool, now: float) -> None:
         """Call this when the role changes, and every second."""
         if is_serving:
             if self._since is not None and self._warned_at is not None:

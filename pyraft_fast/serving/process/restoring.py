@@ -83,11 +83,11 @@ def put_beside(path: str, folder: str, nid: str) -> str:
 def restore(path: str, folder: str, nid: str) -> None:
     """Prepare a node's next start from this backup. Raises StorageError."""
     refuse_old_groups(folder)
-    said = put_beside(path, folder, nid)
+    message = put_beside(path, folder, nid)
     mark = names.joined(folder, names.restore_name(nid))
     try:
         with open(mark, "w") as file:
-            file.write(said)
+            file.write(message)
             file.flush()
             os.fsync(file.fileno())
         OS_DISK.fsync_dir(folder)
@@ -99,12 +99,12 @@ def restored(folder: str, nid: str) -> str:
     """Return the fingerprint of the backup that `restore` prepared for this start, or ""."""
     try:
         with open(names.joined(folder, names.restore_name(nid))) as file:
-            said = file.read(_TOP_BYTES)
+            message = file.read(_TOP_BYTES)
     except FileNotFoundError:
         return ""
     except OSError as error:
         raise failed("read", names.restore_name(nid), error) from error
-    return "" if has_log(folder, nid) else said
+    return "" if has_log(folder, nid) else message
 
 
 def _by_the_wall(items: Items, shift_ms: int) -> Items:

@@ -15,20 +15,20 @@ from pyraft_fast.serving.clients import connection_commands
 from pyraft_fast.serving.clients.calls import Call
 from pyraft_fast.serving.clients.connection import Fanout
 from pyraft_fast.serving.clients.direct import DirectReads
-from pyraft_fast.serving.clients.door import Door
+from pyraft_fast.serving.clients.door import StartupGuard
 from pyraft_fast.serving.clients.front import Front
 from pyraft_fast.serving.clients.permissions import Permissions
 from pyraft_fast.serving.clients.ports import Ports
 from pyraft_fast.serving.clients.subscribing import close_all
 from pyraft_fast.serving.clients.switching import SentinelEvents
-from pyraft_fast.serving.clients.tracking import Tracking
+from pyraft_fast.serving.clients.tracking import TrackingTable
 from pyraft_fast.serving.clients.waiting import Waits
-from pyraft_fast.serving.clients.watching import Watching
+from pyraft_fast.serving.clients.watching import ClientWatches
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.process.exposed import refuse_stranger
-from pyraft_fast.serving.process.grouping import Grouping
+from pyraft_fast.serving.process.grouping import GroupReplica
 from pyraft_fast.serving.process.outage import Outage
-from pyraft_fast.serving.process.stopping import Stopping, refusal
+from pyraft_fast.serving.process.stopping import ShutdownSequence, refusal
 from pyraft_fast.serving.process.system import OS, ServingSystem
 from pyraft_fast.serving.replica.readiness import Readiness
 from pyraft_fast.serving.replica.roles import REMOVED
@@ -42,7 +42,7 @@ from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET
 STATUS_SECONDS: Final = 1.0
 
 
-class Service:
+class NodeService:
     """A running node. Other threads may only read its attributes."""
 
     _listener: socket.socket
@@ -73,21 +73,21 @@ class Service:
         front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(shard)
-        self.door = Door(shard, self.readiness)
+        self.startup_guard = StartupGuard(shard, self.readiness)
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
         shard.memory.evict_clients = front.memory.enforce
-        front.watching = Watching(front, shard)
+        front.watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
-        front.permissions = Permissions(front, self.door, shard.applier, stranger)
-        self.grouping = Grouping(self)
+        front.permissions = Permissions(front, self.startup_guard, shard.applier, stranger)
+        self.grouping = GroupReplica(self)
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes
         users.propose = partial(self.grouping.share, USERS_LEVEL)
         users.catch_up = shard.reader.catch_up
-        channels.courier = Fanout(front, shard.applier)
-        changes.tracking = Tracking(front, shard.applier, changes.switched)
+        channels.broadcaster = Fanout(front, shard.applier)
+        changes.tracking = TrackingTable(front, shard.applier, changes.switched)
         changes.share = self._share
         self.switching = SentinelEvents(channels, host.nid, settings.sentinel_name)
         self._is_removed = False
@@ -97,7 +97,7 @@ class Service:
         self.stopped = Future(("stop",))
         self.all_stop = False  # the whole cluster is stopping
         self.ports: Ports | None = None
-        self._stop: Stopping | None = None
+        self._stop: ShutdownSequence | None = None
 
     def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
         """Start consensus. The listeners accept clients once the data are loaded."""
@@ -114,23 +114,23 @@ class Service:
         self.front.slow_log.choose(self.settings)
         self.front.limit_clients(self.settings)
         self.host.store.changes.choose_events(self.settings.notify_events)
-        self.shard.memory.look()
+        self.shard.memory.check()
 
     # Called by the shard
 
     def currency_changed(self) -> None:
         """The shard has caught up with the log, or has fallen behind."""
         if self.shard.is_current:
-            self.door.open()
+            self.startup_guard.open()
             self.front.permissions.review()
             self.front.resume()
         else:
-            self.door.close()
+            self.startup_guard.close()
         self.readiness.changed()
 
     def open(self) -> None:
         """The data are loaded for the first time, so clients may connect."""
-        self.door.begin()
+        self.startup_guard.begin()
         try:
             self.ports = Ports(
                 self.loop, self.front, self.settings, self._listener, self._others,
@@ -147,11 +147,11 @@ class Service:
             self._removal_changed()
         self.switching.role_changed(self.shard.role)
         self.readiness.changed()
-        self._look_for_outage()
+        self._check_outage()
 
-    def _look_for_outage(self) -> None:
+    def _check_outage(self) -> None:
         if not (self._is_removed or self.shard.is_stopping):
-            self._outage.look(self.shard.role.serving, self.loop.time())
+            self._outage.check(self.shard.role.serving, self.loop.time())
 
     def _send_away(self) -> None:
         """The node is cut off, so clients that wait for others' writes should try another one."""
@@ -192,7 +192,7 @@ class Service:
     def halt(self) -> None:
         self.front.halt()
 
-    def is_attended(self) -> bool:
+    def has_waiters(self) -> bool:
         """Whether a client waits for the writes of others, listens to them, or caches keys."""
         store = self.host.store
         return bool(self.waits.waiters or store.channels.clients or store.changes.tracking.clients)
@@ -249,9 +249,9 @@ class Service:
         if self.shard.consensus is not None:
             self.shard.ask_status(self._status_received)
         self.shard.second_passed()
-        self._look_for_outage()
+        self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
-        self.door.save()
+        self.startup_guard.save()
         if self.ports is not None:
             self.ports.second_passed()
         self.front.watching.second_passed()
@@ -268,6 +268,6 @@ class Service:
         """Shut down within about `seconds`, then set `stopped`. See `stopping`."""
         if not self.shard.is_stopping:
             self.shard.is_stopping = True
-            self.door.save()
-            self._stop = Stopping(self, self.ports)
+            self.startup_guard.save()
+            self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterator
 from types import FrameType
 from typing import Any, Final
 
-LOOK_SECONDS: Final = 0.2
+POLL_SECONDS: Final = 0.2
 DEFAULTS: Final[dict[signal.Signals, Any]] = {
     signal.SIGINT: signal.default_int_handler,
     signal.SIGTERM: signal.SIG_DFL,
@@ -29,7 +29,7 @@ def wait_for_end(ended: threading.Event, stop: Callable[[], None], timeout: floa
     """Wait for `ended`, with `on_signals` in effect. Returns False after `timeout` seconds."""
     until = math.inf if timeout is None else time.monotonic() + timeout
     with on_signals(stop):
-        while not ended.wait(min(LOOK_SECONDS, max(0.0, until - time.monotonic()))):
+        while not ended.wait(min(POLL_SECONDS, max(0.0, until - time.monotonic()))):
             if time.monotonic() >= until:
                 return False
         return True
@@ -49,7 +49,7 @@ def on_signals(
         yield
         return
 
-    is_told = False
+    is_notified = False
     owner = os.getpid()
 
     def handle(number: int, _frame: FrameType | None) -> None:
@@ -58,9 +58,9 @@ def on_signals(
             signal.raise_signal(number)
             return
         # A second signal may interrupt `stop`, and would deadlock on its locks.
-        nonlocal is_told
-        if not is_told:
-            is_told = True
+        nonlocal is_notified
+        if not is_notified:
+            is_notified = True
             stop()
 
     before = {number: signal.getsignal(number) for number in numbers}
@@ -86,16 +86,16 @@ def _is_of_asyncio(handler: object) -> bool:
 
 
 @contextlib.contextmanager
-def looking(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+def polling(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     """Wake an idle event loop regularly, so that it notices signals."""
     timer: asyncio.TimerHandle | None = None
 
-    def look() -> None:
+    def poll() -> None:
         nonlocal timer
-        timer = loop.call_later(LOOK_SECONDS, look)
+        timer = loop.call_later(POLL_SECONDS, poll)
 
     if threading.current_thread() is threading.main_thread():
-        look()
+        poll()
     try:
         yield
     finally:

@@ -53,9 +53,9 @@ def clean_folder(folder: str, nid: str) -> None:
 
 def doubts(settings: Settings) -> list[str]:
     """Return warnings about settings that work but are probably mistakes. Raises StartError."""
-    said = _doubts_about_address(settings)
+    warnings = _doubts_about_address(settings)
     if settings.clients_allowed < settings.clients_max != Settings.clients_max:
-        said.append(
+        warnings.append(
             f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
             f"{settings.clients_allowed:,}; raise it with `ulimit -n` or LimitNOFILE"
         )
@@ -65,21 +65,21 @@ def doubts(settings: Settings) -> list[str]:
     except OSError as error:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
     if names.segments(files, nid):
-        return said
+        return warnings
     if found := names.nids(files):
         _refuse_swapped(settings, found)
         shown = ", ".join(found[:NIDS_SHOWN])
-        said.append(
+        warnings.append(
             f"node {nid} has no files in {folder} and starts without data; the folder has files of "
             f"{shown}; to use them, give that id with -i"
         )
     if settings.alone_in_list:
-        said.append(
+        warnings.append(
             f"the member list names node {nid} itself and nobody else, so it founds a cluster of "
             "one; to join another one list a member of it with -e, and give this node an id of its "
             "own with -i"
         )
-    return said
+    return warnings
 
 
 def _refuse_swapped(settings: Settings, found: list[str]) -> None:

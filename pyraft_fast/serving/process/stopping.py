@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Final
 
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.link.pipe import RoleFact
-from pyraft_fast.serving.replica.consensus_link import Request
+from pyraft_fast.link.pipe import RoleStatus
+from pyraft_fast.serving.replica.consensus_link import ConsensusRequest
 from pyraft_fast.serving.replica.roles import NO_ROLE
 
 if TYPE_CHECKING:
     from pyraft_fast.serving.clients.ports import Ports
-    from pyraft_fast.serving.process.service import Service
+    from pyraft_fast.serving.process.service import NodeService
 
 POLL_SECONDS: Final = 0.01
 LEAVE_SECONDS_MAX: Final = 1.2  # longer than consensus tries to hand over
@@ -37,10 +37,10 @@ def refusal() -> TryAgain:
     return TryAgain("the node is stopping; the command was not executed")
 
 
-class Stopping:
+class ShutdownSequence:
     """The shutdown of one service. Loop thread only."""
 
-    def __init__(self, service: Service, ports: Ports | None) -> None:
+    def __init__(self, service: NodeService, ports: Ports | None) -> None:
         self._service = service
         self._ports = ports
         self._until = 0.0  # deadline for commands in flight, in loop time
@@ -119,7 +119,7 @@ class Stopping:
         left = Future(("leave",))
         left.add_done_callback(lambda _: self._left())
         consensus.request(
-            service.shard.requests.add(left), Request("leave", (not service.all_stop,))
+            service.shard.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
         )
         service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
 
@@ -148,9 +148,9 @@ class Stopping:
         self._refuse_rest()
         service.shard.guard.stop()
         before = service.shard.role
-        service.shard.role = RoleFact(NO_ROLE.role, before.term, "", "", False)
+        service.shard.role = RoleStatus(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":
-            service.shard.callbacks.tell("on_leader_lost")
+            service.shard.callbacks.notify("on_leader_lost")
         # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
         self._close()

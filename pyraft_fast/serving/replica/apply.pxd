@@ -5,7 +5,7 @@ from pyraft_fast._system cimport monotonic_ns, tick_ns
 from pyraft_fast.serving.replica.origin cimport Origin
 from pyraft_fast.serving.replica.propose cimport Proposer
 from pyraft_fast.serving.replica.row cimport Row
-from pyraft_fast.serving.replica.timing cimport Stopwatch, Tally
+from pyraft_fast.serving.replica.timing cimport Stopwatch, CommandStats
 
 
 cdef class Applier:
@@ -18,7 +18,7 @@ cdef class Applier:
     cdef public list _dirty
     cdef public object _membership_changed
     cdef public object _track
-    cdef public bint _noting
+    cdef public bint _digesting
     cdef list _checked
     cdef object _outcomes
     cdef unsigned long long _recorded_index
@@ -41,8 +41,8 @@ cdef class Applier:
     cdef public long long log_bytes
     cdef public long long commands_total
     cdef public object snapshot_wanted
-    cdef public object _dice
-    cdef public object _dice_seed
+    cdef public object _rng
+    cdef public object _rng_seed
     cdef public double _runs_until
 
     cdef _take(self, head, record)
@@ -62,10 +62,12 @@ cdef class Applier:
     cdef list _own(self, head)
     cdef _row_of(self, dict known, offset, words)
     @cython.locals(
-        stopwatch=Stopwatch, tally=Tally, began=cython.longlong, now=cython.longlong
+        stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
+        now=cython.longlong
     )
-    cdef _ride(self, Row row, words, origin)
+    cdef _run_piggybacked(self, Row row, words, origin)
     @cython.locals(
-        plain=Row, stopwatch=Stopwatch, tally=Tally, began=cython.longlong, now=cython.longlong
+        plain=Row, stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
+        now=cython.longlong
     )
     cdef _run(self, row, words, origin)

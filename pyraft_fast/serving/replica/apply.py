@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from pyraft_fast import _entry
 from pyraft_fast._ahead import AT_ONCE_MAX, warm_entry
-from pyraft_fast._digest import Noted
-from pyraft_fast._entry import KIND_COMMANDS, Commands, Header, header
+from pyraft_fast._digest import DigestedRow
+from pyraft_fast._entry import KIND_COMMANDS, CommandDecoder, Header, header
 from pyraft_fast._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import InvariantError, RaftException, check
 from pyraft_fast.link.system import OS, System
@@ -28,7 +28,7 @@ from pyraft_fast.serving.replica.reads import ReadQueue
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.replica.sessions import FRESH, GAP, Sessions
-from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.serving.replica.timing import CommandStats, Stopwatch
 from pyraft_fast.serving.upgrades.programs import lacking
 from pyraft_fast.serving.upgrades.standstill import UNSTATED, check_known
 from pyraft_fast.storage.snapshot import Item, Meta, items_in_steps, read_meta
@@ -36,11 +36,11 @@ from pyraft_fast.worker.commands.once import NAME as ONCE
 from pyraft_fast.worker.data import leases
 from pyraft_fast.worker.data.agreement import Meaning, read_agreement, unpinned
 from pyraft_fast.worker.data.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
-from pyraft_fast.worker.data.dice import Dice
+from pyraft_fast.worker.data.dice import SeededRandom
 from pyraft_fast.worker.data.store import Store
 
 POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
-RIDING: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
+PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
 RUN_SECONDS: Final = 0.0001  # of background applying before yielding the processor
 ITEMS_PER_SLICE: Final = 512  # snapshot items loaded between clock checks
 FOUNDING_INDEX_MAX: Final = 2  # the first membership is entry 1, or 2 after a restore
@@ -51,7 +51,7 @@ class NodeFailure(RaftException):
     """This node cannot apply the log and must stop. Other nodes may be unaffected."""
 
 
-def _is_local_failure(row: Row | Noted, error: BaseException) -> bool:
+def _is_local_failure(row: Row | DigestedRow, error: BaseException) -> bool:
     """Whether the system has failed a write on this node.
 
     A program's own handler may raise TimeoutError or FileNotFoundError on purpose, on every node.
@@ -86,7 +86,7 @@ class Applier:
         self._dirty = dirty
         self._membership_changed = membership_changed
         self._track = Track(OFF, host.store) if track is None else track
-        self._noting = False  # the entry being applied is digested
+        self._digesting = False  # the entry being applied is digested
         self._checked = host.store.outcome.log  # its commands whose outcomes are checked
         self._outcomes: OutcomeLog | None = None
         self._recorded_index = 0
@@ -109,8 +109,8 @@ class Applier:
         self.log_bytes = 0  # of their entries
         self.commands_total = 0
         self.snapshot_wanted: tuple[str, int, int] | None = None
-        self._dice = Dice(0)
-        self._dice_seed = 0
+        self._rng = SeededRandom(0)
+        self._rng_seed = 0
         self._runs_until = 0.0
 
     def check_with(self, outcomes: OutcomeLog) -> None:
@@ -134,13 +134,13 @@ class Applier:
             self._runs_until = now + max(RUN_SECONDS, now - began)
 
     @property
-    def dice(self) -> Dice:
+    def rng(self) -> SeededRandom:
         """Random numbers that are the same on every node for the command being applied."""
         seed = (self.index << POSITION_BITS) | self.position
-        if seed != self._dice_seed:
-            self._dice_seed = seed
-            self._dice.seed(seed)
-        return self._dice
+        if seed != self._rng_seed:
+            self._rng_seed = seed
+            self._rng.seed(seed)
+        return self._rng
 
     def record(self, record: Any) -> None:
         """Process one record from the ring. Raises NodeFailure if this node cannot apply it.
@@ -158,12 +158,12 @@ class Applier:
         self._check_next(head)
         if self._foreign:
             check_known(head.index, record, self._foreign)
-        verdict = self.sessions.judge(head.origin, head.start, head.batch)
+        verdict = self.sessions.judge(head.incarnation, head.start, head.batch)
         if verdict != FRESH:
             self._skip(head, verdict)
             return
-        ops = self.ops = self._own(head) if head.origin == self.incarnation else None
-        self.index = head.index  # dice are seeded from it
+        ops = self.ops = self._own(head) if head.incarnation == self.incarnation else None
+        self.index = head.index  # the rng is seeded from it
         self._begin_digest(self.index)
         self.applying = True
         self._stopwatch.start()
@@ -173,8 +173,8 @@ class Applier:
                 if self._are_leases_paused:
                     self._pause_leases(head)
                 host.store.begin(head.time_ms)
-                known = self._rows.noted if self._noting else self._rows.logged
-                self._execute(Commands(record) if head.count else None, ops, known)
+                known = self._rows.digested if self._digesting else self._rows.logged
+                self._execute(CommandDecoder(record) if head.count else None, ops, known)
         finally:
             self.applying = False
         self.commands += head.count
@@ -205,8 +205,8 @@ class Applier:
     def _begin_digest(self, index: int) -> None:
         """An entry is about to apply: digest it if its turn has come."""
         every = self._track.every
-        self._noting = every != 0 and index % every == 0
-        if self._noting:
+        self._digesting = every != 0 and index % every == 0
+        if self._digesting:
             self._track.begin()
 
     def _moved(self, head: Header) -> None:
@@ -216,8 +216,8 @@ class Applier:
             self._outcomes.check(self.index, head.term)
         self.term = head.term
         self.time_ms = head.time_ms
-        if self._noting or is_checked:
-            self._noting = False
+        if self._digesting or is_checked:
+            self._digesting = False
             self._track.end(self.index)
         self._track.index = self.index
         read_queue = self._read_queue
@@ -226,7 +226,9 @@ class Applier:
         if read_queue.behind:
             read_queue.applied(self.index)
 
-    def _execute(self, source: Commands | None, ops: Ops | None, known: dict[str, Any]) -> None:
+    def _execute(
+        self, source: CommandDecoder | None, ops: Ops | None, known: dict[str, Any]
+    ) -> None:
         """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
         done = answered = 0
         piece: list[tuple[int, list[Any]]] = []
@@ -279,8 +281,8 @@ class Applier:
                 value = self._run(row, words, origin)
             else:
                 origin, row, words = op
-                self.position = (done + position) | RIDING
-                value = self._ride(row, words, origin)
+                self.position = (done + position) | PIGGYBACKED
+                value = self._run_piggybacked(row, words, origin)
             origin.take(value, row)
             answered += 1
             if not origin.dirty:
@@ -294,32 +296,32 @@ class Applier:
         row = known.get(words[0]) if offset == 0 else None
         return self.find_row(offset, words) if row is None else row
 
-    def _ride(self, row: Row, words: list[Any], origin: Origin) -> Any:
+    def _run_piggybacked(self, row: Row, words: list[Any], origin: Origin) -> Any:
         """Run a read."""
-        stopwatch, tally = self._stopwatch, row.tally
-        began = monotonic_ns() if tally.rest == 0 or stopwatch.is_exact else 0
-        tally.rest -= 1
+        stopwatch, stats = self._stopwatch, row.stats
+        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
+        stats.rest -= 1
         value = row.perform(self._host, words)
         now = tick_ns()
         if began or now != stopwatch.since:
-            stopwatch.end(tally, began, now, words, origin)
+            stopwatch.end(stats, began, now, words, origin)
         return value
 
-    def _run(self, row: Row | Noted, words: list[Any], origin: Origin | None) -> Any:
+    def _run(self, row: Row | DigestedRow, words: list[Any], origin: Origin | None) -> Any:
         """Run a write handler. Exceptions become error replies, unless this node is to blame."""
-        tally: Tally
+        stats: CommandStats
         if isinstance(row, Row):
             plain = row  # a typed local is faster when compiled
-            tally, function = plain.tally, plain.function
+            stats, function = plain.stats, plain.function
         else:
-            tally, function = row.tally, row.function
+            stats, function = row.stats, row.function
         stopwatch = self._stopwatch
-        began = monotonic_ns() if tally.rest == 0 or stopwatch.is_exact else 0
-        tally.rest -= 1
+        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
+        stats.rest -= 1
         try:
             value = function(self._host, words)
         except RaftException as error:
-            tally.fail(error)
+            stats.fail(error)
             value = error
         except BaseException as error:  # SystemExit too
             if _is_local_failure(row, error):  # going on would leave this node with different data
@@ -328,22 +330,22 @@ class Applier:
             value = self._failure(row, error)
         now = tick_ns()
         if began or now != stopwatch.since:
-            stopwatch.end(tally, began, now, words, origin)
+            stopwatch.end(stats, began, now, words, origin)
         return value
 
-    def carry(self, node: Any, words: Any) -> Any:
-        """Run the write that RAFT.ONCE carries. A program's commands know only database 0."""
+    def run_wrapped(self, node: Any, words: Any) -> Any:
+        """Run the write that RAFT.ONCE wraps. A program's commands know only database 0."""
         store = node.store
         offset = -store.number
         if offset and unpinned(str(words[0]).lower()) in self._host.store.agreement.commands:
             offset = 0
-        if store.notes.on:  # the write has notes of its own
-            store.notes.end(ONCE, store.data, store.deadlines)
+        if store.tracker.on:  # the write is tracked by itself
+            store.tracker.end(ONCE, store.data, store.deadlines)
         return self.run_inner(offset, words)
 
     def run_inner(self, offset: int, words: Any) -> Any:
-        """Run a write that another one carries, as if it stood in the log. Errors are returned."""
-        known: dict[str, Any] = self._rows.noted if self._noting else self._rows.logged
+        """Run a write that another one wraps, as if it stood in the log. Errors are returned."""
+        known: dict[str, Any] = self._rows.digested if self._digesting else self._rows.logged
         try:
             row = self._row_of(known, offset, words)
         except RaftException as error:  # only this node lacks the handler, so it must not go on
@@ -358,7 +360,7 @@ class Applier:
                 raise  # the carrying command is built in, so `_run` ends the node
             return self._failure(row, error)
 
-    def _failure(self, row: Row | Noted, error: BaseException) -> Any:
+    def _failure(self, row: Row | DigestedRow, error: BaseException) -> Any:
         """The reply for an unexpected exception. It is an outcome only if all nodes get it."""
         if row.is_built_in:
             self._host.store.outcome.add_failure(row.name, self.position)
@@ -370,7 +372,7 @@ class Applier:
             return None
         if self._authors[0] is not self.ops:
             self._authors = self.ops, [op for op in self.ops if isinstance(op, Origin)]
-        place, authors = self.position & (RIDING - 1), self._authors[1]
+        place, authors = self.position & (PIGGYBACKED - 1), self._authors[1]
         author = authors[place] if place < len(authors) else None
         return getattr(author, "connection", author)  # of a transaction
 
@@ -406,11 +408,11 @@ class Applier:
     def _skip(self, head: Header, verdict: int) -> None:
         """Move past a duplicate, stale or out-of-order entry."""
         self._advance(head)
-        own = head.origin == self.incarnation and head.start == self._proposer.start
+        own = head.incarnation == self.incarnation and head.start == self._proposer.start
         if own and verdict == GAP:
-            self._proposer.gap_seen(self.sessions.last(head.origin, head.start))
+            self._proposer.gap_seen(self.sessions.last(head.incarnation, head.start))
 
-    def find_row(self, offset: int, words: Any) -> Row | Noted:
+    def find_row(self, offset: int, words: Any) -> Row | DigestedRow:
         """Find the handler of a logged command. Raises Unable or NodeFailure if it is missing."""
         version = self._rows.version
         row: Row | None = self._rows.find_logged(offset, words[0])
@@ -422,12 +424,12 @@ class Applier:
                 f"no handler {str(words[0]).lower()!r}{where} for entry {self.index} of the log: "
                 "every node must have the same handlers; add it and start this node again"
             )
-        if not self._noting:
+        if not self._digesting:
             return row
-        noted: Noted = self._track.noted(row)
+        digested: DigestedRow = self._track.digested(row)
         if not offset:
-            self._rows.note(words[0], noted, version)
-        return noted
+            self._rows.cache_digested(words[0], digested, version)
+        return digested
 
     def _config(self, payload: bytes) -> None:
         self._set_membership(payload)

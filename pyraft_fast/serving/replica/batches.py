@@ -1,7 +1,8 @@
 """Batches of writes on their way through the log.
 
-A batch's `ops` lists the recipients of its answers: an origin for each write, and a `Ride` for each
-read between writes. Those reads run only on this node, and are not part of the payload.
+A batch's `ops` lists the recipients of its answers: an origin for each write, and a
+`PiggybackedRead` for each read between writes. Those reads run only on this node, and are not part
+of the payload.
 
 A session numbers its batches without gaps. A sent batch is kept until it is applied, even if its
 clients have timed out. So resending all of them in order is always safe, and closes any gap.
@@ -16,7 +17,7 @@ from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.row import Row
 
 
-class Ride(NamedTuple):
+class PiggybackedRead(NamedTuple):
     """A read that is executed between the commands of a batch."""
 
     origin: Origin
@@ -24,7 +25,7 @@ class Ride(NamedTuple):
     words: list[Any]
 
 
-Ops: TypeAlias = "list[Origin | Ride]"
+Ops: TypeAlias = "list[Origin | PiggybackedRead]"
 
 
 class OpenBatch:

@@ -1,4 +1,4 @@
-"""RAFT.ONCE as clients call it: the write that it carries decides how it is treated.
+"""RAFT.ONCE as clients call it: the write that it wraps decides how it is treated.
 
 The gate admits that write as if it came alone. If the write may wait, so does RAFT.ONCE.
 """
@@ -9,13 +9,13 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from pyraft_fast.serving.replica.row import Row
-from pyraft_fast.worker.commands.once import CARRIED, NAME, again, not_carried
+from pyraft_fast.worker.commands.once import NAME, WRAPPED_AT, again, not_wrappable
 from pyraft_fast.worker.spec import SPECS
 from pyraft_fast.worker.waiting import Wait
 from pyraft_fast.worker.words import Words, integer, positive
 
 
-class Known(Protocol):
+class KnownRows(Protocol):
     """The part of `Rows` that this module needs."""
 
     waits: Any
@@ -24,44 +24,48 @@ class Known(Protocol):
         """The row for a command that is called now."""
 
 
-def carrying(rows: Known, whole: Row) -> Row:
+def wrap_once(rows: KnownRows, whole: Row) -> Row:
     """Wrap `whole`, the logged row of RAFT.ONCE, in the row that clients call."""
     offset = whole.offset
 
-    def carried(words: Words) -> tuple[Row | None, Words]:
-        row, name = rows.find_at(offset, words[CARRIED]), str(words[CARRIED]).lower()
+    def unwrap(words: Words) -> tuple[Row | None, Words]:
+        row, name = rows.find_at(offset, words[WRAPPED_AT]), str(words[WRAPPED_AT]).lower()
         if row is None and name not in SPECS:  # ours would be a connection command
-            return None, words[CARRIED:]
+            return None, words[WRAPPED_AT:]
         if row is None or name == NAME or not (row.whole.write or row.refusal is not None):
-            raise not_carried(name)
-        return row.whole, words[CARRIED:]
+            raise not_wrappable(name)
+        return row.whole, words[WRAPPED_AT:]
 
     def inside(words: Words) -> Row:
-        return rows.find_at(offset, words[CARRIED]) or _like(whole, whole.function)
+        return rows.find_at(offset, words[WRAPPED_AT]) or _like(whole, whole.function)
 
     def may_wait(words: Words) -> bool:
         row = inside(words)
-        return row.chosen_by(words[CARRIED:]) is not row.whole
+        return row.chosen_by(words[WRAPPED_AT:]) is not row.whole
 
     def begin(node: Any, words: Words) -> Any:
         return rows.waits.begin(waiting, words, offset)
 
-    def look(node: Any, words: Words) -> Any:
-        """Answer without the log if the carried command would only wait."""
-        idle = inside(words).whole.idle
+    def noop_reply(node: Any, words: Words) -> Any:
+        """Answer without the log if the wrapped command would only wait."""
+        noop = inside(words).whole.noop
         once = node.store.databases.once
-        if idle is None or once.find(words[1], positive(words[2]), integer(words[3])) is not None:
+        if noop is None or once.find(words[1], positive(words[2]), integer(words[3])) is not None:
             return NotImplemented
-        answer = idle(node, words[CARRIED:])
+        answer = noop(node, words[WRAPPED_AT:])
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
-    def weigh(node: Any, words: Words) -> int:
-        weigher = inside(words).whole.weigh
-        return 0 if weigher is None else weigher(node, words[CARRIED:])
+    def estimate_reply(node: Any, words: Words) -> int:
+        estimator = inside(words).whole.estimate_reply
+        return 0 if estimator is None else estimator(node, words[WRAPPED_AT:])
 
-    whole.weigh, whole.weigh_least, whole.carried = weigh, CARRIED + 1, carried
+    whole.estimate_reply, whole.estimate_least, whole.unwrap = (
+        estimate_reply,
+        WRAPPED_AT + 1,
+        unwrap,
+    )
     waiting = _like(whole, whole.function)
-    waiting.write, waiting.idle = True, look
+    waiting.write, waiting.noop = True, noop_reply
     row = _like(whole, begin)
     row.whole, row.waits_if = whole, may_wait
     return row
@@ -69,5 +73,5 @@ def carrying(rows: Known, whole: Row) -> Row:
 
 def _like(row: Row, function: Callable[..., Any]) -> Row:
     other = Row(row.name, function, row.least, row.most, row.failures)
-    other.offset, other.tally, other.spec = row.offset, row.tally, row.spec
+    other.offset, other.stats, other.spec = row.offset, row.stats, row.spec
     return other

@@ -23,8 +23,8 @@ TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
 MOVED_MS: Final = 250  # a shift that is further off is corrected
 WAIT_SECONDS: Final = 1.5  # for the clocks of a majority
 WRONG_MS: Final = 1000  # a clock that is further off causes a warning
-SAY_AGAIN_SECONDS: Final = 600.0
-UNTOLD_MS: Final = 20 * 365 * 24 * 3_600_000  # a larger shift means the log's clock is unset
+WARN_AGAIN_SECONDS: Final = 600.0
+UNSET_MS: Final = 20 * 365 * 24 * 3_600_000  # a larger shift means the log's clock is unset
 
 
 def majority_shift(shifts: Mapping[str, int], voters: int) -> int | None:
@@ -43,7 +43,7 @@ class ClockOwner(Protocol):
 
     versions: Versions
 
-    def ask_status(self, tell: Callable[[dict[str, Any]], None]) -> None: ...
+    def ask_status(self, callback: Callable[[dict[str, Any]], None]) -> None: ...
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None: ...
     def update_serving(self) -> None: ...
 
@@ -65,7 +65,7 @@ class Clocks:
         self._is_sure = True
         self._since = 0.0  # when this node began to lead
         self._steady_to_log_ms: int | None = None
-        self._said: dict[str, float] = {}
+        self._warned_at: dict[str, float] = {}
 
     def now_ms(self) -> int:
         """Estimate the current time of the log's clock."""
@@ -113,20 +113,20 @@ class Clocks:
         if self.shift_ms is None:
             return
         in_force = self._host.store.shift_ms
-        said = majority_shift({**self._others(), "": self.shift_ms}, self.voters)
-        ahead = 0 if said is None else said - in_force
+        majority = majority_shift({**self._others(), "": self.shift_ms}, self.voters)
+        ahead = 0 if majority is None else majority - in_force
         if self._is_sure:
             self._settle(0)
         elif ahead > MOVED_MS:
             self._settle(ahead)  # it stood still meanwhile
             return
-        elif said is not None or self._loop.time() - self._since > WAIT_SECONDS:
+        elif majority is not None or self._loop.time() - self._since > WAIT_SECONDS:
             self._settle(0)
         else:
             self._loop.call_later(0.05, self._owner.ask_status, self.update_status)
             return
-        if abs(ahead) > MOVED_MS and said is not None:
-            self._owner.versions.propose_shift(said)
+        if abs(ahead) > MOVED_MS and majority is not None:
+            self._owner.versions.propose_shift(majority)
 
     def _others(self) -> Mapping[str, int]:
         """The other voters' shifts. Once the log's clock is set, older reports are ignored.
@@ -137,7 +137,7 @@ class Clocks:
         others = self._owner.versions.shifts()
         if not self._is_sure:
             return others
-        latest = self._host.store.shift_ms + UNTOLD_MS
+        latest = self._host.store.shift_ms + UNSET_MS
         return {nid: at for nid, at in others.items() if at < latest}
 
     def _warn_about_skew(self) -> None:
@@ -148,9 +148,9 @@ class Clocks:
         now = self._loop.time()
         for who, ms in off.items():
             if abs(ms) <= WRONG_MS:
-                self._said.pop(who, None)
-            elif now - self._said.get(who, -SAY_AGAIN_SECONDS) >= SAY_AGAIN_SECONDS:
-                self._said[who] = now
+                self._warned_at.pop(who, None)
+            elif now - self._warned_at.get(who, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:
+                self._warned_at[who] = now
                 way = "ahead of" if ms > 0 else "behind"
                 self._host.log_warn(
                     f"the clock of {who} is {abs(ms) / 1000:.1f} s {way} the cluster's time: "
@@ -161,4 +161,4 @@ class Clocks:
     def off_ms(self) -> int:
         """How far this machine's clock is ahead of the cluster's time."""
         ahead = 0 if self.shift_ms is None else self.shift_ms - self._host.store.shift_ms
-        return ahead if ahead < UNTOLD_MS else 0
+        return ahead if ahead < UNSET_MS else 0

@@ -6,16 +6,16 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.link.pipe import Ready, RoleStatus
 from pyraft_fast.serving.replica.propose import ProposalSink, Shortcut
 
 
 @dataclass(slots=True)
-class Events:
+class ConsensusEvents:
     """Callbacks for messages from consensus. They run in the loop's thread."""
 
     ready: Callable[[Ready], None]
-    role: Callable[[RoleFact], None]
+    role: Callable[[RoleStatus], None]
     resend: Callable[[], None]
     done: Callable[[int, Any, str, str], None]
     log: Callable[[int, str], None]
@@ -27,7 +27,7 @@ class Events:
 
 
 @dataclass(slots=True)
-class Request:
+class ConsensusRequest:
     """A request that consensus answers with DONE."""
 
     name: str
@@ -68,10 +68,10 @@ class Consensus(ProposalSink, Protocol):
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the log's clock; see `clocks`."""
 
-    def attend(self, is_so: bool) -> None:
+    def set_has_waiters(self, is_so: bool) -> None:
         """Ask for each commit without delay, while local clients wait for others' writes."""
 
-    def request(self, request_id: int, request: Request) -> None:
+    def request(self, request_id: int, request: ConsensusRequest) -> None:
         """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
 
     def digests(self, nid: str, note: bytes) -> None:

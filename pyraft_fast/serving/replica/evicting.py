@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from itertools import accumulate
 from typing import Final
 
-from pyraft_fast._memory import Dice, Uses
+from pyraft_fast._memory import Rng, Uses
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.limits import MIB
 from pyraft_fast.serving.replica.origin import Origin
@@ -35,7 +35,7 @@ class Removal(Origin):
             self._done()
 
 
-class Evicting:
+class Evictor:
     """Chooses keys and proposes their eviction. Loop thread only."""
 
     def __init__(
@@ -48,7 +48,7 @@ class Evicting:
         self._store = store
         self._proposer = proposer
         self._need = need  # raises the agreement level, or returns why it cannot
-        self._dice = Dice(seed)
+        self._rng = Rng(seed)
         self.under_way = 0  # keys in commands that have not been answered yet
         self.finds_none = False  # the policy has no candidates
 
@@ -74,7 +74,7 @@ class Evicting:
         removal = Removal(lambda: self._ended(named, then))
         for store in stores:
             part = -(-count * len(policy.keys(store)) // total)
-            keys = _bounded(policy.choose(store, part, samples, uses, self._dice))
+            keys = _bounded(policy.choose(store, part, samples, uses, self._rng))
             try:
                 for words in self._commands(policy, store, keys):
                     self._proposer.write(removal, words, offset_of(store))

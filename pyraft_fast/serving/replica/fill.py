@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
-class Fill(NamedTuple):
+class MemoryStatus(NamedTuple):
     """How close a node is to `maxmemory`."""
 
     is_full: bool = False  # it refuses writes that may need more memory

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from pyraft_fast.serialization import convert, unpackb
 
 
-class Member(NamedTuple):
+class MemberInfo(NamedTuple):
     """One member. `role` is voter, learner or observer."""
 
     nid: str
@@ -24,12 +24,12 @@ class Members(NamedTuple):
     """Everyone in the cluster, and the incarnations that were removed from it."""
 
     cluster: int
-    members: tuple[Member, ...]
+    members: tuple[MemberInfo, ...]
     removed: tuple[int, ...]
 
 
 NOBODY = Members(0, (), ())
-_LAYOUT: Final = tuple[int, tuple[Member, ...], tuple[int, ...], object]
+_LAYOUT: Final = tuple[int, tuple[MemberInfo, ...], tuple[int, ...], object]
 
 
 def read_members(payload: bytes) -> Members:

@@ -9,18 +9,18 @@ cdef class Origin:
     cdef readonly Py_ssize_t waiting
     cdef readonly object reads
     cdef readonly Py_ssize_t read_count
-    cdef readonly Py_ssize_t idle_writes
+    cdef readonly Py_ssize_t noop_writes
     cdef readonly long long batch_serial
-    cdef readonly Py_ssize_t rides
+    cdef readonly Py_ssize_t piggybacks
     cdef readonly bint dirty
     cdef public double counts_from
-    cdef public object level
+    cdef public object read_mode
     cdef public bytearray out
     cdef public bint writing_paused
 
     cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
-    cdef rode(self, Row row)
+    cdef piggybacked(self, Row row)
     cdef count_rides(self, Py_ssize_t count)
     cpdef queue_read(self, group, Row row, words)
     cpdef bint may_read(self) except -1

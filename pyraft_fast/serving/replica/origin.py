@@ -2,8 +2,8 @@
 
 Batches and reads report to the origin through its methods. Nothing else changes its fields.
 Example: a client sends `SET a 1`, `GET a` and, a turn later, `GET b`. The SET is in a batch
-(`wrote`) and the first GET rides with it (`rode`). The second is queued (`queue_read`), and may run
-only when both are answered (`may_read`).
+(`wrote`) and the first GET piggybacks on it (`piggybacked`). The second is queued (`queue_read`),
+and may run only when both are answered (`may_read`).
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ class Origin:
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
         self.read_count = 0  # the commands that `reads` stand for
-        self.idle_writes = 0  # among `reads`
+        self.noop_writes = 0  # among `reads`
         self.batch_serial = -1  # of the batch that has its newest write
-        self.rides = 0  # its reads in that batch
+        self.piggybacks = 0  # its reads in that batch
         self.dirty = False  # it is due to be settled
         self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
-        self.level: Any = None  # its read level
+        self.read_mode: Any = None  # its read level
         self.out = bytearray()
         self.writing_paused = False  # its client must read before more is produced
 
@@ -46,17 +46,17 @@ class Origin:
         """Record that `count` writes joined batch `serial`."""
         if self.batch_serial != serial:
             self.batch_serial = serial
-            self.rides = 0
+            self.piggybacks = 0
         self.waiting += count
 
-    def rode(self, row: Row) -> None:
+    def piggybacked(self, row: Row) -> None:
         """A read went into the same batch."""
-        self.rides += row.read_count
+        self.piggybacks += row.read_count
         self.waiting += 1
 
     def count_rides(self, count: int) -> None:
         """Its newest write is a transaction that includes `count` reads."""
-        self.rides += count
+        self.piggybacks += count
 
     def queue_read(self, group: Any, row: Row, words: Any) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
@@ -64,7 +64,7 @@ class Origin:
             self.reads = deque()
         _append(self.reads, (group, row, words))
         self.read_count += row.read_count
-        self.idle_writes += row.write
+        self.noop_writes += row.write
         self.waiting += 1
 
     def may_read(self) -> bool:
@@ -75,13 +75,13 @@ class Origin:
         """The oldest queued read runs now, and `take` follows."""
         _popleft(self.reads)
         self.read_count -= row.read_count
-        self.idle_writes -= row.write
+        self.noop_writes -= row.write
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
         reads, self.reads = self.reads, NO_READS
         self.waiting -= len(reads)
-        self.read_count = self.idle_writes = 0
+        self.read_count = self.noop_writes = 0
         return reads
 
     def take(self, value: Any, source: Any) -> None:

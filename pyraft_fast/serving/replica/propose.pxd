@@ -6,7 +6,7 @@ from pyraft_fast.serving.replica.batches cimport OpenBatch, SentBatch
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.replica.origin cimport Origin
 from pyraft_fast.serving.replica.row cimport Row
-from pyraft_fast.serving.replica.timing cimport Tally, Times
+from pyraft_fast.serving.replica.timing cimport CommandStats, Times
 
 cdef Bounds bounds
 
@@ -34,7 +34,7 @@ cdef class Proposer:
     cdef public bint _turn_scheduled
     cdef public Py_ssize_t _seen
     cdef public Py_ssize_t _still
-    cdef public Tally refused
+    cdef public CommandStats refused
     cdef public Times commits
     cdef public unsigned long long _timed
     cdef public long long _timed_ns
@@ -49,9 +49,9 @@ cdef class Proposer:
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
     cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
-    cpdef Py_ssize_t rides_left(self, Origin origin) except? -1
-    cpdef bint may_ride(self, Origin origin) except -1
-    cpdef ride(self, Origin origin, row, words)
+    cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
+    cpdef bint may_piggyback(self, Origin origin) except -1
+    cpdef piggyback(self, Origin origin, row, words)
     @cython.locals(row=Row, writes=list, nbytes=Py_ssize_t)
     cpdef write_together(self, Origin origin, Origin sender, list commands)
     cdef _first(self, OpenBatch batch)
@@ -61,7 +61,7 @@ cdef class Proposer:
     @cython.locals(count=Py_ssize_t)
     cdef bint _may_grow(self, OpenBatch batch) except -1
     @cython.locals(under_way=Py_ssize_t)
-    cdef bint _has_room(self, OpenBatch batch) except -1
+    cdef bint _has_space(self, OpenBatch batch) except -1
     cdef _close(self)
     cdef OpenBatch _fresh(self)
     cdef _send_unsent(self)
@@ -70,7 +70,7 @@ cdef class Proposer:
     @cython.locals(count=Py_ssize_t, payload=bytes)
     cdef _send(self, OpenBatch batch)
     cdef _keep(self, SentBatch sent)
-    cpdef lend(self)
+    cpdef get_for_update(self)
     cpdef reclaim(self)
     @cython.locals(sent=SentBatch, payload=bytes)
     cpdef bint send_lent(self, Origin origin, words, double now) except -1

@@ -21,7 +21,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._entry import Batch, add_command
-from pyraft_fast._slot import ADDED_TELL, NOT_ADDED
+from pyraft_fast._slot import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._system import monotonic_ns
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 from pyraft_fast.limits import (
@@ -30,12 +30,12 @@ from pyraft_fast.limits import (
     PENDING_BATCHES_MAX,
     PENDING_BYTES_MAX,
 )
-from pyraft_fast.serving.replica.batches import OpenBatch, Ops, Ride, SentBatch
+from pyraft_fast.serving.replica.batches import OpenBatch, Ops, PiggybackedRead, SentBatch
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.rounds import ReadGroup
 from pyraft_fast.serving.replica.row import Row
-from pyraft_fast.serving.replica.timing import Tally, Times
+from pyraft_fast.serving.replica.timing import CommandStats, Times
 
 SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
 ANSWER_SECONDS: Final = ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
@@ -106,7 +106,7 @@ class Proposer:
         self._turn_scheduled = False
         self._seen = 0  # commands in the open batch when it was last left open
         self._still = 0  # turns since then that brought it none
-        self.refused = Tally()  # writes that failed without reaching their handler
+        self.refused = CommandStats()  # writes that failed without reaching their handler
         self.commits = Times()  # from sending a batch to applying it here; one is timed at a time
         self._timed = 0  # its number
         self._timed_ns = 0  # when it left
@@ -120,7 +120,7 @@ class Proposer:
 
     def write(self, origin: Origin, words: Sequence[Any], offset: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
-        if origin.idle_writes:
+        if origin.noop_writes:
             self.propose_queued(origin)
         batch = self.open
         nbytes = add_command(batch.commands, words, offset)
@@ -129,7 +129,7 @@ class Proposer:
         self._close_full(batch, nbytes)
 
     def follow(self, origin: Origin) -> None:
-        """Let the next read of `origin` ride, so that it sees every write proposed here so far."""
+        """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
         if not origin.reads:
             self._enter(origin, self.open, 0)
 
@@ -141,7 +141,7 @@ class Proposer:
         if origin.reads:
             for group, row, words in origin.withdraw_reads():
                 self._counts_from(batch, origin, group)
-                self.ride(origin, row, words)
+                self.piggyback(origin, row, words)
 
     def _close_full(self, batch: OpenBatch, nbytes: int) -> None:
         most = bounds.batch_commands_max
@@ -150,19 +150,22 @@ class Proposer:
             self._close()
             self._send_unsent()
 
-    def rides_left(self, origin: Origin) -> int:
-        """How many more reads of `origin` may ride. Back-pressure cannot delay their answers."""
-        taken = origin.rides if origin.batch_serial == self.serial else 0
+    def piggybacks_left(self, origin: Origin) -> int:
+        """How many more reads of `origin` may piggyback.
+
+        Back-pressure cannot delay their answers.
+        """
+        taken = origin.piggybacks if origin.batch_serial == self.serial else 0
         return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
 
-    def may_ride(self, origin: Origin) -> bool:
+    def may_piggyback(self, origin: Origin) -> bool:
         """Whether the next read of an origin goes along with its write in the open batch."""
-        return origin.batch_serial == self.serial and origin.rides < bounds.batch_reads_max
+        return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
 
-    def ride(self, origin: Origin, row: Row, words: list[Any]) -> None:
-        """Let a read ride in the open batch, behind the write of its origin there."""
-        self.open.ops.append(Ride(origin, row, words))
-        origin.rode(row)
+    def piggyback(self, origin: Origin, row: Row, words: list[Any]) -> None:
+        """Let a read piggyback on the open batch, behind the write of its origin there."""
+        self.open.ops.append(PiggybackedRead(origin, row, words))
+        origin.piggybacked(row)
 
     def write_together(
         self, origin: Origin, sender: Origin, commands: list[tuple[Row, list[str]]]
@@ -172,7 +175,7 @@ class Proposer:
         `origin` gets their answers. Among the other commands of `sender`, they count as one write.
         Raises CommandError, and proposes none of them, if they do not fit.
         """
-        if sender.idle_writes:
+        if sender.noop_writes:
             self.propose_queued(sender)
         writes = []
         for row, words in commands:
@@ -189,7 +192,7 @@ class Proposer:
         self._enter(sender, batch, 1)
         sender.count_rides(len(commands) - len(writes))
         for row, words in commands:
-            batch.ops.append(origin if row.write else Ride(origin, row, words))
+            batch.ops.append(origin if row.write else PiggybackedRead(origin, row, words))
         origin.expect(len(commands))
         self._close_full(batch, nbytes)
 
@@ -216,7 +219,7 @@ class Proposer:
         while reads:
             group, row, words = reads[0]
             if row.write:
-                if origin.read_count > self.rides_left(origin):
+                if origin.read_count > self.piggybacks_left(origin):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
@@ -227,8 +230,8 @@ class Proposer:
                 except CommandError as error:
                     row = row.failing(error)
             reads.popleft()
-            if self.may_ride(origin):
-                self.ride(origin, row, words)
+            if self.may_piggyback(origin):
+                self.piggyback(origin, row, words)
             else:
                 origin.queue_read(group, row, words)
         for group, row, words in reads:
@@ -283,7 +286,7 @@ class Proposer:
             self._schedule()
             return
         if batch.ops and (
-            self._has_room(batch) or self._loop.time() - batch.born >= GATHER_SECONDS
+            self._has_space(batch) or self._loop.time() - batch.born >= GATHER_SECONDS
         ):
             self._close()
         self._send_unsent()
@@ -296,7 +299,7 @@ class Proposer:
             or not count  # only reads
             or self._unsent
             or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
-            or not self._has_room(batch)
+            or not self._has_space(batch)
             or sent.count + count > bounds.batch_commands_max
         ):
             return False
@@ -321,11 +324,11 @@ class Proposer:
             count > 0
             and self._still <= STILL_TURNS_MAX
             and self._loop.time() - batch.born < GROW_SECONDS_MAX
-            and self._has_room(batch)
+            and self._has_space(batch)
             and self._sink.is_behind()
         )
 
-    def _has_room(self, batch: OpenBatch) -> bool:
+    def _has_space(self, batch: OpenBatch) -> bool:
         """Whether `batch` can be sent without overflowing the queue of the link to the leader.
 
         A batch of any size may go when nothing else is in flight.
@@ -354,7 +357,7 @@ class Proposer:
         return batch
 
     def _send_unsent(self) -> None:
-        while self._unsent and self._has_room(self._unsent[0]):
+        while self._unsent and self._has_space(self._unsent[0]):
             self._send(self._next_unsent())
         if self.full:
             self._relieve()
@@ -413,7 +416,7 @@ class Proposer:
 
     # Lending
 
-    def lend(self) -> None:
+    def get_for_update(self) -> None:
         """Let another thread send the next batch, if nothing is pending and the last was lone.
 
         Concurrent writes are better off in the serving thread, where they share a batch and a sync.
@@ -449,7 +452,7 @@ class Proposer:
                 return False
             origin.expect(1)
             self._keep(sent)
-            if added == ADDED_TELL:
+            if added == ADDED_WAKE:
                 self._shortcut.wake()
             self.is_lent = False  # last, because the loop then goes on without the lock
             return True
@@ -558,7 +561,7 @@ class Proposer:
         self.refused.fail(error, len(ops))
         retry = TryAgain("the read was behind a write without an answer; it was not executed")
         for op in ops:
-            origin = op.origin if isinstance(op, Ride) else op
+            origin = op.origin if isinstance(op, PiggybackedRead) else op
             origin.refuse(error if origin is op else retry)
             origin.wake(self.dirty)
 

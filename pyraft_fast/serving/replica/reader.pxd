@@ -5,9 +5,9 @@ from pyraft_fast._system cimport monotonic_ns, tick_ns
 from pyraft_fast.serving.replica.bounds cimport Bounds
 from pyraft_fast.serving.replica.origin cimport Origin
 from pyraft_fast.serving.replica.propose cimport Proposer
-from pyraft_fast.serving.replica.rounds cimport Level, ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds cimport ReadMode, ReadGroup, Rounds
 from pyraft_fast.serving.replica.row cimport Row
-from pyraft_fast.serving.replica.timing cimport Stopwatch, Tally
+from pyraft_fast.serving.replica.timing cimport Stopwatch, CommandStats
 from pyraft_fast.worker.gate cimport Gate
 
 cdef Bounds bounds
@@ -26,18 +26,18 @@ cdef class Reader:
     cdef public bint reading
 
     cpdef read(self, Origin origin, Row row, words)
-    @cython.locals(level=Level)
+    @cython.locals(level=ReadMode)
     cdef ReadGroup join(self, Origin origin, Row row, words, ReadGroup group)
     cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
     @cython.locals(
-        group=ReadGroup, row=Row, warm=Py_ssize_t, stopwatch=Stopwatch, tally=Tally,
+        group=ReadGroup, row=Row, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
         is_timed=cython.bint, began=cython.longlong, now=cython.longlong
     )
     cpdef run_reads(self, Origin origin)
-    cdef bint is_idle(self, Origin origin, Row row, words) except -1
+    cdef bint is_noop(self, Origin origin, Row row, words) except -1
     @cython.locals(rounds=Rounds, own=ReadGroup)
-    cdef ReadGroup join_idle(self, Origin origin, Row row, words, ReadGroup group)
-    cpdef bint write_idle(self, Origin origin, Row row, words) except -1
-    cdef bint _answer_idle(self, Origin origin, ReadGroup group, Row row, words) except -1
-    cpdef sample_idle(self, Row row, words)
-    cdef _try_idle(self, Row row, words)
+    cdef ReadGroup join_noop(self, Origin origin, Row row, words, ReadGroup group)
+    cpdef bint write_noop(self, Origin origin, Row row, words) except -1
+    cdef bint _answer_noop(self, Origin origin, ReadGroup group, Row row, words) except -1
+    cpdef sample_noop(self, Row row, words)
+    cdef _try_noop(self, Row row, words)

@@ -1,11 +1,11 @@
 """Runs reads, and writes that change nothing, in order with the other commands of their origin.
 
-An idle write, one that would change nothing, can skip the log. It waits for a linearizable round
-like a read, and then the row's `idle` function computes its answer. If that returns NotImplemented,
+A no-op, a write that would change nothing, can skip the log. It waits for a linearizable round
+like a read, and then the row's `noop` function computes its answer. If that returns NotImplemented,
 the write goes through the log after all, along with the commands behind it.
 
 A wrong guess costs an extra round, so each row keeps a score. We sample its writes until many in a
-row were idle, and then treat all of them as idle. Each wrong guess cancels several right ones.
+row were no-ops, and then treat all of them as no-ops. Each wrong guess cancels several right ones.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from pyraft_fast._ahead import warm_reads
 from pyraft_fast._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.serving.divergence.holding import Holder
+from pyraft_fast.serving.divergence.holding import HeldReplies
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.replica.bounds import bounds
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import Proposer
 from pyraft_fast.serving.replica.reads import ReadQueue
-from pyraft_fast.serving.replica.rounds import Barrier, Level, ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds import Barrier, ReadGroup, ReadMode, Rounds
 from pyraft_fast.serving.replica.row import Row
 from pyraft_fast.serving.replica.timing import Stopwatch
 from pyraft_fast.worker.gate import still_loading
 
 PATIENCE_SECONDS: Final = 0.1  # how long admitted reads wait for a snapshot to load
-IDLE_SCORE_MAX: Final = 48
-IDLE_SCORE_MIN: Final = 16  # from this score on, writes are treated as idle
-IDLE_FINE: Final = 16  # the penalty for a wrong guess
-IDLE_REST: Final = 3  # writes between samples
-IDLE_REST_VAIN: Final = 15  # the same after a sample that was not idle
+NOOP_SCORE_MAX: Final = 48
+NOOP_SCORE_MIN: Final = 16  # from this score on, writes are treated as no-ops
+NOOP_FINE: Final = 16  # the penalty for a wrong guess
+NOOP_REST: Final = 3  # writes between samples
+NOOP_REST_VAIN: Final = 15  # the same after a sample that was not a no-op
 
 
 class Reader:
@@ -46,7 +46,8 @@ class Reader:
         self.proposer = proposer
         self.read_queue = read_queue
         self.stopwatch = stopwatch
-        self.holder: Holder | None = None  # keeps answers back until they are known to be right
+        # Keeps answers back until they are known to be right.
+        self.holder: HeldReplies | None = None
         self.postponed: list[Origin] = []  # their reads run when the data are complete
         self.reading = False  # read handlers are running
         self.alone = False  # an admin command is running, and may send commands of its own
@@ -98,8 +99,8 @@ class Reader:
 
     def read(self, origin: Origin, row: Row, words: list[Any]) -> None:
         """Add a read to the open batch or to this turn's group, or run it at once."""
-        if self.proposer.may_ride(origin):
-            self.proposer.ride(origin, row, words)
+        if self.proposer.may_piggyback(origin):
+            self.proposer.piggyback(origin, row, words)
         else:
             self.run_joined(origin, self.join(origin, row, words, None))
 
@@ -108,7 +109,7 @@ class Reader:
     ) -> ReadGroup:
         """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
-            level: Level = origin.level
+            level: ReadMode = origin.read_mode
             group = level.join(origin)
         else:
             group.count += 1
@@ -150,19 +151,19 @@ class Reader:
                     if not row.write:
                         origin.pop_read(row)
                         if group.error is None:
-                            tally = row.tally
-                            is_timed = tally.rest == 0 or stopwatch.is_exact
+                            stats = row.stats
+                            is_timed = stats.rest == 0 or stopwatch.is_exact
                             began = monotonic_ns() if is_timed else 0
-                            tally.rest -= 1
+                            stats.rest -= 1
                             value = row.perform(host, words)
                             now = tick_ns()
                             if began or now != stopwatch.since:
-                                stopwatch.end(tally, began, now, words, origin)
+                                stopwatch.end(stats, began, now, words, origin)
                         else:
                             value = group.error
-                            row.tally.fail(value)
+                            row.stats.fail(value)
                         origin.take(value, row)
-                    elif not self._answer_idle(origin, group, row, words):
+                    elif not self._answer_noop(origin, group, row, words):
                         reads = origin.reads
                         warm = 0
                         if not origin.may_read():
@@ -174,52 +175,52 @@ class Reader:
 
     # Writes that change nothing
 
-    def is_idle(self, origin: Origin, row: Row, words: list[Any]) -> bool:
-        """Guess whether a write is idle. One that follows a write in the open batch never is."""
-        if len(words) < row.idle_least or origin.batch_serial == self.proposer.serial:
+    def is_noop(self, origin: Origin, row: Row, words: list[Any]) -> bool:
+        """Guess whether a write is a no-op. One that follows a write in the open batch never is."""
+        if len(words) < row.noop_least or origin.batch_serial == self.proposer.serial:
             return False
-        if row.idle is None or (row.idle_if is not None and not row.idle_if(words)):
+        if row.noop is None or (row.noop_if is not None and not row.noop_if(words)):
             return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
-        if row.idle_score >= IDLE_SCORE_MIN:
+        if row.noop_score >= NOOP_SCORE_MIN:
             return True
-        if row.idle_rest > 0:
-            row.idle_rest -= 1
+        if row.noop_rest > 0:
+            row.noop_rest -= 1
         else:
-            self.sample_idle(row, words)
+            self.sample_noop(row, words)
         return False
 
-    def join_idle(
+    def join_noop(
         self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
     ) -> ReadGroup | None:
-        """Queue an idle write for a linearizable round. Returns the group for the next read."""
+        """Queue a no-op for a linearizable round. Returns the group for the next read."""
         rounds: Rounds = self.read_queue.linearizable
         own = rounds.join(origin)
         origin.queue_read(own, row, words)
-        return own if origin.level is self.read_queue.strict else group
+        return own if origin.read_mode is self.read_queue.strict else group
 
-    def write_idle(self, origin: Origin, row: Row, words: list[Any]) -> bool:
-        """Try to queue an in-process write as idle. Returns False if it must go into a batch.
+    def write_noop(self, origin: Origin, row: Row, words: list[Any]) -> bool:
+        """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
         Only ASCII words qualify, because the log may refuse others. The write is not sampled, since
         a handler may be running.
         """
-        if row.idle is None or row.idle_score < IDLE_SCORE_MIN:
+        if row.noop is None or row.noop_score < NOOP_SCORE_MIN:
             return False
-        if len(words) < row.idle_least or (row.idle_if is not None and not row.idle_if(words)):
+        if len(words) < row.noop_least or (row.noop_if is not None and not row.noop_if(words)):
             return False
         if origin.batch_serial == self.proposer.serial:
             return False
         for word in words:
             if type(word) is not str or not word.isascii():
                 return False
-        self.join_idle(origin, row, words, None)
+        self.join_noop(origin, row, words, None)
         return True
 
-    def _answer_idle(self, origin: Origin, group: ReadGroup, row: Row, words: list[Any]) -> bool:
-        """Answer an idle write after its round. Returns False if it needs the log after all."""
+    def _answer_noop(self, origin: Origin, group: ReadGroup, row: Row, words: list[Any]) -> bool:
+        """Answer a no-op after its round. Returns False if it needs the log after all."""
         value = group.error
         if value is None:
-            value = self._try_idle(row, words)
+            value = self._try_noop(row, words)
             if value is NotImplemented:
                 if self.gate.closed is None:
                     self.proposer.propose_queued(origin)
@@ -229,30 +230,30 @@ class Reader:
         origin.take(value, row)
         return True
 
-    def sample_idle(self, row: Row, words: list[Any]) -> None:
-        """Check whether a write would be idle now, only to update the score."""
+    def sample_noop(self, row: Row, words: list[Any]) -> None:
+        """Check whether a write would be a no-op now, only to update the score."""
         self.reading = True
         try:
             with self.host.data_lock:
                 self.host.store.begin_read(self.read_queue.clock_ms)
-                self._try_idle(row, words)
+                self._try_noop(row, words)
         finally:
             self.reading = False
 
-    def _try_idle(self, row: Row, words: list[Any]) -> Any:
-        """Return an idle write's answer, or NotImplemented. Updates the score."""
+    def _try_noop(self, row: Row, words: list[Any]) -> Any:
+        """Return a no-op's answer, or NotImplemented. Updates the score."""
         value: Any = NotImplemented
         try:
-            if row.idle is not None:
-                value = row.idle(self.host, words)
+            if row.noop is not None:
+                value = row.noop(self.host, words)
         except RaftException:
             pass
         except BaseException as error:
             row.failure(error)
         if value is NotImplemented:
-            row.idle_score = max(row.idle_score - IDLE_FINE, 0)
-            row.idle_rest = IDLE_REST_VAIN
+            row.noop_score = max(row.noop_score - NOOP_FINE, 0)
+            row.noop_rest = NOOP_REST_VAIN
         else:
-            row.idle_score = min(row.idle_score + 1, IDLE_SCORE_MAX)
-            row.idle_rest = IDLE_REST
+            row.noop_score = min(row.noop_score + 1, NOOP_SCORE_MAX)
+            row.noop_rest = NOOP_REST
         return value

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast.link.readiness import Report
+from pyraft_fast.link.readiness import ReadinessReport
 from pyraft_fast.serving.replica.shard import Shard
 
 RECHECK_SECONDS: Final = 0.05
@@ -16,7 +16,7 @@ PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
 
 
 class Readiness:
-    """Loop thread only, except for `why_not` and `facts`."""
+    """Loop thread only, except for `why_not` and `info`."""
 
     def __init__(self, shard: Shard) -> None:
         self._shard = shard
@@ -68,7 +68,7 @@ class Readiness:
         if shard.guard.is_undecided:
             return "the node's data differ from another's, and no majority has confirmed them"
         if shard.gate.loading:
-            is_blocked = shard.standstill or shard.versions.foreign
+            is_blocked = shard.stall or shard.versions.foreign
             what = "cannot run commands in the log" if is_blocked else "is loading its data"
             return f"the node {what}"
         index, began = shard.applier.index, self._began or 0
@@ -77,8 +77,8 @@ class Readiness:
             return text
         return f"{text} of {self._target:,} ({100 * (index - began) // (self._target - began)} %)"
 
-    def facts(self) -> dict[str, Any]:
-        """Return the facts for INFO and metrics."""
+    def info(self) -> dict[str, Any]:
+        """Return the fields for INFO and metrics."""
         replaying, left = self.is_replaying, max(0, self._target - self._shard.applier.index)
         siblings = self._shard.rows.router.siblings  # a probe asks about the whole machine
         unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
@@ -125,7 +125,7 @@ class Readiness:
             return
         if is_ready != self._reported:
             self._reported = is_ready
-            shard.consensus.digests("", Report(is_ready, shard.applier.index).encode())
+            shard.consensus.digests("", ReadinessReport(is_ready, shard.applier.index).encode())
         if self._is_confirmed and not (is_ready or self._will_recheck or shard.is_stopping):
             self._will_recheck = True
             shard.loop.call_later(RECHECK_SECONDS, self._recheck)

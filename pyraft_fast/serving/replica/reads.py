@@ -37,10 +37,10 @@ from pyraft_fast.read_level import (
 )
 from pyraft_fast.serving.replica.origin import Origin
 from pyraft_fast.serving.replica.propose import ANSWER_SECONDS, GATHER_SECONDS, timeout_clock
-from pyraft_fast.serving.replica.rounds import NEVER_NS, Level, ReadGroup, Rounds
+from pyraft_fast.serving.replica.rounds import NEVER_NS, ReadGroup, ReadMode, Rounds
 from pyraft_fast.serving.replica.timing import Times
 
-__all__ = ["Level", "ReadQueue"]
+__all__ = ["ReadMode", "ReadQueue"]
 
 RETRY_SECONDS: Final = 0.02
 NS_PER_MS: Final = 1_000_000
@@ -103,18 +103,18 @@ class ReadQueue:
         self.behind: list[tuple[int, int, ReadGroup]] = []  # (read index, context, group)
         self._turn_scheduled = False
 
-    def level(self, wanted: ReadLevel) -> Level:
+    def level(self, wanted: ReadLevel) -> ReadMode:
         """Return the implementation of a read level."""
         if wanted.name == MAX_AGE:
             return self._make_level(wanted, partial(self.is_fresh, wanted.age_ms * NS_PER_MS))
         return {LINEARIZABLE: self.strict, LEASE: self.leased, LOCAL: self.local}[wanted.name]
 
-    def _make_level(self, wanted: ReadLevel, is_current: Callable[[], bool] | None) -> Level:
+    def _make_level(self, wanted: ReadLevel, is_current: Callable[[], bool] | None) -> ReadMode:
         rounds = self.lease if wanted.name == LEASE else self.linearizable
-        return Level(wanted, is_current, self._at_once[wanted.name], rounds)
+        return ReadMode(wanted, is_current, self._at_once[wanted.name], rounds)
 
     def set_voters(self, count: int) -> None:
-        """With several voters, linearizable reads can save themselves the look at the lease."""
+        """With several voters, linearizable reads can skip the check of the lease."""
         self.strict.is_current = self.is_sole_voter if count == 1 else None
 
     @property

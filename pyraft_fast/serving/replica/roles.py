@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast.link.pipe import RoleFact
+from pyraft_fast.link.pipe import RoleStatus
 
 REMOVED: Final = "removed"
-NO_ROLE: Final = RoleFact("joining", 0, "", "", False)
+NO_ROLE: Final = RoleStatus("joining", 0, "", "", False)
 LETTERS: Final = {"leader": "l", "follower": "f", "learner": "f"}  # any other: "c"
 _EVENTS: Final = {"l": "on_leader", "f": "on_follower", "c": "on_candidate"}
 
 
-def shown(said: RoleFact, before: RoleFact, applied_term: int) -> RoleFact:
+def shown(reported: RoleStatus, before: RoleStatus, applied_term: int) -> RoleStatus:
     """The role to report, given the one from consensus and the one reported so far."""
-    if said.role != "leader" or applied_term >= said.term:
-        return said
-    return said._replace(role="candidate" if before.role == "leader" else before.role)
+    if reported.role != "leader" or applied_term >= reported.term:
+        return reported
+    return reported._replace(role="candidate" if before.role == "leader" else before.role)
 
 
 def callbacks_of(before: str, now: str) -> list[str]:
@@ -30,7 +30,7 @@ def callbacks_of(before: str, now: str) -> list[str]:
     return events if old == new else [*events, _EVENTS[new]]
 
 
-def line_of(now: RoleFact) -> str:
+def line_of(now: RoleStatus) -> str:
     """The log line for a change of role or term."""
     follows = now.leader_nid and now.role != "leader"
     return f"{now.role} in term {now.term}" + (f", leader {now.leader_nid}" if follows else "")

@@ -25,7 +25,7 @@ cdef class Rounds:
     cpdef ReadGroup join(self, Origin origin)
 
 
-cdef class Level:
+cdef class ReadMode:
     cdef public object wanted
     cdef public object is_current
     cdef public ReadGroup at_once

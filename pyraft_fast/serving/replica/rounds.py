@@ -81,7 +81,7 @@ class Rounds:
         return group
 
 
-class Level:
+class ReadMode:
     """How this node serves the read level that the user `wanted`.
 
     While `is_current()` is true, reads need no round and join the group `at_once`. It is None if

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._digest import Noted
+from pyraft_fast._digest import DigestedRow
 from pyraft_fast.errors import HandlerError, RaftException
 from pyraft_fast.limits import DATABASES_MAX
-from pyraft_fast.serving.replica.timing import Tally
+from pyraft_fast.serving.replica.timing import CommandStats
 from pyraft_fast.worker.gate import Signature
 
 logger = logging.getLogger(__name__)
@@ -32,8 +32,8 @@ class Row(Signature):
     `at_once` marks connection commands that need not wait for earlier ones. `offset` selects the
     worker or, if negative, the database (`worker.data.databases`).
 
-    For a write, `idle` gives the answer when nothing would change (see `reader`). `weigh` estimates
-    the reply size of calls with at least `weigh_least` words.
+    For a write, `noop` gives the answer when nothing would change (see `reader`). `estimate_reply`
+    estimates the reply size of calls with at least `estimate_least` words.
     """
 
     def __init__(
@@ -43,23 +43,23 @@ class Row(Signature):
         least: int,
         most: int,
         failures: dict[str, int],
-        tally: Tally | None = None,
+        stats: CommandStats | None = None,
     ) -> None:
         Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures
-        self.tally = tally or Tally()  # `Rows` shares it among rows of the same name
+        self.stats = stats or CommandStats()  # `Rows` shares it among rows of the same name
         self.offset = 0
         self.connection = self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands
         self.is_built_in = False  # set for the log: it runs none of the program's code
-        self.idle: Callable[[Any, Any], Any] | None = None
-        self.idle_if: Callable[[Any], bool] | None = None  # which calls may be idle, if not all
-        self.idle_least = 0  # calls with fewer words never are
-        self.idle_score = self.idle_rest = 0
-        self.weigh: Callable[[Any, Any], int] | None = None
-        self.weigh_least = 0
-        self.noted: Noted | None = None  # the wrapper for entries that are digested
+        self.noop: Callable[[Any, Any], Any] | None = None
+        self.noop_if: Callable[[Any], bool] | None = None  # which calls may be no-ops, if not all
+        self.noop_least = 0  # calls with fewer words never are
+        self.noop_score = self.noop_rest = 0
+        self.estimate_reply: Callable[[Any, Any], int] | None = None
+        self.estimate_least = 0
+        self.digested: DigestedRow | None = None  # the wrapper for entries that are digested
         self.whole = self  # for a blocking row, the underlying command
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
@@ -70,7 +70,7 @@ class Row(Signature):
 
     def as_read(self, function: Callable[[Any, Any], Any]) -> Row:
         """A read that runs `function` under the name of this command."""
-        row = Row(self.name, function, 1, UNLIMITED, self.failures, self.tally)
+        row = Row(self.name, function, 1, UNLIMITED, self.failures, self.stats)
         row.read, row.offset, row.spec = True, self.offset, self.spec
         return row
 
@@ -83,10 +83,10 @@ class Row(Signature):
         try:
             value = self.function(subject, words)
             if value is None:
-                self.tally.missed += 1
+                self.stats.missed += 1
             return value
         except RaftException as error:
-            self.tally.fail(error)
+            self.stats.fail(error)
             return error
         except BaseException as error:  # sys.exit() in a handler must not end the loop
             return self.failure(error)
@@ -101,7 +101,7 @@ class Row(Signature):
             text = str(error)
         except Exception:  # a user's __str__ may raise
             text = "(no text)"
-        told = HandlerError(f"handler {self.name!r} failed: {type(error).__name__}: {text}")
-        told.__cause__ = error
-        self.tally.fail(told)
-        return told
+        failure = HandlerError(f"handler {self.name!r} failed: {type(error).__name__}: {text}")
+        failure.__cause__ = error
+        self.stats.fail(failure)
+        return failure

@@ -11,12 +11,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._digest import Checked, Noted, Reading
+from pyraft_fast._digest import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.serving.host import Host
-from pyraft_fast.serving.replica.carrying import carrying
+from pyraft_fast.serving.replica.carrying import wrap_once
 from pyraft_fast.serving.replica.row import NOWHERE, UNLIMITED, Row, fail
-from pyraft_fast.serving.replica.timing import Stopwatch, Tally
+from pyraft_fast.serving.replica.timing import CommandStats, Stopwatch
 from pyraft_fast.serving.upgrades.versions import Versions
 from pyraft_fast.sharding.guards import guarded, guarded_entry
 from pyraft_fast.sharding.router import Router
@@ -53,8 +53,8 @@ class Rows:
         self.waits: Any = None  # `Waits`
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
-        self.tallies: dict[str, Tally] = {}  # by handler; they outlive its rows
-        self.unknown = Tally()  # counts unknown commands
+        self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its rows
+        self.unknown = CommandStats()  # counts unknown commands
         self._connection = {
             name: self._row(spec, spec.function) for name, spec in about_connections.items()
         }
@@ -62,7 +62,8 @@ class Rows:
             row.connection, row.at_once = True, row.spec.at_once
         self.known: dict[str, Row] = {}
         self.logged: dict[str, Row] = {}
-        self.noted: dict[str, Noted] = {}  # wrappers of `logged` for entries that are digested
+        # Wrappers of `logged` for entries that are digested.
+        self.digested: dict[str, DigestedRow] = {}
         self.for_calls: dict[str, Row] = {}  # the cache of `find_at(0, ...)`; any thread may look
         self._known: dict[int, dict[str, Row]] = {0: self.for_calls}
         self._inside: dict[int, dict[str, Row]] = {}  # as `known`, of other databases
@@ -100,8 +101,8 @@ class Rows:
         return row
 
     def reset_stats(self) -> None:
-        for tally in (*self.tallies.values(), self.unknown):
-            tally.reset()
+        for stats in (*self.command_stats.values(), self.unknown):
+            stats.reset()
 
     def hidden(self) -> list[str]:
         """List the program's handlers that are shadowed by connection commands."""
@@ -155,11 +156,11 @@ class Rows:
             row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
         if spec.logged:
             if spec.idle is not None:
-                row.idle = self._bind(spec, offset, self._reading(spec, spec.idle), writes=False)
+                row.noop = self._bind(spec, offset, self._reading(spec, spec.idle), writes=False)
             if spec.weigh is not None:
-                row.weigh = self._inside_of(offset, spec.weigh)
-            row.idle_if, row.idle_least = spec.idle_if, spec.idle_least
-            row.weigh_least, row.prepare = spec.weigh_least, spec.prepare
+                row.estimate_reply = self._inside_of(offset, spec.weigh)
+            row.noop_if, row.noop_least = spec.idle_if, spec.idle_least
+            row.estimate_least, row.prepare = spec.weigh_least, spec.prepare
             if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
                 row.prepare = partial(self._need_level, spec.name, spec.level_for)
                 row.prepare_if = spec.level_for
@@ -167,7 +168,7 @@ class Rows:
                 row.grows = partial(may_grow, spec, self._host)
         if spec.is_blocking:
             return self._waiting(row, spec.waits_if)
-        return carrying(self, row) if spec.function is do_once else row
+        return wrap_once(self, row) if spec.function is do_once else row
 
     def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
         error = self._versions.need(level_for(words), name)
@@ -250,7 +251,7 @@ class Rows:
         self._versions.used.clear()
         self.logged.clear()
         self._logged_inside.clear()
-        self.noted.clear()
+        self.digested.clear()
 
     def _row(self, spec: CommandSpec, function: Handler) -> Row:
         row = Row(spec.name, function, 0, 0, self.failures)
@@ -261,7 +262,7 @@ class Rows:
     def _waiting(self, whole: Row, waits_if: Callable[[Any], bool] | None) -> Row:
         """A row that runs `whole` until it finds something; its connection is blocked meanwhile."""
         row = Row(whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures)
-        row.whole, row.tally, row.spec = whole, whole.tally, whole.spec
+        row.whole, row.stats, row.spec = whole, whole.stats, whole.spec
         row.offset, row.waits_if = whole.offset, waits_if
         return row
 
@@ -269,8 +270,8 @@ class Rows:
         return self.waits.begin(whole, words, whole.offset)
 
     def _count(self, row: Row, name: str) -> None:
-        """Share one tally among all rows of a handler."""
-        row.tally = self.tallies.setdefault(name, row.tally)
+        """Share one `CommandStats` among all rows of a handler."""
+        row.stats = self.command_stats.setdefault(name, row.stats)
 
     def _refusing(self, name: str, error: RaftException) -> Row:
         """A row that answers with `error`, at once and on this node alone."""
@@ -283,7 +284,7 @@ class Rows:
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
-        return Reading(function, store.notes, store.data)
+        return ReadHandler(function, store.tracker, store.data)
 
     def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
@@ -298,11 +299,11 @@ class Rows:
         outcome = self._host.store.outcome
         if not outcome.is_on or (spec.source is Source.BUILT_IN and spec.group != "scripting"):
             return run
-        return Checked(name, spec.source, run, outcome).call
+        return OutcomeHandler(name, spec.source, run, outcome).call
 
-    def note(self, name: str, noted: Noted, version: int) -> None:
+    def cache_digested(self, name: str, digested: DigestedRow, version: int) -> None:
         """Cache the digesting wrapper of a row that was looked up at `version`."""
-        self._cache(self.noted, name, noted, version)
+        self._cache(self.digested, name, digested, version)
 
     def _cache(self, known: dict[NameT, RowT], name: NameT, row: RowT, version: int) -> None:
         """Cache a row that was looked up at `version`, under its name as typed."""
@@ -326,7 +327,7 @@ class Rows:
             known.clear()
         self.logged.clear()
         self._logged_inside.clear()
-        self.noted.clear()
+        self.digested.clear()
 
 
 def nowhere() -> CommandError:

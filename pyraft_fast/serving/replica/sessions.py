@@ -1,6 +1,6 @@
 """Applies each batch exactly once.
 
-Every serving process has a session, named by the node's incarnation (origin) and a growing start
+Every serving process has a session, named by the node's incarnation and a growing start
 number. Its batches are numbered from 1. An entry takes effect only if it continues its session
 without a gap, or begins a newer one. This depends on the log alone, so every node skips the same
 entries, and resending is always safe.
@@ -18,7 +18,7 @@ STALE: Final = 3  # of a session that a newer one replaced, or of a removed memb
 
 
 class Sessions:
-    """{origin: (start, last applied batch)}; part of every snapshot."""
+    """{incarnation: (start, last applied batch)}; part of every snapshot."""
 
     __slots__ = ("_known", "_removed")
 
@@ -27,7 +27,7 @@ class Sessions:
         self._removed: frozenset[int] = frozenset()
 
     def judge(self, origin: int, start: int, batch: int) -> int:
-        """Classify an entry, and record it if it is FRESH. Origin 0 has no session."""
+        """Classify an entry, and record it if it is FRESH. Incarnation 0 has no session."""
         if origin == 0:
             return FRESH
         if origin in self._removed:

@@ -1,7 +1,7 @@
 """This node's replica of one Raft group: the link to consensus, the applied log and the data.
 
 Each turn applies records from the ring for a bounded time, then releases the answers. If the
-consensus process dies, it is restarted and the data are kept. Clients belong to the `Owner`.
+consensus process dies, it is restarted and the data are kept. Clients belong to the `ShardOwner`.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from pyraft_fast import _entry
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import MIB
-from pyraft_fast.link.pipe import Ready, RoleFact
+from pyraft_fast.link.pipe import Ready, RoleStatus
 from pyraft_fast.link.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast.link.system import System
 from pyraft_fast.serving.callbacks import Callbacks
 from pyraft_fast.serving.divergence.guard import Guard
 from pyraft_fast.serving.divergence.outcomes import OutcomeLog
-from pyraft_fast.serving.host import Host, say
+from pyraft_fast.serving.host import Host, log_line
 from pyraft_fast.serving.replica import clocks
 from pyraft_fast.serving.replica.apply import Applier, NodeFailure
-from pyraft_fast.serving.replica.consensus_link import Consensus, Events, Request
-from pyraft_fast.serving.replica.evicting import Evicting
+from pyraft_fast.serving.replica.consensus_link import Consensus, ConsensusEvents, ConsensusRequest
+from pyraft_fast.serving.replica.evicting import Evictor
 from pyraft_fast.serving.replica.expiry import Expiry, NextDeadline
 from pyraft_fast.serving.replica.memory import Memory
 from pyraft_fast.serving.replica.origin import Origin, settle_all
@@ -40,9 +40,9 @@ from pyraft_fast.serving.replica.restarts import Restarts
 from pyraft_fast.serving.replica.roles import NO_ROLE, callbacks_of, line_of, shown
 from pyraft_fast.serving.replica.rounds import Barrier
 from pyraft_fast.serving.replica.rows import Rows
-from pyraft_fast.serving.snapshots.saving import Saving
+from pyraft_fast.serving.snapshots.saving import SnapshotScheduler
 from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter
-from pyraft_fast.serving.soon import Soon
+from pyraft_fast.serving.soon import DeferredCall
 from pyraft_fast.serving.upgrades import standstill
 from pyraft_fast.serving.upgrades.agreeing import Program
 from pyraft_fast.serving.upgrades.programs import Unable
@@ -58,15 +58,15 @@ from pyraft_fast.worker.spec import Commands
 logger = logging.getLogger(__name__)
 
 SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
-CHORE_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
+JOB_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
 TAKE_BYTES: Final = MIB // 4
 RECENT_MAX: Final = 50
 LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 
-Spawn = Callable[[asyncio.AbstractEventLoop, Events], Consensus]
+Spawn = Callable[[asyncio.AbstractEventLoop, ConsensusEvents], Consensus]
 
 
-class Owner(Protocol):
+class ShardOwner(Protocol):
     """The service, as its shard sees it."""
 
     waits: Any  # `Waits`, the callers that wait for keys
@@ -78,7 +78,7 @@ class Owner(Protocol):
     def resume(self) -> None: ...
     def halt(self) -> None: ...
     def ended(self) -> None: ...
-    def is_attended(self) -> bool: ...
+    def has_waiters(self) -> bool: ...
 
 
 class Shard(VersionOwner):
@@ -92,13 +92,12 @@ class Shard(VersionOwner):
         loop: asyncio.AbstractEventLoop,
         spawn: Spawn,
         about_connections: Commands,
-        owner: Owner,
+        owner: ShardOwner,
         system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
     ) -> None:
         self.system = system
-        self.host = host
-        self.settings = settings
+        self.host, self.settings = host, settings
         self.loop = loop
         self.callbacks = callbacks
         self._spawn = spawn
@@ -106,9 +105,10 @@ class Shard(VersionOwner):
         self.gate = host.store.databases.gate
         self.gate.reset(loop.time)
         self.dirty: list[Origin] = []
-        self._attends = False  # consensus knows that clients wait for what others write
-        self._drain_soon, self.settle_soon = Soon(loop, self.drain), Soon(loop, self.settle)
-        self._chores_soon = Soon(loop, self._do_chores, CHORE_PAUSE_SECONDS)
+        self._has_waiters = False  # consensus knows that clients wait for what others write
+        self._drain_soon = DeferredCall(loop, self.drain)
+        self.settle_soon = DeferredCall(loop, self.settle)
+        self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self.versions = Versions(host, loop, self, settings.folder, system.disk)
         self.versions.accepts_changes = settings.accept_changes
         self.versions.databases = settings.databases
@@ -124,14 +124,14 @@ class Shard(VersionOwner):
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others, system,
         )  # fmt: skip
-        host.store.databases.once = Once(host.store, self.applier.carry)
-        self.standstill = standstill.Standstill(host, loop, self.versions, self)
+        host.store.databases.once = Once(host.store, self.applier.run_wrapped)
+        self.stall = standstill.ApplyStall(host, loop, self.versions, self)
         self.clocks = clocks.Clocks(host, loop, self, system)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
         self._next_deadline = NextDeadline(host.store, self.read_queue.lock)
-        evicting = Evicting(host.store, self.proposer, self.versions.need, system.wall_ms())
-        self.memory = Memory(host, loop, settings, evicting, self.versions, system)
-        self.saving = Saving(
+        evictor = Evictor(host.store, self.proposer, self.versions.need, system.wall_ms())
+        self.memory = Memory(host, loop, settings, evictor, self.versions, system)
+        self.saving = SnapshotScheduler(
             loop, settings, host.store, self.rows, self.applier, self, system, make_snapshot_writer
         )
         self.census = Census(loop, host.store.channels, self._census_peers, self.send_note)
@@ -141,7 +141,7 @@ class Shard(VersionOwner):
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
         self._named: list[str] = []  # the members last recorded in `recent`
         self.consensus: Consensus | None = None
-        self.role = self._said = NO_ROLE
+        self.role = self._reported_role = NO_ROLE
         self.cluster = 0
         self.started_ms = system.wall_ms()
         self.started = Future(("start",))
@@ -162,26 +162,28 @@ class Shard(VersionOwner):
         with self.host.data_lock:
             self.host.store.clear()  # only the log and snapshots define the data
             self._replaced()
-        self.versions.look()
-        # Handlers of extra workers run in their own threads, and may leave chores.
-        self.host.store.chores.wake = partial(self.loop.call_soon_threadsafe, self._chores_soon)
+        self.versions.refresh()
+        # Handlers of extra workers run in their own threads, and may leave background jobs.
+        self.host.store.background_jobs.wake = partial(
+            self.loop.call_soon_threadsafe, self._jobs_soon
+        )
         self._start_consensus()
 
     def _start_consensus(self) -> None:
-        events = Events(
+        events = ConsensusEvents(
             self._ready, self._role, self._resend, self.requests.done,
-            partial(say, self.host), lambda status, text: self.fail(text, status),
-            self.drain, self._ended, self._heard, self.saving.ask,
+            partial(log_line, self.host), lambda status, text: self.fail(text, status),
+            self.drain, self._ended, self._receive, self.saving.ask,
         )  # fmt: skip
         try:
             self.consensus = self._spawn(self.loop, events)
         except (OSError, RaftException) as error:
             self.fail(f"the consensus process cannot be started: {error}", 1)
 
-    def _heard(self, nid: str, note: bytes) -> None:
+    def _receive(self, nid: str, note: bytes) -> None:
         """Route a note from another node's serving process."""
-        if not (self.versions.heard(nid, note) or self.census.heard(nid, note)):
-            self.guard.heard(nid, note)
+        if not (self.versions.receive(nid, note) or self.census.receive(nid, note)):
+            self.guard.receive(nid, note)
 
     def _census_peers(self) -> list[str]:
         """None inside a transaction or a handler, which cannot wait for answers."""
@@ -195,8 +197,8 @@ class Shard(VersionOwner):
 
     def fetch(self, index: int) -> None:
         """Fetch a snapshot from another node, because this program cannot run entry `index`."""
-        if self._said.role == "leader":
-            self.ask(Future(("transfer",)), Request("transfer", [""]))
+        if self._reported_role.role == "leader":
+            self.ask(Future(("transfer",)), ConsensusRequest("transfer", [""]))
         if self.consensus is not None:
             self.consensus.fetch(index)
         self._drain_soon()  # entries are skipped until it arrives
@@ -209,7 +211,7 @@ class Shard(VersionOwner):
         if self.guard.track.every:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
-        self._attends = False
+        self._has_waiters = False
         self.saving.known(ready.snapshot_index)
         shortcut = None if self.consensus is None else self.consensus.shortcut
         self.proposer.new_session(ready.start, self.consensus, shortcut)
@@ -225,7 +227,7 @@ class Shard(VersionOwner):
             consensus.applied(self.applier.index)
         self._drain_soon()
         if not self.started.done():
-            self.callbacks.tell("on_start")
+            self.callbacks.notify("on_start")
             self._owner.open()
 
     # Messages to and from consensus
@@ -248,17 +250,19 @@ class Shard(VersionOwner):
         is_clear = horizon_ms < self._next_deadline.after(index)
         return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
 
-    def _role(self, now: RoleFact) -> None:
-        self._said = now
+    def _role(self, now: RoleStatus) -> None:
+        self._reported_role = now
         self._show_role()
 
     def _show_role(self) -> None:
         before = self.role
-        now = self.role = shown(self._said, before, self.applier.term)
+        now = self.role = shown(self._reported_role, before, self.applier.term)
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
         # A leader that still reads its log is shown as a follower, but nobody tells it the time.
-        self.clocks.role_changed(leads, now.serving and (self.is_current or now is self._said))
+        self.clocks.role_changed(
+            leads, now.serving and (self.is_current or now is self._reported_role)
+        )
         self.update_serving()
         if self.gate.loading != (self._is_blocked or not self._is_whole):
             self.update_loading()  # what blocks a follower does not block a leader
@@ -266,14 +270,14 @@ class Shard(VersionOwner):
         self.memory.lead(leads, now.leader_nid)
         self._owner.role_changed()
         changed = (before.role, before.term) != (now.role, now.term)
-        if changed and now is self._said and now.term:
+        if changed and now is self._reported_role and now.term:
             self.note(line_of(now))
             self.host.log_info(line_of(now))
         if before.role != now.role:
             for event in callbacks_of(before.role, now.role):
-                self.callbacks.tell(event)
+                self.callbacks.notify(event)
         if now.serving and not before.serving:
-            self.callbacks.tell("on_ready")
+            self.callbacks.notify("on_ready")
         if before.serving and not now.serving:
             self.host.store.changes.tracking.forget()  # we no longer see other nodes' writes
         self.settle_soon()
@@ -288,12 +292,12 @@ class Shard(VersionOwner):
         if self.consensus is not None:
             self.consensus.clock(follows_wall, advance_ms)
 
-    def ask_status(self, tell: Callable[[dict[str, Any]], None]) -> None:
+    def ask_status(self, callback: Callable[[dict[str, Any]], None]) -> None:
         future = Future(("status",))
         future.add_done_callback(
-            lambda done: tell(done.value) if isinstance(done.value, dict) else None
+            lambda done: callback(done.value) if isinstance(done.value, dict) else None
         )
-        self.ask(future, Request("status"))
+        self.ask(future, ConsensusRequest("status"))
 
     def _let_write(self) -> None:
         """Allow proposals if this node will be able to answer them.
@@ -358,7 +362,7 @@ class Shard(VersionOwner):
         if self.is_stopping:
             self._owner.ended()
             return
-        self._role(RoleFact("joining", self.role.term, "", "", False))
+        self._role(RoleStatus("joining", self.role.term, "", "", False))
         self.settle()
         if self._fatal is not None:
             return
@@ -387,13 +391,13 @@ class Shard(VersionOwner):
         return is_free and self.saving.writer.busy
 
     def peer_memory_changed(self) -> None:
-        self.memory.look()
+        self.memory.check()
 
     def describe(self, program: Program) -> Program:
         return program._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill)
 
     def is_loading(self) -> bool:
-        return self._loading is not None or self.standstill.is_inside_entry
+        return self._loading is not None or self.stall.is_inside_entry
 
     def write_ahead(self, words: list[Any]) -> None:
         """Propose a system command ahead of all unsent writes, whose meaning may depend on it."""
@@ -419,7 +423,7 @@ class Shard(VersionOwner):
         while it is unknown whether its data are right.
         """
         is_foreign = self.versions.foreign and self.role.role != "leader"
-        return bool(self.standstill or is_foreign or self.guard.is_undecided)
+        return bool(self.stall or is_foreign or self.guard.is_undecided)
 
     def update_loading(self) -> None:
         """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
@@ -433,7 +437,7 @@ class Shard(VersionOwner):
         self._let_write()
 
     def go_on(self) -> None:
-        """Resume after a standstill."""
+        """Resume after an apply stall."""
         self.update_loading()
         self.drain()
 
@@ -444,13 +448,13 @@ class Shard(VersionOwner):
 
     def drain(self) -> None:
         """Take and apply records for at most a time slice, then answer."""
-        if not self._is_whole or (self.standstill and not self.standstill.is_fetching):
-            return  # `drain` is called again after the load or standstill
+        if not self._is_whole or (self.stall and not self.stall.is_fetching):
+            return  # `drain` is called again after the load or apply stall
         with self.read_queue.lock:  # the program's threads see no entry before it is checked
             self._apply_slice()
             if not self.guard.turn():  # before any answer leaves
                 return
-        if self._said.role != self.role.role:
+        if self._reported_role.role != self.role.role:
             self._show_role()
         self.settle()
         self.expiry.applied()
@@ -485,7 +489,7 @@ class Shard(VersionOwner):
         if not taken:
             taken.extend(consensus.take(TAKE_BYTES))
         applier = self.applier
-        take = self._pass_over if self.standstill.is_fetching else applier.record
+        take = self._pass_over if self.stall.is_fetching else applier.record
         while taken and self._loading is None:
             if self._owner.waits.waiters:
                 self._apply_watched(taken[0], take)
@@ -496,7 +500,7 @@ class Shard(VersionOwner):
             if applier.snapshot_wanted is not None:
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._load(path, partial(self._loaded, consensus))
-                take = applier.record  # a small snapshot has already ended the standstill
+                take = applier.record  # a small snapshot has already ended the apply stall
             elif taken and self.versions.has_migrated:  # such entries are short, but slow to apply
                 self.versions.has_migrated = False
                 return True
@@ -506,16 +510,16 @@ class Shard(VersionOwner):
 
     def _apply_watched(self, record: Any, take: Callable[[Any], None]) -> None:
         """Apply a record, and wake the callers that wait for a key that it touched."""
-        self._owner.waits.look()
+        self._owner.waits.start_tracking()
         try:
             take(record)
         finally:
-            hits = self._owner.waits.look_away()
+            hits = self._owner.waits.stop_tracking()
         self._owner.waits.touched(hits)
 
     def _drain_rest(self, consensus: Consensus) -> None:
         """Apply the committed records left in the ring. Any that we cannot run stay in the log."""
-        if self.standstill and not self.standstill.is_fetching:
+        if self.stall and not self.stall.is_fetching:
             return
         try:
             while self._loading is None and self._drain_some(consensus):
@@ -528,7 +532,7 @@ class Shard(VersionOwner):
         index = self.applier.index
         if isinstance(error, Unable):
             self.applier.index = error.index - 1
-            self.standstill.begin(error)
+            self.stall.begin(error)
             self.update_loading()
         elif isinstance(error, NodeFailure):
             self.fail(str(error), 1)
@@ -539,10 +543,10 @@ class Shard(VersionOwner):
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
         settle_all(self.dirty)
-        attends = self._owner.is_attended()
-        if attends != self._attends and self.consensus is not None:
-            self._attends = attends
-            self.consensus.attend(attends)
+        has_waiters = self._owner.has_waiters()
+        if has_waiters != self._has_waiters and self.consensus is not None:
+            self._has_waiters = has_waiters
+            self.consensus.set_has_waiters(has_waiters)
 
     # Snapshots
 
@@ -571,7 +575,7 @@ class Shard(VersionOwner):
             self.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
             return
         self._loading = self._after_load = None
-        self.standstill.end()
+        self.stall.end()
         self._owner.waits.all_touched()
         self._replaced()
         shared_settings.adopt(self.host)
@@ -583,21 +587,21 @@ class Shard(VersionOwner):
     def _replaced(self) -> None:
         """Notify observers that the data were replaced."""
         self.host.store.changes.on_replaced()
-        self.host.store.databases.users.look()
+        self.host.store.databases.users.refresh()
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         if self.consensus is not None:
             self.consensus.snapshot_taken(path, index, term)
         self.outcomes.snapshot_taken(index)
         self.note(f"wrote a snapshot of entry {index}")
-        self.callbacks.tell("on_snapshot")
+        self.callbacks.notify("on_snapshot")
 
     def _membership(self) -> None:
         self.guard.members(self.applier.members)
         self.versions.members(self.applier.members)
         self.clocks.voters = sum(one.role == "voter" for one in self.applier.members.members)
         self.read_queue.set_voters(self.clocks.voters)
-        self.callbacks.tell("on_membership")
+        self.callbacks.notify("on_membership")
         names = [
             one.nid if one.role == "voter" else f"{one.nid} (learning)"
             for one in self.applier.members.members
@@ -608,7 +612,7 @@ class Shard(VersionOwner):
 
     # Requests to consensus
 
-    def ask(self, future: Future, request: Request) -> None:
+    def ask(self, future: Future, request: ConsensusRequest) -> None:
         """Pass a request on to consensus."""
         if self.is_stopping:
             future.set(TryAgain("the node is stopping; nothing was done"))
@@ -628,10 +632,10 @@ class Shard(VersionOwner):
         with self.read_queue.lock:  # it packs values
             self.host.store.databases.second_passed()
 
-    def _do_chores(self) -> None:
+    def _run_jobs(self) -> None:
         with self.host.data_lock:
-            if self.host.store.chores.do_some():
-                self._chores_soon()
+            if self.host.store.background_jobs.do_some():
+                self._jobs_soon()
 
     def arm(self) -> None:
         """Schedule a check for overdue commands."""
@@ -680,7 +684,7 @@ class Shard(VersionOwner):
 
     def write_last(self, then: Callable[[], None]) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
-        is_needed = bool(self.versions.used) and self._is_whole and not self.standstill
+        is_needed = bool(self.versions.used) and self._is_whole and not self.stall
         self.writes_last = is_needed and self.consensus is not None
         if not self.writes_last:
             then()
@@ -697,7 +701,7 @@ class Shard(VersionOwner):
 
     def drop_consensus(self) -> None:
         """Kill consensus, and fail everything that depends on it."""
-        self.standstill.end()
+        self.stall.end()
         self.versions.lead(False, False)
         self.memory.stop()
         if self._sweeping is not None:

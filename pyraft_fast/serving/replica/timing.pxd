@@ -13,7 +13,7 @@ cdef class Times:
     cpdef reset(self)
 
 
-cdef class Tally:
+cdef class CommandStats:
     cdef public long long calls
     cdef public long long failed
     cdef public long long missed
@@ -33,4 +33,4 @@ cdef class Stopwatch:
 
     cpdef start(self)
     @cython.locals(took=cython.longlong, is_one_of_many=cython.bint)
-    cpdef end(self, Tally tally, long long began, long long now, words, origin)
+    cpdef end(self, CommandStats stats, long long began, long long now, words, origin)

@@ -57,7 +57,7 @@ class Times:
         return next((end for end, total in ends if total >= share * ends[-1][1]), 0)
 
 
-class Tally:
+class CommandStats:
     """This node's statistics for one command."""
 
     def __init__(self) -> None:
@@ -76,14 +76,14 @@ class Tally:
     def fail(self, error: RaftException, count: int = 1) -> None:
         """Count calls that were answered with an error."""
         self.failed += count
-        self._note(error, count)
+        self._record(error, count)
 
     def refuse(self, error: RaftException) -> None:
         """Count a call that was rejected."""
         self.refused += 1
-        self._note(error, 1)
+        self._record(error, 1)
 
-    def _note(self, error: RaftException, count: int) -> None:
+    def _record(self, error: RaftException, count: int) -> None:
         code = str(error.code or str(error).partition(" ")[0])[:32]
         if code in self.errors or len(self.errors) < CODES_MAX:
             self.errors[code] = self.errors.get(code, 0) + count
@@ -98,12 +98,12 @@ class Stopwatch:
     Call `start` before a series of handlers. Hot loops read the clocks inline, and call `end` only
     if there is something to record:
 
-        began = monotonic_ns() if tally.rest == 0 or stopwatch.is_exact else 0
-        tally.rest -= 1
+        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
+        stats.rest -= 1
         ...                                               # the handler
         now = tick_ns()
         if began or now != stopwatch.since:
-            stopwatch.end(tally, began, now, words, origin)
+            stopwatch.end(stats, began, now, words, origin)
     """
 
     def __init__(self) -> None:
@@ -123,23 +123,23 @@ class Stopwatch:
 
     def run(self, row: Any, subject: Any, words: Any, origin: Any) -> Any:
         """Run and time a single handler."""
-        tally: Tally = row.tally
+        stats: CommandStats = row.stats
         self.start()
-        began = monotonic_ns() if tally.rest == 0 or self.is_exact else 0
-        tally.rest -= 1
+        began = monotonic_ns() if stats.rest == 0 or self.is_exact else 0
+        stats.rest -= 1
         value = row.perform(subject, words)
-        self.end(tally, began, tick_ns(), words, origin)
+        self.end(stats, began, tick_ns(), words, origin)
         return value
 
-    def end(self, tally: Tally, began: int, now: int, words: Any, origin: Any) -> None:
+    def end(self, stats: CommandStats, began: int, now: int, words: Any, origin: Any) -> None:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now
         if began:
             took = monotonic_ns() - began
-            is_one_of_many = tally.times.count >= ALL_TIMED
-            if tally.rest < 0:  # this was a scheduled sample
-                tally.rest = ONE_IN - 1 if is_one_of_many else 0
-            tally.times.add(took, ONE_IN if is_one_of_many and not self.is_exact else 1)
+            is_one_of_many = stats.times.count >= ALL_TIMED
+            if stats.rest < 0:  # this was a scheduled sample
+                stats.rest = ONE_IN - 1 if is_one_of_many else 0
+            stats.times.add(took, ONE_IN if is_one_of_many and not self.is_exact else 1)
         if took >= self.slow_ns and self.on_slow is not None:
             self.on_slow(took, words, origin)

@@ -56,7 +56,7 @@ class Backups:
         written = Future(("backup",))
         written.add_done_callback(lambda done: self._written(name, backup, done.value))
         self._want(written, None)
-        self._loop.call_later(IDLE_SECONDS, self._look_after, name)
+        self._loop.call_later(IDLE_SECONDS, self._expire, name)
         answer.set(name)
 
     def _written(self, name: str, backup: Backup, path: str | RaftException) -> None:
@@ -100,7 +100,7 @@ class Backups:
             except OSError as error:
                 answer.set(StorageError(f"the backup cannot be read: {error.strerror}"))
 
-    def _look_after(self, name: str) -> None:
+    def _expire(self, name: str) -> None:
         backup = self._known.get(name)
         if backup is None:
             return
@@ -108,7 +108,7 @@ class Backups:
         if left <= 0:
             self._forget(name)
         else:
-            self._loop.call_later(left, self._look_after, name)
+            self._loop.call_later(left, self._expire, name)
 
     def _forget(self, name: str) -> None:
         backup = self._known.pop(name)

@@ -13,7 +13,7 @@ from pyraft_fast.link.system import System
 from pyraft_fast.serving.replica.apply import Applier
 from pyraft_fast.serving.replica.rows import Rows
 from pyraft_fast.serving.snapshots.backups import Backups
-from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter, Waiter, tell_all
+from pyraft_fast.serving.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
 from pyraft_fast.settings import Settings
 from pyraft_fast.worker.data.store import Store
 
@@ -23,7 +23,7 @@ LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can star
 
 
 class SnapshotOwner(Protocol):
-    """What `Saving` needs from its shard."""
+    """What `SnapshotScheduler` needs from its shard."""
 
     cluster: int
 
@@ -32,7 +32,7 @@ class SnapshotOwner(Protocol):
     def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
 
 
-class Saving:
+class SnapshotScheduler:
     """The snapshots of one shard. Loop thread only."""
 
     def __init__(
@@ -99,7 +99,7 @@ class Saving:
             self.write(wanted)
             return
         wanted, self._wanted = self._wanted, []
-        tell_all(wanted, error)
+        fail_all(wanted, error)
 
     def _taken(self, path: str, index: int, term: int) -> None:
         self._applier.discount(*self._inside)

@@ -194,7 +194,7 @@ class SnapshotWriter:
                 FULL_SECONDS if self._is_full else RETRY_SECONDS
             )
             logger.error("snapshot failed, the log is kept: %s", error)
-            tell_all(waiters, StorageError(f"snapshot failed: {error}"))
+            fail_all(waiters, StorageError(f"snapshot failed: {error}"))
             return
         self.measure(self._path)
         self._taken(self._path, meta.index, meta.term)
@@ -202,7 +202,7 @@ class SnapshotWriter:
             if copy_to is None:
                 future.set(self._path)
             else:
-                self._loop.run_in_executor(None, copy_and_tell, self._path, copy_to, future)
+                self._loop.run_in_executor(None, copy_and_answer, self._path, copy_to, future)
 
     def stop(self) -> None:
         """Kill the child if it is still writing, and notify the waiters."""
@@ -218,7 +218,7 @@ class SnapshotWriter:
             self._pid = 0
             self._discard()
         waiters, self._waiters = self._waiters, []
-        tell_all(waiters, StorageError("the node stopped before the snapshot was written"))
+        fail_all(waiters, StorageError("the node stopped before the snapshot was written"))
 
     def _discard(self) -> None:
         """Remove the partial file of a child that was killed, for example by the OOM killer.
@@ -229,13 +229,13 @@ class SnapshotWriter:
             os.unlink(self._path + TEMPORARY)
 
 
-def tell_all(waiters: list[Waiter], error: RaftException) -> None:
+def fail_all(waiters: list[Waiter], error: RaftException) -> None:
     """Answer everybody with `error`."""
     for future, _ in waiters:
         future.set(error)
 
 
-def copy_and_tell(path: str, copy_to: str, future: Future) -> None:
+def copy_and_answer(path: str, copy_to: str, future: Future) -> None:
     """Copy a snapshot atomically to the path that the caller asked for."""
     try:
         with open(path, "rb") as source, open(copy_to + ".tmp", "wb") as copy:
@@ -295,7 +295,7 @@ def write_and_exit(
         close_all_but(writer)
         os.set_blocking(writer, True)
         try:
-            write_snapshot(path, meta, items(), look=parent_watch())
+            write_snapshot(path, meta, items(), check_abort=parent_watch())
         except RaftException as error:
             os.write(writer, str(error).encode("utf-8", "replace")[:RESULT_BYTES_MAX])
             if isinstance(error, StorageError) and error.errno in FULL:
@@ -314,8 +314,8 @@ def parent_watch() -> Callable[[], None]:
     """Return a check that exits this process if its parent has died."""
     parent = os.getppid()
 
-    def look() -> None:
+    def check_abort() -> None:
         if os.getppid() != parent:
             os._exit(1)
 
-    return look
+    return check_abort

@@ -17,9 +17,9 @@ from typing import Annotated, Final, NamedTuple, TypeAlias
 from msgspec import Meta, Struct, field
 
 from pyraft_fast.serialization import convert, packb, unpackb
-from pyraft_fast.serving.replica.fill import Fill
+from pyraft_fast.serving.replica.fill import MemoryStatus
 from pyraft_fast.worker.data.agreement import MACHINES_LEVEL, Lacking, Meaning
-from pyraft_fast.worker.upgrading import Note, Offer
+from pyraft_fast.worker.upgrading import MachineOffer, NodeOffers
 
 # These notes share a channel with those of `digests`. Release 0.1 ignores version 2.
 PROGRAM_NOTE: Final = 3
@@ -39,8 +39,8 @@ class Program(NamedTuple):
     level: int
     offers: Offers
     shift_ms: int | None = None
-    memory: Fill = Fill()
-    machines: Note = MappingProxyType({})
+    memory: MemoryStatus = MemoryStatus()
+    machines: NodeOffers = MappingProxyType({})
 
 
 LEGACY: Final = Program(1, {})  # a node whose release does not announce its program
@@ -74,8 +74,8 @@ def encode(program: Program) -> bytes:
         for name, known in program.machines.items()
     }
     reaches = [one.reach for offer in program.offers.values() for one in offer]
-    facts = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
-    return packb([PROGRAM_NOTE, NOTE_VERSION, *facts])
+    fields = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
+    return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
 
 
 def decode(note: bytes) -> Program | None:
@@ -90,10 +90,12 @@ def decode(note: bytes) -> Program | None:
         for name, offer in body.offers.items()
     }
     machines = {
-        name: {one.version: Offer(one.code, one.is_usable) for one in known}
+        name: {one.version: MachineOffer(one.code, one.is_usable) for one in known}
         for name, known in body.machines.items()
     }
-    return Program(body.level, offers, body.shift_ms, Fill(body.is_full, body.permille), machines)
+    return Program(
+        body.level, offers, body.shift_ms, MemoryStatus(body.is_full, body.permille), machines
+    )
 
 
 def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:
@@ -137,29 +139,31 @@ def fitting(program: Program, stored: Mapping[str, int], level: int) -> Program:
 
 
 def agree(
-    now: Commands, programs: Mapping[str, Program], unheard: Lacking, me: str
+    now: Commands, programs: Mapping[str, Program], silent: Lacking, me: str
 ) -> dict[str, Meaning | Lacking]:
     """The next agreement's commands, given the current ones and the active nodes' programs.
 
-    No new command or version is allowed until the `unheard` nodes have reported.
+    No new command or version is allowed until the `silent` nodes have reported.
     """
     names = {name for program in programs.values() for name in program.offers}
     found: dict[str, Meaning | Lacking] = {}
     for name in sorted(names | now.keys()):
-        said = now.get(name)
+        meaning = now.get(name)
         if name not in names:
-            if unheard and said is not None:
-                found[name] = said
+            if silent and meaning is not None:
+                found[name] = meaning
             continue  # no program has it any more
         offers = {nid: program.offers.get(name, ()) for nid, program in programs.items()}
         best = common(offers, me)
-        is_kept = isinstance(said, Meaning) and all(can(offer, said) for offer in offers.values())
-        if isinstance(said, Meaning) and isinstance(best, Meaning) and is_kept:
-            is_settled = best.is_same(said) and bool(said.reach) >= bool(best.reach)
-            found[name] = said if unheard or is_settled else best
-        elif isinstance(best, Meaning) and unheard:
-            if said is not None:
-                found[name] = unheard
+        is_kept = isinstance(meaning, Meaning) and all(
+            can(offer, meaning) for offer in offers.values()
+        )
+        if isinstance(meaning, Meaning) and isinstance(best, Meaning) and is_kept:
+            is_settled = best.is_same(meaning) and bool(meaning.reach) >= bool(best.reach)
+            found[name] = meaning if silent or is_settled else best
+        elif isinstance(best, Meaning) and silent:
+            if meaning is not None:
+                found[name] = silent
         else:
             found[name] = best
     return found

@@ -68,7 +68,7 @@ class Functions:
         self._worker_map = worker_map
         self._known: dict[str, list[tuple[Meaning, Function]]] = {}
 
-    def look(self) -> dict[str, tuple[Meaning, ...]]:
+    def scan(self) -> dict[str, tuple[Meaning, ...]]:
         """Reread the handler tables, and return each command's versions, preferred first.
 
         A removed handler is no longer offered, but can still run log entries.

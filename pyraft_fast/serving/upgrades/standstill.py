@@ -21,12 +21,12 @@ from pyraft_fast import _entry
 from pyraft_fast.serving.host import Host
 from pyraft_fast.serving.upgrades.programs import Unable, lacking
 from pyraft_fast.serving.upgrades.versions import Versions
-from pyraft_fast.worker.commands.once import CARRIED
 from pyraft_fast.worker.commands.once import NAME as ONCE
+from pyraft_fast.worker.commands.once import WRAPPED_AT
 from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast.worker.data.watches import EXEC
 
-LOOK_SECONDS: Final = 0.05  # between checks for the handler
+POLL_SECONDS: Final = 0.05  # between checks for the handler
 OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
 ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 LEGACY_SECONDS: Final = 4.0  # before assuming that the other nodes' release has no versions
@@ -43,7 +43,7 @@ def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
         if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
             keys = [key_of(0, str(write[0]).lower()) for write in words[2]]
         elif str(words[0]).lower() == ONCE:
-            keys = [key_of(0, str(words[CARRIED]).lower())]
+            keys = [key_of(0, str(words[WRAPPED_AT]).lower())]
         else:
             keys = [key_of(offset, str(words[0]).lower())]
         for key in keys:
@@ -51,15 +51,15 @@ def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
                 raise lacking(index, key, foreign[key])
 
 
-class StandstillOwner(Protocol):
-    """The shard, as a standstill sees it."""
+class StallOwner(Protocol):
+    """The shard, as an apply stall sees it."""
 
     def go_on(self) -> None: ...
     def fetch(self, index: int) -> None: ...
     def fail(self, text: str, status: int) -> None: ...
 
 
-class Standstill:
+class ApplyStall:
     """Handles an `Unable` until the log can continue. Loop thread only."""
 
     def __init__(
@@ -67,7 +67,7 @@ class Standstill:
         host: Host,
         loop: asyncio.AbstractEventLoop,
         versions: Versions,
-        owner: StandstillOwner,
+        owner: StallOwner,
     ) -> None:
         self._host = host
         self._loop = loop
@@ -91,7 +91,7 @@ class Standstill:
         """Start waiting at the entry that raised `error`."""
         self._error = error
         self._since = self._loop.time()
-        self._look()
+        self._check()
 
     def end(self) -> None:
         """Stop waiting, because the log can continue or the node is stopping."""
@@ -100,12 +100,12 @@ class Standstill:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         error = self._error
         if error is None:
             return
-        self._timer = self._loop.call_later(LOOK_SECONDS, self._look)
-        self._versions.look()
+        self._timer = self._loop.call_later(POLL_SECONDS, self._check)
+        self._versions.refresh()
         is_known = error.name not in self._versions.foreign and not error.is_begun
         if is_known and not self.is_fetching:
             self.end()

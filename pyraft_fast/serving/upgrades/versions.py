@@ -23,7 +23,7 @@ from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.limits import DIGESTS_BYTES_MAX
 from pyraft_fast.serving.host import Host
-from pyraft_fast.serving.replica.fill import Fill
+from pyraft_fast.serving.replica.fill import MemoryStatus
 from pyraft_fast.serving.replica.members import Members
 from pyraft_fast.serving.upgrades.agreeing import (
     LEGACY,
@@ -65,7 +65,7 @@ from pyraft_fast.worker.data.databases import LEVEL as DATABASES_LEVEL
 from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.data.watches import EXEC, UNWATCH, WATCH
 from pyraft_fast.worker.spec import CONNECTION, SPECS, Source, declared, level_of, mark
-from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, Note, early_pin
+from pyraft_fast.worker.upgrading import MIGRATE, MachineVersions, NodeOffers, early_pin
 
 logger = logging.getLogger(__name__)
 
@@ -88,7 +88,7 @@ class VersionOwner:
     def peer_memory_changed(self) -> None: ...
     def update_serving(self) -> None: ...
     def save_copy(self, saved: Future, path: str) -> bool:
-        """See `upgrading.Cluster.save`."""
+        """See `upgrading.MigrationHost.save`."""
         return False
 
     def describe(self, program: Program) -> Program:
@@ -107,7 +107,7 @@ def refusal(name: str, nids: Iterable[str]) -> TryAgain:
     )
 
 
-def needs_upgrade(name: str, older: list[str], unheard: list[str]) -> TryAgain:
+def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
     """The error for a command that needs a level which some nodes are not known to have."""
     if older:
         return TryAgain(
@@ -116,7 +116,7 @@ def needs_upgrade(name: str, older: list[str], unheard: list[str]) -> TryAgain:
         )
     return TryAgain(
         f"'{name}' was not executed: some nodes have not reported their release yet "
-        f"({', '.join(unheard)}); try again when all have started"
+        f"({', '.join(silent)}); try again when all have started"
     )
 
 
@@ -157,9 +157,9 @@ class Versions:
         self._is_young = False  # the cluster was founded after this node started
         self.used: dict[str, int] = {}  # versions used in the log since the newest snapshot
         self._others: dict[str, float] = {}  # the other members, and when we learned of them
-        self._heard: dict[str, tuple[Program, float]] = {}
+        self._received: dict[str, tuple[Program, float]] = {}
         self._mute: dict[str, float] = {}  # since when each node has sent only digests
-        self._is_stale = True  # a table changed since `look`
+        self._is_stale = True  # a table changed since `refresh`
         self._proposed = (-1, 0.0)  # the agreement that it builds on, and when to retry
         self._asked_level = 1
         self._warned: set[str] = set()
@@ -184,9 +184,9 @@ class Versions:
         match read_small(self._path, self._disk):
             case [int(noted), dict(commands)] if noted == cluster != 0:
                 with contextlib.suppress(TypeError, ValueError):
-                    said = {str(name): read_value(value) for name, value in commands.items()}
+                    meaning = {str(name): read_value(value) for name, value in commands.items()}
                     self._before = {
-                        name: one for name, one in said.items() if isinstance(one, Meaning)
+                        name: one for name, one in meaning.items() if isinstance(one, Meaning)
                     }
         self.find_foreign()
 
@@ -195,8 +195,8 @@ class Versions:
         new = {name: offer[0].at(1) for name, offer in self.mine.offers.items()}
         if self.host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
             self._before = {**new, **self._before}
-            said = {name: plain_value(one) for name, one in self._before.items()}
-            write_small(self._path, [self._cluster, said], self._disk)
+            meaning = {name: plain_value(one) for name, one in self._before.items()}
+            write_small(self._path, [self._cluster, meaning], self._disk)
 
     def forget_before(self) -> None:
         """Run the log with the current program, as the other nodes' older release does."""
@@ -206,7 +206,7 @@ class Versions:
     @property
     def has_new_others(self) -> bool:
         """Whether any other member is known to support agreements."""
-        return any(program.level > 1 for program, _ in self._heard.values())
+        return any(program.level > 1 for program, _ in self._received.values())
 
     def _in_force(self) -> Mapping[str, Meaning | Lacking]:
         agreement = self.host.store.agreement
@@ -218,14 +218,14 @@ class Versions:
         """Report that a handler table changed. Thread-safe."""
         self._is_stale = True
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            self.loop.call_soon_threadsafe(self.look)
+            self.loop.call_soon_threadsafe(self.refresh)
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Update this node's offers if its handler tables have changed."""
         if not self._is_stale:
             return
         self._is_stale = False
-        offers = self._functions.look()
+        offers = self._functions.scan()
         if offers != self.mine.offers:
             self.mine = Program(LEVEL, offers, machines=self._examine_machines())
             if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
@@ -235,7 +235,7 @@ class Versions:
                     1,
                 )
                 return
-            self.tell()
+            self.announce()
             self.consider()
         self.find_foreign()
 
@@ -247,7 +247,7 @@ class Versions:
         self._count_databases()
         self._owner.agreement_changed()
 
-    def _examine_machines(self) -> Note:
+    def _examine_machines(self) -> NodeOffers:
         with self.host.data_lock:  # a thread of the program may be reading them
             return self.machines.examine()
 
@@ -256,38 +256,38 @@ class Versions:
         machines = self._examine_machines()
         if machines != self.mine.machines:
             self.mine = self.mine._replace(machines=machines)
-            self.tell()
+            self.announce()
         for conflict in self.machines.conflicts():
             self._warn(f"{conflict}. Its commands are refused")
         for warning in self.machines.warnings():
             self._warn(warning)
         before = bool(self.foreign)
         self.foreign.clear()  # in place, because the applier holds a reference
-        for key, said in self._in_force().items():
-            if isinstance(said, Meaning) and self._find(key, said) is None:
-                self.foreign[key] = said
+        for key, meaning in self._in_force().items():
+            if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
+                self.foreign[key] = meaning
                 versions = [one.version for one in self.mine.offers.get(key, ())]
-                if said.version in versions and self._fits(key, said):
+                if meaning.version in versions and self._fits(key, meaning):
                     self._warn(
                         f"handler {key!r} has changed since the log was written, but still has "
-                        f"version {said.version}: its logged commands will not run with the new "
+                        f"version {meaning.version}: its logged commands will not run with the new "
                         "code; if it changes the data differently, give it a new version"
                     )
         if before != bool(self.foreign):
             self._owner.update_loading()
 
-    def _fits(self, key: str, said: Meaning) -> bool:
+    def _fits(self, key: str, meaning: Meaning) -> bool:
         """False for the command of a class that does not fit the stored state."""
-        offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(said.version)
+        offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(meaning.version)
         return offer is None or offer.is_usable or self.host.store.level < MACHINES_LEVEL
 
-    def _find(self, key: str, said: Meaning) -> Function | None:
+    def _find(self, key: str, meaning: Meaning) -> Function | None:
         """The function for the agreed version of a command, or None."""
-        function = self._functions.find(key, said) if self._fits(key, said) else None
+        function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
         if function is None and self.accepts_changes and not self._others:
             function = self._functions.newest(key)
             if function is not None:
-                self.accepted[key] = said
+                self.accepted[key] = meaning
         return function
 
     # Others
@@ -298,33 +298,33 @@ class Versions:
         now = self.loop.time()
         nids = {member.nid for member in members.members} - {self.host.nid}
         self._others = {nid: self._others.get(nid, now) for nid in nids}
-        self._heard = {nid: heard for nid, heard in self._heard.items() if nid in nids}
-        self.tell()
+        self._received = {nid: received for nid, received in self._received.items() if nid in nids}
+        self.announce()
 
-    def tell(self) -> None:
+    def announce(self) -> None:
         """Announce this node's program, clock and memory use."""
         if self._others:
             self._owner.send_note("", encode(self._owner.describe(self.mine)))
 
     def reachable(self, level: int) -> list[str]:
         """The other members that reported recently and know this level."""
-        return [nid for nid in self.fills() if self._heard[nid][0].level >= level]
+        return [nid for nid in self.fills() if self._received[nid][0].level >= level]
 
     def shifts(self) -> dict[str, int]:
         """The clock shifts that other members reported recently; see `clocks`."""
         now = self.loop.time()
         return {
             nid: program.shift_ms
-            for nid, (program, at) in self._heard.items()
+            for nid, (program, at) in self._received.items()
             if program.shift_ms is not None and now - at < SHIFT_SECONDS
         }
 
-    def fills(self) -> dict[str, tuple[Fill, float]]:
+    def fills(self) -> dict[str, tuple[MemoryStatus, float]]:
         """Other members' recent memory reports, with their times; see `memory`."""
         now = self.loop.time()
         return {
             nid: (program.memory, at)
-            for nid, (program, at) in self._heard.items()
+            for nid, (program, at) in self._received.items()
             if now - at < MEMORY_SECONDS
         }
 
@@ -333,7 +333,7 @@ class Versions:
         agreement = self.host.store.agreement
         self._offer(agreement, agreement._replace(shift_ms=shift_ms))
 
-    def heard(self, nid: str, note: bytes) -> bool:
+    def receive(self, nid: str, note: bytes) -> bool:
         """Handle a note from another node. Returns False if it is about digests."""
         now = self.loop.time()
         try:
@@ -342,27 +342,27 @@ class Versions:
             logger.warning("node %s: %s", nid, error)
             return True
         if program is None:
-            self._heard_digest(nid, now)
+            self._on_digest(nid, now)
             return False
-        before = self._heard.get(nid)
+        before = self._received.get(nid)
         self._mute.pop(nid, None)
-        self._heard[nid] = (program, now)
+        self._received[nid] = (program, now)
         if (LEGACY if before is None else before[0]).memory.is_full != program.memory.is_full:
             self._owner.peer_memory_changed()
         if before is None or before[0][:2] != program[:2] or before[0].machines != program.machines:
             if before is None:
-                self.tell()  # it may have just started, and be waiting for our note
+                self.announce()  # it may have just started, and be waiting for our note
             self._compare(nid, program)
             self._follow_up()
         return True
 
-    def _heard_digest(self, nid: str, now: float) -> None:
+    def _on_digest(self, nid: str, now: float) -> None:
         """Treat a node as level 1 if it keeps sending digests but no program."""
-        told = self._heard.get(nid)
-        if told is not None and now - told[1] <= LEGACY_SECONDS:
+        announced = self._received.get(nid)
+        if announced is not None and now - announced[1] <= LEGACY_SECONDS:
             return
         if now - self._mute.setdefault(nid, now) > LEGACY_SECONDS:
-            self._heard[nid] = (LEGACY, now)
+            self._received[nid] = (LEGACY, now)
 
     def _compare(self, nid: str, program: Program) -> None:
         """Warn about different code under the same stated version, which nothing else checks."""
@@ -385,15 +385,15 @@ class Versions:
         """The programs of the active nodes, and the nodes that we are still waiting for."""
         now, level = self.loop.time(), self.host.store.agreement.level
         counted = {self.host.nid: self.mine}
-        unheard = []
+        silent = []
         for nid, since in self._others.items():
-            told = self._heard.get(nid)
-            if told is None:
+            announced = self._received.get(nid)
+            if announced is None:
                 if now - since < SILENT_SECONDS:
-                    unheard.append(nid)
-            elif now - told[1] < SILENT_SECONDS and told[0].level >= level:
-                counted[nid] = told[0]
-        return counted, tuple(sorted(unheard))
+                    silent.append(nid)
+            elif now - announced[1] < SILENT_SECONDS and announced[0].level >= level:
+                counted[nid] = announced[0]
+        return counted, tuple(sorted(silent))
 
     # Agreeing
 
@@ -417,7 +417,7 @@ class Versions:
         """Do the periodic work, about once a second."""
         if self.mine.machines:
             self.find_foreign()
-        self.tell()
+        self.announce()
         self._follow_up()
         self._count_databases()
 
@@ -444,8 +444,9 @@ class Versions:
         wanted = LEVEL if self._is_young else self._asked_level
         if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
             wanted = max(wanted, COMPLETE_LEVEL if self.machines.is_due else MACHINES_LEVEL)
-        apart = any(not isinstance(said, Meaning) for said in commands.values()) or any(
-            not can(self.mine.offers.get(key, ())[:1], said) for key, said in self._before.items()
+        apart = any(not isinstance(meaning, Meaning) for meaning in commands.values()) or any(
+            not can(self.mine.offers.get(key, ())[:1], meaning)
+            for key, meaning in self._before.items()
         )
         if apart:
             wanted = max(wanted, AGREEMENT_LEVEL)
@@ -458,7 +459,7 @@ class Versions:
 
     def _agree(self, level: int, machine: str = "", version: int = 0) -> Commands:
         """What commands should mean at a level, supposing that `machine` has `version`."""
-        counted, unheard = self._counted()
+        counted, silent = self._counted()
         named = {name for one in counted.values() for name in one.machines}
         versions = {name: self.machines.stored_version(name) for name in named}
         if machine:
@@ -466,7 +467,7 @@ class Versions:
         keys = {key for one in counted.values() for key in one.offers}
         stored = {key: versions[name] for key in keys if (name := self._machine_of(key)) in named}
         programs = {nid: fitting(one, stored, level) for nid, one in counted.items()}
-        return agree(self.host.store.agreement.commands, programs, unheard, self.host.nid)
+        return agree(self.host.store.agreement.commands, programs, silent, self.host.nid)
 
     def _machine_of(self, key: str) -> str:
         """The machine of a write command; judged by its name if only other nodes have it."""
@@ -479,17 +480,17 @@ class Versions:
     def _older(self, level: int) -> list[str]:
         """The members that are not known to know that level."""
         unknown = (LEGACY, 0.0)
-        return [nid for nid in self._others if self._heard.get(nid, unknown)[0].level < level]
+        return [nid for nid in self._others if self._received.get(nid, unknown)[0].level < level]
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         self._owner.write_ahead([AGREE, agreement.index, changed.encode()])
 
-    # For migrations; see `upgrading.Cluster`
+    # For migrations; see `upgrading.MigrationHost`
 
-    def machine_notes(self) -> Mapping[str, Note]:
-        counted, unheard = self._counted()
-        return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *unheard)}
+    def machine_offers(self) -> Mapping[str, NodeOffers]:
+        counted, silent = self._counted()
+        return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *silent)}
 
     def meanings(self, machine: str, version: int) -> dict[str, Any]:
         commands = self._agree(max(self.host.store.level, MACHINES_LEVEL), machine, version)
@@ -509,25 +510,28 @@ class Versions:
     def overview(self) -> dict[str, Any]:
         agreement = self.host.store.agreement
         levels = {
-            nid: self._heard[nid][0].level if nid in self._heard else 0 for nid in self._others
+            nid: self._received[nid][0].level if nid in self._received else 0
+            for nid in self._others
         }
         commands = agreement.commands.items()
         return {
             "level": agreement.level,
             "nodes": dict(sorted({**levels, self.host.nid: LEVEL}.items())),
             "handlers": {
-                key: said.version
-                for key, said in commands
-                if isinstance(said, Meaning) and not self.machines.machine_of(key)
+                key: meaning.version
+                for key, meaning in commands
+                if isinstance(meaning, Meaning) and not self.machines.machine_of(key)
             },
-            "refused": {key: [*said] for key, said in commands if not isinstance(said, Meaning)},
+            "refused": {
+                key: [*meaning] for key, meaning in commands if not isinstance(meaning, Meaning)
+            },
         }
 
     # What a command means
 
     def dispatch(self, offset: int, name: str, function: Function) -> Function | RaftException:
         """The function that the log will run for a new write, or the error that refuses it."""
-        self.look()  # first, so that a new agreement precedes this command in the log
+        self.refresh()  # first, so that a new agreement precedes this command in the log
         agreement = self.host.store.agreement
         level = declared(function).level if declared(function).machine else 1
         if agreement.level == 1 and level_of(name) == level == 1:
@@ -539,26 +543,26 @@ class Versions:
         key = key_of(offset, name)
         if key not in self.mine.offers:
             return self.need(max(level, level_of(name)), name) or function
-        said = agreement.commands.get(key)
-        if not isinstance(said, Meaning) or not can(self.mine.offers[key][:1], said):
+        meaning = agreement.commands.get(key)
+        if not isinstance(meaning, Meaning) or not can(self.mine.offers[key][:1], meaning):
             changed = self._next(agreement)  # the entry in front of this command may allow it
             now = None if changed is None else changed.commands.get(key)
             if changed is not None and isinstance(now, Meaning):
                 self._offer(agreement, changed)
-                said = now
+                meaning = now
         if not self._others and self.machines.machine_of(key) and self.machines.is_due:
             return function  # the migration goes into the log first, or the log refuses this
-        if isinstance(said, Meaning):
-            error = self.machines.refusal(key, said.version) if agreement.level > 1 else None
-            return error or self._functions.find(key, said) or refusal(name, [self.host.nid])
-        return self._refusal(key, name, said or self._without(key))
+        if isinstance(meaning, Meaning):
+            error = self.machines.refusal(key, meaning.version) if agreement.level > 1 else None
+            return error or self._functions.find(key, meaning) or refusal(name, [self.host.nid])
+        return self._refusal(key, name, meaning or self._without(key))
 
     def _refusal(self, key: str, name: str, nids: Iterable[str]) -> RaftException:
         """The error for a write that is not agreed on, because of the state or of these nodes."""
         error, machine = self.machines.refusal(key), self.machines.machine_of(key)
         version = self.machines.stored_version(machine) if machine else 0
         for nid in nids if version and error is None else ():
-            known = self._heard.get(nid, (LEGACY,))[0].machines.get(machine, {})
+            known = self._received.get(nid, (LEGACY,))[0].machines.get(machine, {})
             if known and not (version in known and known[version].is_usable):
                 what = (
                     "does not fit its data" if version in known else f"knows {str([*known])[1:-1]}"
@@ -584,18 +588,18 @@ class Versions:
         """Request this level for the next agreement, or return why that is not possible yet."""
         unknown = sorted(self._older(level))
         if unknown:
-            return needs_upgrade(name, [nid for nid in unknown if nid in self._heard], unknown)
+            return needs_upgrade(name, [nid for nid in unknown if nid in self._received], unknown)
         self._asked_level = max(self._asked_level, level)
         return None
 
     def _without(self, key: str) -> list[str]:
         """The nodes that are not known to have a command."""
-        counted, unheard = self._counted()
-        return [*unheard, *(nid for nid, one in counted.items() if key not in one.offers)]
+        counted, silent = self._counted()
+        return [*silent, *(nid for nid, one in counted.items() if key not in one.offers)]
 
     def elsewhere(self, offset: int, name: str) -> RaftException | None:
         """The error for a name that this node does not have, if others do."""
-        self.look()
+        self.refresh()
         key = key_of(offset, name.lower())
         counted, _ = self._counted()
         if any(key in program.offers for program in counted.values()):
@@ -615,14 +619,14 @@ class Versions:
             return own if before is None else self._find(key_of(offset, name.lower()), before)
         low = name.lower()
         key = key_of(offset, low)
-        said = agreement.commands.get(key)
+        meaning = agreement.commands.get(key)
         is_early = not offset and key != low and agreement.level < MACHINES_LEVEL
-        if isinstance(said, Meaning) and not is_early:
-            self.used[key] = said.version
-            return self._find(key, said)
+        if isinstance(meaning, Meaning) and not is_early:
+            self.used[key] = meaning.version
+            return self._find(key, meaning)
         ours = SPECS.get(low)
         if (
-            said is None
+            meaning is None
             and ours is not None
             and ours.kind != CONNECTION
             and ours.level <= agreement.level
@@ -630,10 +634,10 @@ class Versions:
             return ours.function
 
         def refused(node: Any, words: Any) -> None:
-            if is_early or isinstance(said, Meaning):
+            if is_early or isinstance(meaning, Meaning):
                 raise early_pin(agreement, low)
             # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
-            raise TryAgain(str(self._refusal(key, low, said or ())))
+            raise TryAgain(str(self._refusal(key, low, meaning or ())))
 
         mark(refused, source=Source.BUILT_IN)
         return refused
@@ -661,18 +665,20 @@ class Versions:
         if self.machines.is_due:
             return True
         agreement = self.host.store.agreement
-        unheard = set(self._counted()[1])
+        silent = set(self._counted()[1])
         if agreement.level == 1:
-            return is_young and unheard.issuperset(self._older(AGREEMENT_LEVEL))
+            return is_young and silent.issuperset(self._older(AGREEMENT_LEVEL))
         keys = [key for key in self.mine.offers if self.machines.refusal(key) is None]
         known = [agreement.commands.get(key, ()) for key in keys]
-        return any(not isinstance(said, Meaning) and unheard.issuperset(said) for said in known)
+        return any(
+            not isinstance(meaning, Meaning) and silent.issuperset(meaning) for meaning in known
+        )
 
-    def facts(self) -> dict[str, Any]:
+    def info(self) -> dict[str, Any]:
         """What INFO shows."""
         agreement = self.host.store.agreement
         refused = [
-            name for name, said in agreement.commands.items() if not isinstance(said, Meaning)
+            name for name, meaning in agreement.commands.items() if not isinstance(meaning, Meaning)
         ]
         return {
             "level": agreement.level,

@@ -14,16 +14,16 @@ from pyraft_fast.worker.acl.refusals import refused, refused_in_script
 from pyraft_fast.worker.acl.user import OPTION, Denial, User
 from pyraft_fast.worker.acl.users import Users
 from pyraft_fast.worker.data.store import Context
-from pyraft_fast.worker.growth import of_carried
+from pyraft_fast.worker.growth import of_wrapped
 from pyraft_fast.worker.spec import ADMIN, SPECS, Commands, built_in
 from pyraft_fast.worker.words import Words, arity_error
 
 COMMANDS: Final = Commands("scripting")
 AS, AS_READER = "raft.as", "raft.as_ro"
-CARRIED: Final = 2  # the position of the wrapped command
+WRAPPED_AT: Final = 2  # the position of the wrapped command
 
 
-def carrier_of(name: str) -> str:
+def wrapper_of(name: str) -> str:
     """The command that wraps a restricted user's script, or "" if `name` runs none."""
     spec = SPECS.get(name)
     if spec is None or not spec.runs_script or name in (AS, AS_READER):
@@ -54,26 +54,26 @@ def may_call(user: User | None, words: Words) -> bool:
     return user is None or user.denial(built_in(words), words) is None
 
 
-def _run(context: Context, words: Words, carrier: str) -> Any:
-    name, carried = str(words[1]), words[CARRIED:]
-    script = str(carried[0]).lower()
-    if carrier_of(script) != carrier:
-        raise CommandError(f"{carrier.upper()} carries no '{script[:128]}'")
+def _run(context: Context, words: Words, wrapper: str) -> Any:
+    name, wrapped = str(words[1]), words[WRAPPED_AT:]
+    script = str(wrapped[0]).lower()
+    if wrapper_of(script) != wrapper:
+        raise CommandError(f"{wrapper.upper()} carries no '{script[:128]}'")
     command = SPECS[script]
-    if not command.fits(len(carried) - 1):
+    if not command.fits(len(wrapped) - 1):
         raise arity_error(script)
     user = context.store.databases.users.find(name)
     if user is None:
         raise NoPerm(f"user '{name[:128]}' no longer exists")
-    denial = user.denial(command, carried)
+    denial = user.denial(command, wrapped)
     if denial is not None:
         raise refused(denial)
-    return command.function(context, carried, user)
+    return command.function(context, wrapped, user)
 
 
 @COMMANDS.write(
     "RAFT.AS user command script numkeys [key ...] [arg ...]", "0.2.0",
-    "Runs a script with the permissions of a user.", level=2, grows=of_carried(CARRIED),
+    "Runs a script with the permissions of a user.", level=2, grows=of_wrapped(WRAPPED_AT),
     access="RW", acl=ADMIN, runs_script=True,
 )  # fmt: skip
 def do_as(context: Context, words: Words) -> Any:

@@ -28,7 +28,7 @@ from pyraft_fast.worker.acl.user import (
     hashed,
 )
 from pyraft_fast.worker.acl.users import DEFAULT, DELETE, SET, Users
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.types import RedisSet
 from pyraft_fast.worker.words import Words, arity_error, integer
@@ -123,10 +123,10 @@ def knowing(catalogue: Catalogue) -> Knows:
     return knows
 
 
-class Acl:
+class AclAdmin:
     """The subcommands of ACL."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: AdminHost) -> None:
         self.users: Users = node.store.databases.users
         self.catalogue = Catalogue(node.worker.table)
 
@@ -223,34 +223,36 @@ def _shown(rules: Rules) -> dict[str, Any]:
 
 # Each subcommand's function, and its fewest and most words (0: no limit)
 SUBCOMMANDS: Final = (
-    sub("CAT [category]", "Lists categories, or the commands of one.", Acl.cat, most=2),
-    sub("GENPASS [bits]", "Returns a random password.", Acl.genpass, most=2),
-    sub("HELP", "Lists the subcommands.", Acl.help),
-    sub("WHOAMI", "Returns the connection's user.", Acl.whoami, inline=True),
-    sub("LOG [count|RESET]", "Lists recent refusals.", Acl.log, most=2, acl=ADMIN),
-    sub("SAVE", "Refused; users are kept in the log.", Acl.no_file, acl=ADMIN),
-    sub("LOAD", "Refused; users are kept in the log.", Acl.no_file, acl=ADMIN),
-    sub("LIST", "Lists users with their rules.", Acl.show_all, acl=ADMIN, needs_data=True),
-    sub("USERS", "Lists the names of users.", Acl.names, acl=ADMIN, needs_data=True),
-    sub("GETUSER username", "Returns a user's rules.", Acl.getuser, acl=ADMIN, needs_data=True),
-    sub("DRYRUN username command [argument ...]", "Tests a user's rules.", Acl.dryrun,
+    sub("CAT [category]", "Lists categories, or the commands of one.", AclAdmin.cat, most=2),
+    sub("GENPASS [bits]", "Returns a random password.", AclAdmin.genpass, most=2),
+    sub("HELP", "Lists the subcommands.", AclAdmin.help),
+    sub("WHOAMI", "Returns the connection's user.", AclAdmin.whoami, inline=True),
+    sub("LOG [count|RESET]", "Lists recent refusals.", AclAdmin.log, most=2, acl=ADMIN),
+    sub("SAVE", "Refused; users are kept in the log.", AclAdmin.no_file, acl=ADMIN),
+    sub("LOAD", "Refused; users are kept in the log.", AclAdmin.no_file, acl=ADMIN),
+    sub("LIST", "Lists users with their rules.", AclAdmin.show_all, acl=ADMIN, needs_data=True),
+    sub("USERS", "Lists the names of users.", AclAdmin.names, acl=ADMIN, needs_data=True),
+    sub("GETUSER username", "Returns a user's rules.", AclAdmin.getuser, acl=ADMIN,
+        needs_data=True),
+    sub("DRYRUN username command [argument ...]", "Tests a user's rules.", AclAdmin.dryrun,
         acl=ADMIN, needs_data=True),
-    sub("SETUSER username [rule ...]", "Changes a user.", Acl.setuser, acl=ADMIN, needs_data=True),
-    sub("DELUSER username ...", "Deletes users.", Acl.deluser, acl=ADMIN, needs_data=True),
+    sub("SETUSER username [rule ...]", "Changes a user.", AclAdmin.setuser, acl=ADMIN,
+        needs_data=True),
+    sub("DELUSER username ...", "Deletes users.", AclAdmin.deluser, acl=ADMIN, needs_data=True),
 )  # fmt: skip
 
 
 @COMMANDS.local(
     "ACL subcommand [argument ...]", "6.0.0", "Manages users.", acl="", subcommands=SUBCOMMANDS
 )
-def do_acl(node: Node, words: Words) -> Any:
+def do_acl(node: AdminHost, words: Words) -> Any:
     chosen = COMMANDS["acl"].chosen_by(words)
     if chosen.least < chosen.most < len(words) - 1:
         raise CommandError(
             f"unknown subcommand or wrong number of arguments for '{words[1].lower()}'. Try ACL "
             "HELP."
         )
-    acl, function = Acl(node), COMMANDS["acl"].subcommand_in(words).function
+    acl, function = AclAdmin(node), COMMANDS["acl"].subcommand_in(words).function
     if not chosen.needs_data:
         return function(acl, words)
     return _after(acl.users.catch_up(), lambda: function(acl, words), words)
@@ -269,7 +271,7 @@ def _after(reading: Future, act: Callable[[], Any], words: Words) -> Any:
         except RaftException as error:
             value = error
         if isinstance(value, Future):
-            value.add_done_callback(lambda told: answer.set(told.value))
+            value.add_done_callback(lambda finished: answer.set(finished.value))
         else:
             answer.set(value)
 

@@ -16,7 +16,7 @@ REASONS: Final = {PASSWORD: "auth", COMMAND: "command", KEY: "key", CHANNEL: "ch
 TOPLEVEL, MULTI, SCRIPT = "toplevel", "multi", "lua"  # where it happened
 
 
-class Entry:
+class DenialEntry:
     """The same refusal, once or several times."""
 
     __slots__ = ("at", "client", "count", "what")
@@ -32,9 +32,9 @@ class Denials:
     """One node's ACL log. Loop thread only."""
 
     def __init__(self) -> None:
-        self._entries: list[Entry] = []
+        self._entries: list[DenialEntry] = []
 
-    def note(self, about: int, where: str, name: str, user: str, client: str) -> None:
+    def record(self, about: int, where: str, name: str, user: str, client: str) -> None:
         """Record a refusal."""
         what, now = (about, where, name[:NAME_CHARS_MAX], user[:NAME_CHARS_MAX]), time.monotonic()
         for entry in self._entries:
@@ -44,7 +44,7 @@ class Denials:
                 entry.client, entry.at = client, now
                 break
         else:
-            entry = Entry(what, client, now)
+            entry = DenialEntry(what, client, now)
         self._entries.insert(0, entry)
         del self._entries[DENIALS_MAX:]
 
@@ -58,7 +58,7 @@ class Denials:
         return [_shown(entry, now) for entry in self._entries[: max(count, 0)]]
 
 
-def _shown(entry: Entry, now: float) -> Map:
+def _shown(entry: DenialEntry, now: float) -> Map:
     about, where, name, user = entry.what
     fields: dict[str, Any] = {
         "count": entry.count, "reason": REASONS[about], "context": where, "object": name,

@@ -125,8 +125,8 @@ class Rules:
         """Append a command rule and drop those that it overrides."""
         inside = f"{name}|"
         self.commands = {
-            other: said
-            for other, said in self.commands.items()
+            other: rule
+            for other, rule in self.commands.items()
             if other != name and not other.startswith(inside)
         }
         self.commands[name] = is_allowed
@@ -146,7 +146,7 @@ class Rules:
 
     def shown_commands(self) -> str:
         """As in ACL LIST."""
-        return " ".join(f"{'-+'[said]}{name}" for name, said in self.commands.items())
+        return " ".join(f"{'-+'[rule]}{name}" for name, rule in self.commands.items())
 
     def __str__(self) -> str:
         """Rules that make the same set."""
@@ -168,7 +168,7 @@ class Rules:
                     return Denial(KEY, at, key)
         if self.channels is not None and spec.channels is not None:
             for at, channel in enumerate(map(str, words[spec.channels])):
-                if not self.may_hear(channel, spec.name == "psubscribe"):
+                if not self.may_subscribe(channel, spec.name == "psubscribe"):
                     return Denial(CHANNEL, at, channel)
         return None
 
@@ -214,7 +214,7 @@ class Rules:
             for pattern, allowed in (self.keys or {}).items()
         )
 
-    def may_hear(self, channel: str, is_pattern: bool) -> bool:
+    def may_subscribe(self, channel: str, is_pattern: bool) -> bool:
         """Whether a channel is allowed. A pattern must equal one of the allowed patterns."""
         if self.channels is None:
             return True
@@ -382,6 +382,6 @@ class User:
         sets = (self.own, *self.selectors)
         return any(one.may_use_all(READS) and one.denial(spec, words) is None for one in sets)
 
-    def may_hear(self, channel: str, is_pattern: bool) -> bool:
+    def may_subscribe(self, channel: str, is_pattern: bool) -> bool:
         """Whether any set of rules allows subscribing to this channel or pattern."""
-        return any(one.may_hear(channel, is_pattern) for one in (self.own, *self.selectors))
+        return any(one.may_subscribe(channel, is_pattern) for one in (self.own, *self.selectors))

@@ -37,7 +37,7 @@ def nobody(*_: Any) -> None:
 
 
 class Users:
-    """One node's view of the users. Loop thread only, except for `check` and `may_look`."""
+    """One node's view of the users. Loop thread only, except for `check` and `may_view`."""
 
     __slots__ = (
         "_chars",
@@ -79,7 +79,7 @@ class Users:
 
     def find(self, name: str) -> User | None:
         """Return a user as of the current log entry. Callers must not change the result."""
-        text = self._store.data.look(name)
+        text = self._store.data.get_unpacked(name)
         if text is None:
             text = FREE if name == DEFAULT else None
         if text is None:
@@ -109,10 +109,10 @@ class Users:
             )
         self._databases.change(STORE, SET, lambda store: store.put(name, text))
         self._chars = chars
-        self._look_at(name)
+        self._refresh_user(name)
 
     def _chars_of(self, name: str) -> int:
-        text = self._store.data.look(name)
+        text = self._store.data.get_unpacked(name)
         return 0 if text is None else len(name) + len(text)
 
     def delete(self, names: list[str]) -> int:
@@ -127,7 +127,7 @@ class Users:
 
         self._databases.change(STORE, DELETE, forget)
         for name in found:
-            self._look_at(name)
+            self._refresh_user(name)
         return len(found)
 
     def apply(self, words: list[Any]) -> Any:
@@ -154,16 +154,16 @@ class Users:
     def pin(self, rules: dict[str, str] | None) -> None:
         """Let clients meet these users while the log replays older ones; None ends that."""
         self._pinned = rules
-        self.look()
+        self.refresh()
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Reload all users. Call this after loading a snapshot."""
         self._chars = None
         names = [DEFAULT, *dict.keys(self._store.data), *(self._pinned or ())]
         self.known = {name: user for name in names if (user := self._shown(name)) is not None}
         self.on_change("")
 
-    def _look_at(self, name: str) -> None:
+    def _refresh_user(self, name: str) -> None:
         user = self._shown(name)
         if user is None:
             self.known.pop(name, None)
@@ -189,7 +189,7 @@ class Users:
         # Clients of earlier releases may still send it with its line end.
         accepted = () if password is None else (trim(password), password)
         self.own_hashes = [hash_of(one) for one in accepted]
-        self._look_at(DEFAULT)
+        self._refresh_user(DEFAULT)
 
     @property
     def lets_in(self) -> bool:
@@ -204,7 +204,7 @@ class Users:
             raise WrongPass("invalid username-password pair or user is disabled.")
         return user
 
-    def may_look(self, name: str, password: str) -> bool:
+    def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the state of the node, as `INFO` shows it."""
         user = self.known.get(name)
         return (

@@ -16,8 +16,8 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import SLOTS
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 from pyraft_fast.worker.acl.user import User
-from pyraft_fast.worker.admin.host import Node
-from pyraft_fast.worker.admin.info import Facts, is_down, is_removed, split_addr
+from pyraft_fast.worker.admin.host import AdminHost
+from pyraft_fast.worker.admin.info import NodeInfo, is_down, is_removed, split_addr
 from pyraft_fast.worker.spec import ADMIN, Commands, built_in, sub, unbound
 from pyraft_fast.worker.words import (
     Words,
@@ -51,40 +51,40 @@ def refuse_probe(library: str, user: User, words: Words) -> CommandError | None:
     return CommandError("This instance has cluster support disabled")
 
 
-def _members(facts: Facts) -> list[dict[str, Any]]:
+def _members(info: NodeInfo) -> list[dict[str, Any]]:
     """List the members with the master first: the leader, or this node if there is none."""
-    members = list(facts.get("members", []))
+    members = list(info.get("members", []))
     if not members:
-        members = [{"nid": facts.get("nid", ""), "addr": facts.get("addr", "")}]
-    first = facts.get("leader_nid") or facts.get("nid")
+        members = [{"nid": info.get("nid", ""), "addr": info.get("addr", "")}]
+    first = info.get("leader_nid") or info.get("nid")
     return sorted(members, key=lambda member: (member["nid"] != first, member["nid"]))
 
 
-def _health(facts: Facts, member: dict[str, Any]) -> str:
-    if is_down(facts, member):
+def _health(info: NodeInfo, member: dict[str, Any]) -> str:
+    if is_down(info, member):
         return "fail"
-    is_me = member["nid"] == facts.get("nid")
+    is_me = member["nid"] == info.get("nid")
     if is_me:
-        is_loading = facts.get("loading")
+        is_loading = info.get("loading")
     else:
         is_loading = member.get("state") == "snapshot" or not member.get("ready", True)
     return "loading" if is_loading else "online"
 
 
-def _slots(node: Node, words: Words) -> list[Any]:
-    facts = node.info_facts()
-    master, *replicas = _members(facts)
+def _slots(node: AdminHost, words: Words) -> list[Any]:
+    info = node.info_fields()
+    master, *replicas = _members(info)
     nodes = []
-    for member in (master, *(one for one in replicas if _health(facts, one) == "online")):
+    for member in (master, *(one for one in replicas if _health(info, one) == "online")):
         host, port = split_addr(member["addr"])
         nodes.append([host, port, node_id(member["nid"]), Map({})])
     return [[0, SLOTS - 1, *nodes]]
 
 
-def _shards(node: Node, words: Words) -> list[Any]:
-    facts = node.info_facts()
+def _shards(node: AdminHost, words: Words) -> list[Any]:
+    info = node.info_fields()
     nodes = []
-    for at, member in enumerate(_members(facts)):
+    for at, member in enumerate(_members(info)):
         host, port = split_addr(member["addr"])
         nodes.append(
             Map(
@@ -94,34 +94,34 @@ def _shards(node: Node, words: Words) -> list[Any]:
                     "ip": host,
                     "endpoint": host,
                     "role": "replica" if at else "master",
-                    "replication-offset": int(member.get("match", facts.get("index", 0)) or 0),
-                    "health": _health(facts, member),
+                    "replication-offset": int(member.get("match", info.get("index", 0)) or 0),
+                    "health": _health(info, member),
                 }
             )
         )
     return [Map({"slots": [0, SLOTS - 1], "nodes": nodes})]
 
 
-def _nodes(node: Node, words: Words) -> Verbatim:
-    facts = node.info_facts()
-    members = _members(facts)
+def _nodes(node: AdminHost, words: Words) -> Verbatim:
+    info = node.info_fields()
+    members = _members(info)
     master = node_id(members[0]["nid"])
     lines = []
     for at, member in enumerate(members):
         host, port = split_addr(member["addr"])
         flags = "slave" if at else "master"
-        if member["nid"] == facts.get("nid"):
+        if member["nid"] == info.get("nid"):
             flags = f"myself,{flags}"
         link = "connected"
-        if is_down(facts, member):
+        if is_down(info, member):
             flags, link = f"{flags},fail", "disconnected"
         own, parent = node_id(member["nid"]), master if at else "-"
         line = f"{own} {host}:{port}@{port + _PEER_PORT_STEP} {flags} {parent} 0 0 "
-        lines.append(f"{line}{facts.get('term', 0)} {link}" + ("" if at else " 0-16383"))
-    if is_removed(facts):
-        host, port = split_addr(facts.get("addr", ""))
-        line = f"{node_id(facts['nid'])} {host}:{port}@{port + _PEER_PORT_STEP}"
-        lines.append(f"{line} myself,slave,fail - 0 0 {facts.get('term', 0)} disconnected")
+        lines.append(f"{line}{info.get('term', 0)} {link}" + ("" if at else " 0-16383"))
+    if is_removed(info):
+        host, port = split_addr(info.get("addr", ""))
+        line = f"{node_id(info['nid'])} {host}:{port}@{port + _PEER_PORT_STEP}"
+        lines.append(f"{line} myself,slave,fail - 0 0 {info.get('term', 0)} disconnected")
     return Verbatim("\n".join(lines) + "\n")
 
 
@@ -135,39 +135,39 @@ def replicas_in(nodes: str, master: Any) -> list[str]:
     return [line for line in lines.values() if line.split()[3] == master]
 
 
-def _replicas(node: Node, words: Words) -> list[str]:
+def _replicas(node: AdminHost, words: Words) -> list[str]:
     return replicas_in(_nodes(node, words), str(words[2]))
 
 
-def _info(node: Node, words: Words) -> Verbatim:
-    facts = node.info_facts()
-    state = "ok" if facts.get("leader_nid") else "fail"
+def _info(node: AdminHost, words: Words) -> Verbatim:
+    info = node.info_fields()
+    state = "ok" if info.get("leader_nid") else "fail"
     return Verbatim(
         f"cluster_enabled:0\r\ncluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\n"
         f"cluster_slots_ok:{SLOTS}\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:0\r\n"
-        f"cluster_known_nodes:{len(_members(facts))}\r\ncluster_size:1\r\n"
-        f"cluster_current_epoch:{facts.get('term', 0)}\r\n"
-        f"cluster_my_epoch:{facts.get('term', 0)}\r\n"
-        f"cluster_my_role:{facts.get('role', '')}\r\n"
+        f"cluster_known_nodes:{len(_members(info))}\r\ncluster_size:1\r\n"
+        f"cluster_current_epoch:{info.get('term', 0)}\r\n"
+        f"cluster_my_epoch:{info.get('term', 0)}\r\n"
+        f"cluster_my_role:{info.get('role', '')}\r\n"
     )
 
 
-def _myid(node: Node, words: Words) -> str:
+def _myid(node: AdminHost, words: Words) -> str:
     return node_id(node.nid)
 
 
-def _keyslot(node: Node, words: Words) -> int:
+def _keyslot(node: AdminHost, words: Words) -> int:
     return slot_of(words[2])
 
 
-def _count_keys(node: Node, words: Words) -> int:
+def _count_keys(node: AdminHost, words: Words) -> int:
     slot = integer(words[2])
     if not 0 <= slot < SLOTS:
         raise CommandError("Invalid slot")
     return sum(slot_of(key) == slot for key in node.store.live_keys())
 
 
-def _help(node: Node, words: Words) -> list[Status]:
+def _help(node: AdminHost, words: Words) -> list[Status]:
     specs = COMMANDS["cluster"].subcommands.items()
     return [Status(f"CLUSTER {name.upper()}") for name, one in specs if one.function is not unbound]
 
@@ -197,7 +197,7 @@ SUBCOMMANDS: Final = (
     "CLUSTER subcommand [argument ...]", "3.0.0", "The group as one Redis Cluster shard.", acl="",
     leaderless=True, inline=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_cluster(node: Node, words: Words) -> Any:
+def do_cluster(node: AdminHost, words: Words) -> Any:
     return COMMANDS["cluster"].subcommand_in(words).function(node, words)
 
 
@@ -207,5 +207,5 @@ def do_cluster(node: Node, words: Words) -> Any:
 @COMMANDS.local(
     "RAFT.GROUPS", "0.3.0", "Lists the groups with their nodes and slots.", acl="connection"
 )
-def do_without_groups(node: Node, words: Words) -> None:
+def do_without_groups(node: AdminHost, words: Words) -> None:
     raise CommandError("This instance has cluster support disabled")

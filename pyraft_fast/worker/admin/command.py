@@ -13,7 +13,7 @@ from typing import Any, Final
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.worker.acl.catalogue import Catalogue
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.admin.key_specs import key_specs, keys_and_flags
 from pyraft_fast.worker.commands import scripts
 from pyraft_fast.worker.spec import SPECS, Commands, CommandSpec, Source, sub
@@ -25,11 +25,11 @@ _CONSTANT: Final = "O(1) for each argument and each element returned or removed"
 _ORDERED: Final = "O(log N) for each argument, plus O(1) for each element returned or removed"
 
 
-def _commands(node: Node) -> dict[str, CommandSpec]:
+def _commands(node: AdminHost) -> dict[str, CommandSpec]:
     return Catalogue(node.worker.table).commands()
 
 
-def _chosen(node: Node, names: Words) -> list[CommandSpec | None]:
+def _chosen(node: AdminHost, names: Words) -> list[CommandSpec | None]:
     """The commands or subcommands with these names. Without names, all commands."""
     commands = _commands(node)
     known = {one.name: one for spec in commands.values() for one in spec.subcommands.values()}
@@ -131,18 +131,18 @@ def document(spec: CommandSpec) -> Map:
     return Map(fields)
 
 
-def _info(node: Node, words: Words) -> list[Any]:
+def _info(node: AdminHost, words: Words) -> list[Any]:
     specs = _chosen(node, words[2:])
     described = {spec: describe(spec) for spec in set(specs) if spec is not None}
     return [spec and described[spec] for spec in specs]
 
 
-def _docs(node: Node, words: Words) -> Map:
+def _docs(node: AdminHost, words: Words) -> Map:
     specs = dict.fromkeys(_chosen(node, words[2:]))
     return Map({spec.name: document(spec) for spec in specs if spec is not None})
 
 
-def _list(node: Node, words: Words) -> list[str]:
+def _list(node: AdminHost, words: Words) -> list[str]:
     names = list(_commands(node))
     if len(words) == 2:
         return names
@@ -160,7 +160,7 @@ def _list(node: Node, words: Words) -> list[str]:
     raise CommandError("syntax error")
 
 
-def _getkeysandflags(node: Node, words: Words) -> list[Any]:
+def _getkeysandflags(node: AdminHost, words: Words) -> list[Any]:
     catalogue, command = Catalogue(node.worker.table), words[2:]
     spec = catalogue.find(command)
     if spec is None:
@@ -173,11 +173,11 @@ def _getkeysandflags(node: Node, words: Words) -> list[Any]:
     return keys_and_flags(replace(spec, machine=""), command)
 
 
-def _getkeys(node: Node, words: Words) -> list[Any]:
+def _getkeys(node: AdminHost, words: Words) -> list[Any]:
     return [key for key, _ in _getkeysandflags(node, words)]
 
 
-def _help(node: Node, words: Words) -> list[Status]:
+def _help(node: AdminHost, words: Words) -> list[Status]:
     return [Status(f"COMMAND {name.upper()}") for name in ("", *COMMANDS["command"].subcommands)]
 
 
@@ -196,7 +196,7 @@ SUBCOMMANDS: Final = (
     "COMMAND [subcommand] [argument ...]", "2.8.13", "Describes the commands.", acl="connection",
     harmless=True, inline=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_command(node: Node, words: Words) -> Any:
+def do_command(node: AdminHost, words: Words) -> Any:
     if len(words) == 1:
         return _info(node, words)
     return COMMANDS["command"].subcommand_in(words).function(node, words)

@@ -12,8 +12,8 @@ from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.security.files import check_change
 from pyraft_fast.settings import SETTINGS, Setting, Settings
 from pyraft_fast.worker.admin import log_level
-from pyraft_fast.worker.admin.host import Node
-from pyraft_fast.worker.admin.parameters import ALIASES, PARAMETERS, Parameter
+from pyraft_fast.worker.admin.host import AdminHost
+from pyraft_fast.worker.admin.parameters import ALIASES, PARAMETERS, ConfigParameter
 from pyraft_fast.worker.admin.shared_settings import SHARED
 from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.words import (
@@ -54,7 +54,7 @@ SUBCOMMANDS: Final = (
     "CONFIG <GET|SET|RESETSTAT> [argument ...]", "2.0.0", "Reads or changes settings.", acl="",
     leaderless=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_config(node: Node, words: Words) -> Any:
+def do_config(node: AdminHost, words: Words) -> Any:
     name = option(words[1])
     if name == "GET" and len(words) > 2:
         return _get(node, words[2:])
@@ -74,7 +74,7 @@ def do_config(node: Node, words: Words) -> Any:
     raise subcommand_error("config", words[1])
 
 
-def _get(node: Node, patterns: Words) -> Map:
+def _get(node: AdminHost, patterns: Words) -> Map:
     shown = show_settings(node.settings)
     found: dict[str, str] = {}
     for pattern in map(str, patterns):
@@ -86,7 +86,7 @@ def _get(node: Node, patterns: Words) -> Map:
     return Map(found)
 
 
-def _set(node: Node, words: Words) -> Any:
+def _set(node: AdminHost, words: Words) -> Any:
     if len(words) % 2:
         raise syntax_error()
     wanted: dict[str, str] = {}
@@ -179,7 +179,7 @@ def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
             raise _refusal(SETTINGS[name].config, str(error)) from None
 
 
-def _read_redis_parameter(parameter: Parameter, text: str) -> str:
+def _read_redis_parameter(parameter: ConfigParameter, text: str) -> str:
     value = parameter.read(text)
     if parameter.reason and value != parameter.value:
         raise ConfigError(parameter.reason)

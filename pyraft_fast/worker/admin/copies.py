@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.words import OUT_OF_RANGE, Words, integer, positive
 
@@ -16,10 +16,10 @@ COMMANDS: Final = Commands("generic")
 NO_VOTE: Final = ("learner", "observer")
 
 
-class Wanted:
+class CopyRequest:
     """The copies that a call asks for, and those that are known to exist."""
 
-    def __init__(self, node: Node, words: Words) -> None:
+    def __init__(self, node: AdminHost, words: Words) -> None:
         self._wants_disks = len(words) == 4
         self._wanted_here = integer(words[1]) if self._wants_disks else 0
         if self._wanted_here not in (0, 1):
@@ -31,7 +31,7 @@ class Wanted:
         self._is_known = not self._wants_disks or node.settings.fsync == "always"
         if self._wanted_here and not self._is_known:
             raise CommandError("WAITAOF cannot be used when numlocal is set without --fsync always")
-        members = node.info_facts().get("members", [])
+        members = node.info_fields().get("members", [])
         voters = [one["nid"] for one in members if one.get("role") not in NO_VOTE]
         self._others = len(voters) // 2
         self._is_here = node.nid in voters and len(voters) <= 2  # a majority of two is both
@@ -64,5 +64,5 @@ class Wanted:
     "Counts the other nodes that have all acknowledged writes.", acl="connection", inline=True,
     gives_way=True,
 )  # fmt: skip
-def do_wait(node: Node, words: Words) -> Any:
-    return Wanted(node, words).reply()
+def do_wait(node: AdminHost, words: Words) -> Any:
+    return CopyRequest(node, words).reply()

@@ -9,7 +9,7 @@ from pyraft_fast.settings import Settings
 from pyraft_fast.worker.data.store import Context
 
 
-class Node(Context, Protocol):
+class AdminHost(Context, Protocol):
     """The context of a local command. `RaftNode` documents the methods."""
 
     nid: str
@@ -17,7 +17,7 @@ class Node(Context, Protocol):
     worker: Any
     machines: Any
 
-    def info_facts(self) -> dict[str, Any]: ...
+    def info_fields(self) -> dict[str, Any]: ...
     def reset_stats(self) -> None: ...
     def log_warn(self, msg: str) -> None: ...
     def read_log(self, start: int | None, end: int | None) -> Future: ...

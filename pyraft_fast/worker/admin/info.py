@@ -1,6 +1,7 @@
 """INFO, ROLE and MODULE: the state of the node, in the format that Redis tools read.
 
-`node.info_facts()` supplies one dict. A missing fact is shown with a neutral value. The facts are:
+`node.info_fields()` supplies one dict. A missing field is shown with a neutral value. The fields
+are:
 
 - Identity: version, nid, addr ("host:port"), run_id (40 hex digits), cluster (int).
 - Counters: uptime_seconds, connected_clients, waiting_clients, clients_max, connections_total,
@@ -28,7 +29,7 @@
 - machines: dicts with the name, version and items of each typed machine.
 - clock_off_ms: how far this machine's clock is ahead of the cluster's.
 - wal: a dict of plain values, shown as wal_<name>.
-- tallies: call statistics by command. other_tallies covers calls that reached no handler; see
+- command_stats: call statistics by command. other_stats covers calls that reached no handler; see
   `serving.replica.timing`.
 """
 
@@ -44,14 +45,14 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, printable
 from pyraft_fast.protocol.replies import Status, Verbatim
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast.worker.spec import ADMIN, Commands, sub
 from pyraft_fast.worker.words import Words, arity_error, subcommand_error
 
 COMMANDS: Final = Commands("server")
 
-# Lines of the raft section, and the fact that each shows.
+# Lines of the raft section, and the field that each shows.
 _RAFT_LINES: Final = {
     "node_id": "nid",
     "node_addr": "addr",
@@ -86,22 +87,22 @@ _RAFT_LINES: Final = {
 REDIS_VERSION: Final = "7.4.0"  # clients decide by it which commands they send
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
-Facts = Mapping[str, Any]
+NodeInfo = Mapping[str, Any]
 
 
 @COMMANDS.local(
     "INFO [section ...]", "1.0.0", "Returns this node's state and statistics.", acl="dangerous",
     harmless=True, inline=True,
 )  # fmt: skip
-def do_info(node: Node, words: Words) -> Verbatim:
+def do_info(node: AdminHost, words: Words) -> Verbatim:
     wanted = {str(word).lower() for word in words[1:]} or {"default"}
     if {"all", "everything"} & wanted:
         wanted |= SECTIONS.keys()
     elif "default" in wanted:
         wanted |= SECTIONS.keys() - ON_DEMAND
-    facts = node.info_facts()
+    info = node.info_fields()
     parts = [
-        f"# {_title(name)}\r\n" + "".join(_line(*one) for one in build(node, facts))
+        f"# {_title(name)}\r\n" + "".join(_line(*one) for one in build(node, info))
         for name, build in SECTIONS.items()
         if name in wanted
     ]
@@ -123,57 +124,57 @@ def split_addr(addr: str) -> tuple[str, int]:
     return host.strip("[]"), int(port) if port.isdigit() else 0
 
 
-def is_leader(facts: Facts) -> bool:
+def is_leader(info: NodeInfo) -> bool:
     """Whether the node leads, as far as its serving side knows."""
-    return facts.get("role") == "leader"
+    return info.get("role") == "leader"
 
 
-def is_removed(facts: Facts) -> bool:
+def is_removed(info: NodeInfo) -> bool:
     """Whether the node is out of the cluster for good."""
-    return facts.get("role") == "removed"
+    return info.get("role") == "removed"
 
 
-def is_down(facts: Facts, member: Mapping[str, Any]) -> bool:
+def is_down(info: NodeInfo, member: Mapping[str, Any]) -> bool:
     """Whether this node has lost its link to a member, or has not heard from it for too long."""
-    if member["nid"] == facts.get("nid"):
+    if member["nid"] == info.get("nid"):
         return False
     return not member.get("up", True) or not 0 <= int(member.get("contact_ms", 0)) <= DOWN_MS
 
 
-def _connected(facts: Facts) -> list[dict[str, Any]]:
+def _connected(info: NodeInfo) -> list[dict[str, Any]]:
     """The other members that are up."""
-    members = facts.get("members", [])
-    return [one for one in members if one["nid"] != facts.get("nid") and not is_down(facts, one)]
+    members = info.get("members", [])
+    return [one for one in members if one["nid"] != info.get("nid") and not is_down(info, one)]
 
 
-def _server(node: Node, facts: Facts) -> list[tuple[str, Any]]:
-    uptime = int(facts.get("uptime_seconds", 0))
+def _server(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    uptime = int(info.get("uptime_seconds", 0))
     return [
         ("redis_version", REDIS_VERSION),
-        ("pyraft_fast_version", facts.get("version", "")),
+        ("pyraft_fast_version", info.get("version", "")),
         ("redis_mode", node.store.databases.gate.mode),
         ("os", f"{platform.system()} {platform.release()} {platform.machine()}"),
         ("arch_bits", 64),
         ("multiplexing_api", "epoll"),
-        ("process_id", facts.get("process_id", 0)),
-        ("run_id", facts.get("run_id", "0" * 40)),
-        ("tcp_port", split_addr(facts.get("addr", ""))[1]),
-        ("tls_port", facts.get("tls_port", 0)),
+        ("process_id", info.get("process_id", 0)),
+        ("run_id", info.get("run_id", "0" * 40)),
+        ("tcp_port", split_addr(info.get("addr", ""))[1]),
+        ("tls_port", info.get("tls_port", 0)),
         ("python_version", platform.python_version()),
         ("server_time_usec", time.time_ns() // 1000),
         ("uptime_in_seconds", uptime),
         ("uptime_in_days", uptime // 86400),
         ("executable", sys.executable),
-        ("config_file", facts.get("config_file", "")),
+        ("config_file", info.get("config_file", "")),
     ]
 
 
-def _clients(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _clients(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return [
-        ("connected_clients", facts.get("connected_clients", 0)),
-        ("maxclients", facts.get("clients_max", 0)),
-        ("blocked_clients", facts.get("waiting_clients", 0)),
-        ("tracking_clients", facts.get("tracking_clients", 0)),
+        ("connected_clients", info.get("connected_clients", 0)),
+        ("maxclients", info.get("clients_max", 0)),
+        ("blocked_clients", info.get("waiting_clients", 0)),
+        ("tracking_clients", info.get("tracking_clients", 0)),
         ("pubsub_clients", len(node.store.channels.clients)),
     ]
 
@@ -185,85 +186,85 @@ def _human(size: int) -> str:
     return f"{size}B"
 
 
-def _memory(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _memory(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     """Report on the serving process. Free space in its heap counts as resident, but not as used."""
-    held = int(facts.get("used_memory_rss", 0))
+    held = int(info.get("used_memory_rss", 0))
     sizes = {
-        "used_memory": int(facts.get("used_memory", 0)),
+        "used_memory": int(info.get("used_memory", 0)),
         "used_memory_rss": held,
-        "used_memory_peak": int(facts.get("used_memory_peak", held)),
-        "used_memory_startup": int(facts.get("used_memory_startup", 0)),
+        "used_memory_peak": int(info.get("used_memory_peak", held)),
+        "used_memory_startup": int(info.get("used_memory_startup", 0)),
         "used_memory_scripts": node.store.scripts.chars + node.store.libraries.chars,
         "total_system_memory": SYSTEM_BYTES,
-        "maxmemory": int(facts.get("maxmemory", 0)),
+        "maxmemory": int(info.get("maxmemory", 0)),
     }
     lines: list[tuple[str, Any]] = []
     for name, size in sizes.items():
         lines += [(name, size), (f"{name}_human", _human(size))]
     return [
         *lines,
-        ("maxmemory_policy", facts.get("maxmemory_policy", "noeviction")),
-        ("used_memory_overhead", facts.get("used_memory_overhead", 0)),
-        ("used_memory_dataset", facts.get("used_memory_dataset", 0)),
-        ("mem_fragmentation_ratio", f"{facts.get('mem_fragmentation_ratio', 1):.2f}"),
-        ("mem_fragmentation_bytes", facts.get("mem_fragmentation_bytes", 0)),
+        ("maxmemory_policy", info.get("maxmemory_policy", "noeviction")),
+        ("used_memory_overhead", info.get("used_memory_overhead", 0)),
+        ("used_memory_dataset", info.get("used_memory_dataset", 0)),
+        ("mem_fragmentation_ratio", f"{info.get('mem_fragmentation_ratio', 1):.2f}"),
+        ("mem_fragmentation_bytes", info.get("mem_fragmentation_bytes", 0)),
         ("number_of_cached_scripts", len(node.store.scripts)),
         ("number_of_functions", node.store.libraries.function_count),
         ("number_of_libraries", len(node.store.libraries.known)),
     ]
 
 
-def _persistence(node: Node, facts: Facts) -> list[tuple[str, Any]]:
-    saving = int(bool(facts.get("saving", False)))
-    status = "ok" if facts.get("last_save_ok", True) else "err"
-    seconds = facts.get("last_save_duration_seconds", -1)
+def _persistence(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    saving = int(bool(info.get("saving", False)))
+    status = "ok" if info.get("last_save_ok", True) else "err"
+    seconds = info.get("last_save_duration_seconds", -1)
     lines = [
-        ("loading", int(bool(facts.get("loading", False)))),
-        ("rdb_changes_since_last_save", facts.get("log_commands", 0)),
+        ("loading", int(bool(info.get("loading", False)))),
+        ("rdb_changes_since_last_save", info.get("log_commands", 0)),
         ("rdb_bgsave_in_progress", saving),
-        ("rdb_last_save_time", facts.get("last_save_seconds", 0)),
+        ("rdb_last_save_time", info.get("last_save_seconds", 0)),
         ("rdb_last_bgsave_status", status),
         ("rdb_last_bgsave_time_sec", seconds),
-        ("rdb_saves", facts.get("forks", 0)),
+        ("rdb_saves", info.get("forks", 0)),
         ("aof_enabled", 1),  # the log; a write error would end the node
         ("aof_rewrite_in_progress", saving),  # a snapshot is what shortens the log
         ("aof_last_rewrite_time_sec", seconds),
         ("aof_last_bgrewrite_status", status),
         ("aof_rewrite_scheduled", 0),
         ("aof_last_write_status", "ok"),
-        ("fsync", facts.get("fsync", "always")),
-        ("snapshot_index", facts.get("snapshot_index", 0)),
+        ("fsync", info.get("fsync", "always")),
+        ("snapshot_index", info.get("snapshot_index", 0)),
     ]
-    return lines + [(f"wal_{name}", value) for name, value in facts.get("wal", {}).items()]
+    return lines + [(f"wal_{name}", value) for name, value in info.get("wal", {}).items()]
 
 
-def _stats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _stats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     listeners = node.store.channels.of
     return [
-        ("total_connections_received", facts.get("connections_total", 0)),
-        ("total_commands_processed", facts.get("commands_total", 0)),
-        ("instantaneous_ops_per_sec", facts.get("commands_per_second", 0)),
-        ("total_net_input_bytes", facts.get("input_bytes", 0)),
-        ("total_net_output_bytes", facts.get("output_bytes", 0)),
-        ("rejected_connections", facts.get("connections_rejected", 0)),
-        ("evicted_clients", facts.get("evicted_clients", 0)),
-        ("expired_keys", facts.get("expired_keys", 0)),
-        ("evicted_keys", facts.get("evicted_keys", 0)),
-        *_hits(facts),
+        ("total_connections_received", info.get("connections_total", 0)),
+        ("total_commands_processed", info.get("commands_total", 0)),
+        ("instantaneous_ops_per_sec", info.get("commands_per_second", 0)),
+        ("total_net_input_bytes", info.get("input_bytes", 0)),
+        ("total_net_output_bytes", info.get("output_bytes", 0)),
+        ("rejected_connections", info.get("connections_rejected", 0)),
+        ("evicted_clients", info.get("evicted_clients", 0)),
+        ("expired_keys", info.get("expired_keys", 0)),
+        ("evicted_keys", info.get("evicted_keys", 0)),
+        *_hits(info),
         ("pubsub_channels", len(listeners[NAMED])),
         ("pubsub_patterns", len(listeners[PATTERN])),
         ("pubsubshard_channels", len(listeners[SHARDED])),
-        ("latest_fork_usec", facts.get("last_fork_us", 0)),
-        ("total_forks", facts.get("forks", 0)),
-        ("total_error_replies", sum(_errors_of(facts).values())),
-        ("handlers_failed", facts.get("handlers_failed", 0)),
-        ("callbacks_failed", facts.get("callbacks_failed", 0)),
+        ("latest_fork_usec", info.get("last_fork_us", 0)),
+        ("total_forks", info.get("forks", 0)),
+        ("total_error_replies", sum(_errors_of(info).values())),
+        ("handlers_failed", info.get("handlers_failed", 0)),
+        ("callbacks_failed", info.get("callbacks_failed", 0)),
     ]
 
 
-def _hits(facts: Facts) -> list[tuple[str, int]]:
+def _hits(info: NodeInfo) -> list[tuple[str, int]]:
     """Count GET only, because nil does not mean a miss for every command."""
-    get = facts.get("tallies", {}).get("get")
+    get = info.get("command_stats", {}).get("get")
     missed = 0 if get is None else get.missed
     return [
         ("keyspace_hits", 0 if get is None else max(0, get.calls - missed - get.failed)),
@@ -271,21 +272,23 @@ def _hits(facts: Facts) -> list[tuple[str, int]]:
     ]
 
 
-def _errors_of(facts: Facts) -> dict[str, int]:
+def _errors_of(info: NodeInfo) -> dict[str, int]:
     """Count the errors sent to clients, by code."""
     found: dict[str, int] = {}
-    for tally in (*facts.get("tallies", {}).values(), *facts.get("other_tallies", ())):
-        for code, count in tally.errors.items():
+    for stats in (*info.get("command_stats", {}).values(), *info.get("other_stats", ())):
+        for code, count in stats.errors.items():
             found[code] = found.get(code, 0) + count
     return found
 
 
-def _called(facts: Facts) -> Iterator[tuple[str, Any]]:
-    tallies = facts.get("tallies", {})
-    return ((name, tallies[name]) for name in sorted(tallies) if tallies[name].calls)
+def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
+    command_stats = info.get("command_stats", {})
+    return (
+        (name, command_stats[name]) for name in sorted(command_stats) if command_stats[name].calls
+    )
 
 
-def _cpu(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _cpu(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     own = resource.getrusage(resource.RUSAGE_SELF)
     ended = resource.getrusage(resource.RUSAGE_CHILDREN)
     return [
@@ -296,40 +299,40 @@ def _cpu(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     ]
 
 
-def _commandstats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _commandstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     """Call counts are exact; times come from a sample."""
     lines = []
-    for name, tally in _called(facts):
-        each_us = tally.times.sum_ns / max(tally.times.count, 1) / 1000
+    for name, stats in _called(info):
+        each_us = stats.times.sum_ns / max(stats.times.count, 1) / 1000
         lines.append(
             (
                 f"cmdstat_{name}",
-                f"calls={tally.calls},usec={round(each_us * tally.calls)},"
-                f"usec_per_call={each_us:.2f},rejected_calls={tally.refused},"
-                f"failed_calls={tally.failed}",
+                f"calls={stats.calls},usec={round(each_us * stats.calls)},"
+                f"usec_per_call={each_us:.2f},rejected_calls={stats.refused},"
+                f"failed_calls={stats.failed}",
             )
         )
     return lines
 
 
-def _errorstats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
-    return [(f"errorstat_{code}", f"count={n}") for code, n in sorted(_errors_of(facts).items())]
+def _errorstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    return [(f"errorstat_{code}", f"count={n}") for code, n in sorted(_errors_of(info).items())]
 
 
-def _latencystats(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _latencystats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     lines = []
-    for name, tally in _called(facts):
-        if tally.times.count:
+    for name, stats in _called(info):
+        if stats.times.count:
             shares = ((50, 0.5), (99, 0.99), (99.9, 0.999))
-            shown = [f"p{of}={tally.times.share_ns(share) / 1000:.3f}" for of, share in shares]
+            shown = [f"p{of}={stats.times.share_ns(share) / 1000:.3f}" for of, share in shares]
             lines.append((f"latency_percentiles_usec_{name}", ",".join(shown)))
     return lines
 
 
-def _replication(node: Node, facts: Facts) -> list[tuple[str, Any]]:
-    others = _connected(facts)
-    index = facts.get("index", 0)
-    if is_leader(facts):
+def _replication(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    others = _connected(info)
+    index = info.get("index", 0)
+    if is_leader(info):
         lines: list[tuple[str, Any]] = [("role", "master"), ("connected_slaves", len(others))]
         for at, member in enumerate(others):
             host, port = split_addr(member["addr"])
@@ -339,50 +342,50 @@ def _replication(node: Node, facts: Facts) -> list[tuple[str, Any]]:
             line = f"ip={host},port={port},state={state},offset={offset},lag={lag}"
             lines.append((f"slave{at}", line))
     else:
-        host, port = split_addr(facts.get("leader_addr", ""))
+        host, port = split_addr(info.get("leader_addr", ""))
         lines = [
             ("role", "slave"),
             ("master_host", host),
             ("master_port", port),
-            ("master_link_status", "up" if facts.get("leader_nid") else "down"),
-            *_last_heard(facts),
-            ("master_sync_in_progress", int(bool(facts.get("loading", False)))),
+            ("master_link_status", "up" if info.get("leader_nid") else "down"),
+            *_last_contact(info),
+            ("master_sync_in_progress", int(bool(info.get("loading", False)))),
             ("slave_repl_offset", index),
             ("slave_read_only", 0),
             ("connected_slaves", 0),
         ]
     return [
         *lines,
-        ("master_replid", f"{facts.get('cluster', 0):040x}"),
-        ("master_repl_offset", facts.get("commit_index", index)),
+        ("master_replid", f"{info.get('cluster', 0):040x}"),
+        ("master_repl_offset", info.get("commit_index", index)),
     ]
 
 
-def _last_heard(facts: Facts) -> list[tuple[str, int]]:
+def _last_contact(info: NodeInfo) -> list[tuple[str, int]]:
     """Report the time since the leader's last message, if there was one."""
-    leader = facts.get("leader_nid")
-    members = facts.get("members", [])
+    leader = info.get("leader_nid")
+    members = info.get("members", [])
     silent = [one.get("contact_ms", -1) for one in members if one["nid"] == leader]
     return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
 
 
-def _raft(node: Node, facts: Facts) -> list[tuple[str, Any]]:
-    lines = [(f"raft_{shown}", facts.get(name, "")) for shown, name in _RAFT_LINES.items()]
-    lines.append(("raft_ready", int(facts.get("unready") == "")))
+def _raft(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    lines = [(f"raft_{shown}", info.get(name, "")) for shown, name in _RAFT_LINES.items()]
+    lines.append(("raft_ready", int(info.get("unready") == "")))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
         "commands_refused", "versions_needed",
     ):  # fmt: skip
-        lines.append((f"raft_{name}", ",".join(facts.get(name, []))))
-    others = [member for member in facts.get("members", []) if member["nid"] != facts.get("nid")]
-    for title, listed in (("peer", others), ("machine", facts.get("machines", []))):
+        lines.append((f"raft_{name}", ",".join(info.get(name, []))))
+    others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]
+    for title, listed in (("peer", others), ("machine", info.get("machines", []))):
         for at, one in enumerate(listed):
             shown = ",".join(f"{name}={value}" for name, value in one.items())
             lines.append((f"raft_{title}{at}", shown))
     return lines
 
 
-def _keyspace(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _keyspace(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     lines = []
     for store in node.store.databases.selectable():
         count, expires = store.live_count(), len(store.deadlines)
@@ -391,7 +394,7 @@ def _keyspace(node: Node, facts: Facts) -> list[tuple[str, Any]]:
     return lines
 
 
-def _cluster(node: Node, facts: Facts) -> list[tuple[str, Any]]:
+def _cluster(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return [("cluster_enabled", int(node.store.databases.gate.router is not None))]
 
 
@@ -404,7 +407,7 @@ SECTIONS: Final = {
     "stats": _stats,
     "replication": _replication,
     "cpu": _cpu,
-    "modules": lambda node, facts: [],
+    "modules": lambda node, info: [],
     "commandstats": _commandstats,
     "errorstats": _errorstats,
     "latencystats": _latencystats,
@@ -417,15 +420,15 @@ SECTIONS: Final = {
 @COMMANDS.local(
     "ROLE", "2.8.12", "Returns this node's role.", fast=True, acl=ADMIN, harmless=True, inline=True
 )
-def do_role(node: Node, words: Words) -> list[Any]:
-    facts = node.info_facts()
-    index = int(facts.get("index", 0))
-    if not is_leader(facts):
-        host, port = split_addr(facts.get("leader_addr", ""))
-        link = "connected" if facts.get("leader_nid") else "connect"
-        return ["slave", host, port, "removed" if is_removed(facts) else link, index]
+def do_role(node: AdminHost, words: Words) -> list[Any]:
+    info = node.info_fields()
+    index = int(info.get("index", 0))
+    if not is_leader(info):
+        host, port = split_addr(info.get("leader_addr", ""))
+        link = "connected" if info.get("leader_nid") else "connect"
+        return ["slave", host, port, "removed" if is_removed(info) else link, index]
     replicas = []
-    for member in _connected(facts):
+    for member in _connected(info):
         host, port = split_addr(member["addr"])
         replicas.append([host, str(port), str(member.get("match", 0))])
     return ["master", index, replicas]
@@ -444,7 +447,7 @@ MODULE: Final = (
     "MODULE subcommand [argument ...]", "4.0.0", "Lists modules; there are none.", acl="",
     inline=True, subcommands=MODULE,
 )  # fmt: skip
-def do_module(node: Node, words: Words) -> list[Status]:
+def do_module(node: AdminHost, words: Words) -> list[Status]:
     name = str(words[1]).lower()
     if name in ("load", "loadex", "unload"):
         raise CommandError("Redis modules are not supported; add commands in Python instead")

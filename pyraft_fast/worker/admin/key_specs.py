@@ -6,18 +6,18 @@ from typing import Any
 
 from pyraft_fast.protocol.replies import Map, Status
 from pyraft_fast.worker.spec import CHANGES, READS, CommandSpec
-from pyraft_fast.worker.types.sets import Members
+from pyraft_fast.worker.types.sets import SetReply
 from pyraft_fast.worker.words import Words
 
 
-def _flags(spec: CommandSpec, place: int, access: str) -> Members:
+def _flags(spec: CommandSpec, place: int, access: str) -> SetReply:
     """The flags of a command's key number `place`, counted from 0."""
     shows = ["access"] if READS in access else []
     if CHANGES not in access:
-        return Members(map(Status, ["RO", *shows]))
+        return SetReply(map(Status, ["RO", *shows]))
     changes = spec.key_flags.split(", ")
     mode, change = changes[min(place, len(changes) - 1)].split()
-    return Members(map(Status, ["RW" if shows else mode, *shows, change]))
+    return SetReply(map(Status, ["RW" if shows else mode, *shows, change]))
 
 
 def keys_and_flags(spec: CommandSpec, words: Words) -> list[list[Any]]:

@@ -15,7 +15,7 @@ import msgspec
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import KIB
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.spec import ADMIN, Commands
 from pyraft_fast.worker.words import Words, option, positive, syntax_error
 
@@ -46,7 +46,7 @@ def summaries(node: object) -> list[dict[str, Any]]:
     "RAFT.STATE key [field] [FROM offset|ITEM name]", "0.4.0",
     "Shows the state of a typed machine as JSON.", most=4, pages=True, acl=ADMIN, has_slot=False,
 )  # fmt: skip
-def do_state(node: Node, words: Words) -> str:
+def do_state(node: AdminHost, words: Words) -> str:
     """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
 
     A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page

@@ -12,7 +12,7 @@ from pyraft_fast._memory import release
 from pyraft_fast.limits import MIB
 from pyraft_fast.protocol.replies import Map, Status, Verbatim
 from pyraft_fast.settings import NO_EVICTION
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.data.footprint import POOLS_PER_SECOND, table_bytes
 from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.words import (
@@ -62,7 +62,7 @@ SUBCOMMANDS: Final = (
     "Reports the memory of a key or of the node.", access="", acl="", is_use=False, inline=True,
     subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_memory(node: Node, words: Words) -> Any:
+def do_memory(node: AdminHost, words: Words) -> Any:
     name = option(words[1])
     if name == "USAGE" and len(words) > 2:
         return _usage(node, words)
@@ -73,7 +73,7 @@ def do_memory(node: Node, words: Words) -> Any:
     raise subcommand_error("memory", words[1])
 
 
-def _usage(node: Node, words: Words) -> int | None:
+def _usage(node: AdminHost, words: Words) -> int | None:
     key, samples = words[2], _SAMPLES
     for at in range(3, len(words), 2):
         if option(words[at]) != "SAMPLES" or at + 1 == len(words):
@@ -103,26 +103,26 @@ def _bytes_of(value: Any, samples: int) -> int:
     return own + size * (per_slot + sum(parts) // len(parts))
 
 
-def _stats(node: Node) -> Map:
-    facts = node.info_facts()
-    used, peak = facts["used_memory"], facts["used_memory_peak"]
-    dataset = facts["used_memory_dataset"]
+def _stats(node: AdminHost) -> Map:
+    info = node.info_fields()
+    used, peak = info["used_memory"], info["used_memory_peak"]
+    dataset = info["used_memory_dataset"]
     stores = [store for store in node.store.databases.selectable() if store.data]
     keys = sum(len(store.data) for store in stores)
     return Map(
         {
             "peak.allocated": peak,
             "total.allocated": used,
-            "startup.allocated": facts["used_memory_startup"],
+            "startup.allocated": info["used_memory_startup"],
             **{f"db.{store.number}": _tables(store) for store in stores},
-            "overhead.total": facts["used_memory_overhead"],
+            "overhead.total": info["used_memory_overhead"],
             "keys.count": keys,
             "keys.bytes-per-key": used // keys if keys else 0,
             "dataset.bytes": dataset,
             "dataset.percentage": 100 * dataset / used,
             "peak.percentage": 100 * used / peak,
-            "fragmentation": facts["mem_fragmentation_ratio"],
-            "fragmentation.bytes": facts["mem_fragmentation_bytes"],
+            "fragmentation": info["mem_fragmentation_ratio"],
+            "fragmentation.bytes": info["mem_fragmentation_bytes"],
         }
     )
 
@@ -132,12 +132,12 @@ def _tables(store: Any) -> Map:
     return Map({"overhead.hashtable.main": keys, "overhead.hashtable.expires": deadlines})
 
 
-def _doctor(node: Node) -> Verbatim:
-    facts = node.info_facts()
-    used, peak, limit = facts["used_memory"], facts["used_memory_peak"], facts["maxmemory"]
-    unused = facts["mem_fragmentation_bytes"]
+def _doctor(node: AdminHost) -> Verbatim:
+    info = node.info_fields()
+    used, peak, limit = info["used_memory"], info["used_memory_peak"], info["maxmemory"]
+    unused = info["mem_fragmentation_bytes"]
     problems = []
-    if limit and used > _NEARLY_FULL * limit and facts["maxmemory_policy"] == NO_EVICTION:
+    if limit and used > _NEARLY_FULL * limit and info["maxmemory_policy"] == NO_EVICTION:
         problems.append(
             f"This node uses {used / limit:.0%} of maxmemory, and refuses writes above 100%. "
             "Delete keys, raise maxmemory or choose a maxmemory-policy that evicts."
@@ -147,7 +147,7 @@ def _doctor(node: Node) -> Verbatim:
             f"Memory use peaked at {peak // MIB:,} MB and is {used // MIB:,} MB now. "
             "Size the machine for the peak."
         )
-    if facts["mem_fragmentation_ratio"] > _HIGH_RATIO and unused > _NOTABLE_BYTES:
+    if info["mem_fragmentation_ratio"] > _HIGH_RATIO and unused > _NOTABLE_BYTES:
         problems.append(
             f"The process holds {unused // MIB:,} MB that it is not using. New data will reuse "
             "it. MEMORY PURGE returns what it can, and restarting the node returns the rest."
@@ -155,7 +155,7 @@ def _doctor(node: Node) -> Verbatim:
     return Verbatim("\n\n".join(problems or ["No memory problems found on this node."]) + "\n")
 
 
-def _purge(node: Node) -> bool:
+def _purge(node: AdminHost) -> bool:
     release(_PURGE_POOLS_MAX)
     return True
 

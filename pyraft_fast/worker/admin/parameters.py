@@ -53,7 +53,7 @@ def _yes_no(text: str) -> str:
     return text.lower()
 
 
-class Parameter(NamedTuple):
+class ConfigParameter(NamedTuple):
     """A Redis parameter. If it has a `reason`, its value is fixed."""
 
     value: str
@@ -62,38 +62,42 @@ class Parameter(NamedTuple):
 
 
 _OURS: Final = "every node takes writes"
-PARAMETERS: Final[dict[str, Parameter]] = {
-    "appendonly": Parameter("yes", _yes_no, "every write is in the log before it is acknowledged"),
-    "save": Parameter("", str, "snapshots follow the length of the log; see raft-log-max"),
-    "replica-read-only": Parameter("no", _yes_no, _OURS),
-    "cluster-enabled": Parameter("no", _yes_no, "see --groups"),
-    "aclfile": Parameter("", str, "users are in the log; see ACL SETUSER"),
-    "acl-pubsub-default": Parameter("resetchannels", _one_of("resetchannels"), "this is fixed"),
-    "acllog-max-len": Parameter(str(DENIALS_MAX), _number(0), "this limit is fixed"),
-    "proto-max-bulk-len": Parameter(str(BULK_BYTES_MAX), _bytes, "this limit is fixed"),
-    "hash-max-listpack-entries": Parameter("512", _number(0)),
-    "hash-max-listpack-value": Parameter("64", _bytes),
-    "zset-max-listpack-entries": Parameter("128", _number(0)),
-    "zset-max-listpack-value": Parameter("64", _bytes),
-    "set-max-intset-entries": Parameter("512", _number(0)),
-    "list-max-listpack-size": Parameter("-2", _number(-(2**31), 2**31 - 1)),
-    "list-compress-depth": Parameter("0", _number(0, 2**31 - 1)),
-    "stream-node-max-bytes": Parameter("4096", _bytes),
-    "stream-node-max-entries": Parameter("100", _number(0)),
-    "hll-sparse-max-bytes": Parameter("3000", _bytes),
-    "activerehashing": Parameter("yes", _yes_no),
-    "activedefrag": Parameter("no", _yes_no),
-    "hz": Parameter("10", _number(0, 2**31 - 1)),
-    "dynamic-hz": Parameter("yes", _yes_no),
-    "lazyfree-lazy-eviction": Parameter("no", _yes_no),
-    "lazyfree-lazy-expire": Parameter("no", _yes_no),
-    "lazyfree-lazy-server-del": Parameter("no", _yes_no),
-    "lazyfree-lazy-user-del": Parameter("no", _yes_no),
-    "lazyfree-lazy-user-flush": Parameter("no", _yes_no),
-    "rdbcompression": Parameter("yes", _yes_no),
-    "no-appendfsync-on-rewrite": Parameter("no", _yes_no),
-    "auto-aof-rewrite-percentage": Parameter("100", _number(0, 2**31 - 1)),
-    "auto-aof-rewrite-min-size": Parameter("67108864", _bytes),
+PARAMETERS: Final[dict[str, ConfigParameter]] = {
+    "appendonly": ConfigParameter(
+        "yes", _yes_no, "every write is in the log before it is acknowledged"
+    ),
+    "save": ConfigParameter("", str, "snapshots follow the length of the log; see raft-log-max"),
+    "replica-read-only": ConfigParameter("no", _yes_no, _OURS),
+    "cluster-enabled": ConfigParameter("no", _yes_no, "see --groups"),
+    "aclfile": ConfigParameter("", str, "users are in the log; see ACL SETUSER"),
+    "acl-pubsub-default": ConfigParameter(
+        "resetchannels", _one_of("resetchannels"), "this is fixed"
+    ),
+    "acllog-max-len": ConfigParameter(str(DENIALS_MAX), _number(0), "this limit is fixed"),
+    "proto-max-bulk-len": ConfigParameter(str(BULK_BYTES_MAX), _bytes, "this limit is fixed"),
+    "hash-max-listpack-entries": ConfigParameter("512", _number(0)),
+    "hash-max-listpack-value": ConfigParameter("64", _bytes),
+    "zset-max-listpack-entries": ConfigParameter("128", _number(0)),
+    "zset-max-listpack-value": ConfigParameter("64", _bytes),
+    "set-max-intset-entries": ConfigParameter("512", _number(0)),
+    "list-max-listpack-size": ConfigParameter("-2", _number(-(2**31), 2**31 - 1)),
+    "list-compress-depth": ConfigParameter("0", _number(0, 2**31 - 1)),
+    "stream-node-max-bytes": ConfigParameter("4096", _bytes),
+    "stream-node-max-entries": ConfigParameter("100", _number(0)),
+    "hll-sparse-max-bytes": ConfigParameter("3000", _bytes),
+    "activerehashing": ConfigParameter("yes", _yes_no),
+    "activedefrag": ConfigParameter("no", _yes_no),
+    "hz": ConfigParameter("10", _number(0, 2**31 - 1)),
+    "dynamic-hz": ConfigParameter("yes", _yes_no),
+    "lazyfree-lazy-eviction": ConfigParameter("no", _yes_no),
+    "lazyfree-lazy-expire": ConfigParameter("no", _yes_no),
+    "lazyfree-lazy-server-del": ConfigParameter("no", _yes_no),
+    "lazyfree-lazy-user-del": ConfigParameter("no", _yes_no),
+    "lazyfree-lazy-user-flush": ConfigParameter("no", _yes_no),
+    "rdbcompression": ConfigParameter("yes", _yes_no),
+    "no-appendfsync-on-rewrite": ConfigParameter("no", _yes_no),
+    "auto-aof-rewrite-percentage": ConfigParameter("100", _number(0, 2**31 - 1)),
+    "auto-aof-rewrite-min-size": ConfigParameter("67108864", _bytes),
 }
 # Older names for the same parameters.
 ALIASES: Final = {

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 from pyraft_fast.worker.admin.shutdown import shut_down_safely, siblings_of
 from pyraft_fast.worker.data.agreement import LEVEL
 from pyraft_fast.worker.data.codes import freeze
@@ -68,16 +68,16 @@ HELP: Final = (
 
 
 @COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.", acl=ADMIN)
-def do_add_node(node: Node, words: Words) -> Any:
+def do_add_node(node: AdminHost, words: Words) -> Any:
     return node.request_change("add", str(words[1]), str(words[2]))
 
 
 @COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.", acl=ADMIN)
-def do_del_node(node: Node, words: Words) -> Any:
+def do_del_node(node: AdminHost, words: Words) -> Any:
     return _remove(node, str(words[1]))
 
 
-def _remove(node: Node, nid: str, is_everywhere: bool = False) -> Any:
+def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> Any:
     if (siblings := siblings_of(node)) is not None:
         if is_everywhere:
             return siblings.remove(nid)
@@ -94,7 +94,7 @@ def _remove(node: Node, nid: str, is_everywhere: bool = False) -> Any:
     "CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.", most=ANY, acl=ADMIN,
     complexity=ALL_KEYS,
 )  # fmt: skip
-def do_checkpoint(node: Node, words: Words) -> Any:
+def do_checkpoint(node: AdminHost, words: Words) -> Any:
     if len(words) > 1:
         raise CommandError(
             "a client cannot name the snapshot's file; CHECKPOINT takes no arguments"
@@ -106,7 +106,7 @@ def do_checkpoint(node: Node, words: Words) -> Any:
     "BGSAVE [SCHEDULE]", "1.0.0", "Starts to write a snapshot.", most=1, acl=ADMIN,
     complexity=ALL_KEYS,
 )  # fmt: skip
-def do_bgsave(node: Node, words: Words) -> Status:
+def do_bgsave(node: AdminHost, words: Words) -> Status:
     if len(words) > 1 and option(words[1]) != "SCHEDULE":
         raise CommandError("syntax error")
     node.request_snapshot()
@@ -117,7 +117,7 @@ def do_bgsave(node: Node, words: Words) -> Status:
     "BGREWRITEAOF", "1.0.0", "Starts to write a snapshot, which shortens the log.", acl=ADMIN,
     complexity=ALL_KEYS,
 )  # fmt: skip
-def do_bgrewriteaof(node: Node, words: Words) -> Status:
+def do_bgrewriteaof(node: AdminHost, words: Words) -> Status:
     node.request_snapshot()
     return Status("Background append only file rewriting started")
 
@@ -126,7 +126,7 @@ def do_bgrewriteaof(node: Node, words: Words) -> Status:
     "RAFT.UPGRADE", "0.3.0", "Switches an upgraded cluster to the rules of this release.",
     group="cluster", level=3, grows=False, acl=ADMIN, level_for=lambda words: LEVEL,
 )  # fmt: skip
-def do_upgrade(node: Node, words: Words) -> int:
+def do_upgrade(node: AdminHost, words: Words) -> int:
     """Return the level in force. Admitting the command has already raised it."""
     alone(words)
     return int(node.store.level)
@@ -136,7 +136,7 @@ def do_upgrade(node: Node, words: Words) -> int:
     "RAFT.VERSIONS", "0.3.0", "The versions that the cluster and its nodes have.", group="cluster",
     acl=ADMIN,
 )  # fmt: skip
-def do_versions(node: Node, words: Words) -> Any:
+def do_versions(node: AdminHost, words: Words) -> Any:
     return node.machines.versions.report()
 
 
@@ -144,7 +144,7 @@ def do_versions(node: Node, words: Words) -> Any:
     "RAFT.BACKUP [name offset]", "0.2.0", "Starts a backup, or returns a piece of one.", most=2,
     group="cluster", acl=ADMIN, has_any_key=True, complexity=ALL_KEYS,
 )  # fmt: skip
-def do_backup(node: Node, words: Words) -> Any:
+def do_backup(node: AdminHost, words: Words) -> Any:
     """Without arguments, start a backup and return its name.
 
     With a name and an offset, return the file's length (-1 while it is being written) and the bytes
@@ -161,13 +161,13 @@ def do_backup(node: Node, words: Words) -> Any:
     "LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.", fast=True,
     acl=ADMIN, inline=True,
 )  # fmt: skip
-def do_lastsave(node: Node, words: Words) -> int:
-    facts = node.info_facts()
-    return int(facts.get("last_save_seconds", 0) or time.time() - facts.get("uptime_seconds", 0))
+def do_lastsave(node: AdminHost, words: Words) -> int:
+    info = node.info_fields()
+    return int(info.get("last_save_seconds", 0) or time.time() - info.get("uptime_seconds", 0))
 
 
 @COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.", acl=ADMIN, leaderless=True)
-def do_shutdown(node: Node, words: Words) -> Any:
+def do_shutdown(node: AdminHost, words: Words) -> Any:
     for word in words[1:]:
         if option(word) not in ("NOSAVE", "SAVE", "NOW", "FORCE"):
             raise CommandError("syntax error")
@@ -178,7 +178,7 @@ def do_shutdown(node: Node, words: Words) -> Any:
 @COMMANDS.write(
     "raft.shutdown", "0.1.0", "Stops every node; see RAFT SHUTDOWN ALL.", grows=False, acl=ADMIN
 )
-def do_shutdown_all(node: Node, words: Words) -> bool:
+def do_shutdown_all(node: AdminHost, words: Words) -> bool:
     """Stop this node, unless the entry is an old one."""
     node.shutdown_from_log(node.store.wall_ms)
     return True
@@ -188,11 +188,11 @@ def do_shutdown_all(node: Node, words: Words) -> bool:
     "GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2, acl=ADMIN,
     leaderless=True,
 )  # fmt: skip
-def do_getlog(node: Node, words: Words) -> Any:
+def do_getlog(node: AdminHost, words: Words) -> Any:
     return _log(node, words[1:])
 
 
-def _log(node: Node, limits: Words) -> Any:
+def _log(node: AdminHost, limits: Words) -> Any:
     start, end = ([positive(word) for word in limits] + [None, None])[:2]
     return node.read_log(start, end)
 
@@ -201,7 +201,7 @@ def _log(node: Node, limits: Words) -> Any:
     "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2,
     acl="read admin dangerous", has_any_key=True, complexity=ITERATION, group_refusal=not_in_groups,
 )  # fmt: skip
-def do_getdump(node: Node, words: Words) -> list[Any]:
+def do_getdump(node: AdminHost, words: Words) -> list[Any]:
     """Return the next cursor ("0" at the end) and a JSON object."""
     cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
     count = integer(words[2]) if len(words) > 2 else _PAGE_KEYS
@@ -217,22 +217,22 @@ def do_getdump(node: Node, words: Words) -> list[Any]:
     return [str(after), json.dumps(page, default=repr)]
 
 
-def raft_info(node: Node) -> str:
+def raft_info(node: AdminHost) -> str:
     """RAFT INFO: pyraft's INFO keys and ours, as one JSON object."""
-    facts = node.info_facts()
+    info = node.info_fields()
     names = "nid addr role state term index commit_index last_index leader_nid leader_addr cluster"
-    shown = {name: facts.get(name) for name in names.split()}
-    shown["last_checkpoint"] = facts.get("snapshot_index", 0)
+    shown = {name: info.get(name) for name in names.split()}
+    shown["last_checkpoint"] = info.get("snapshot_index", 0)
     shown["peers"] = {
         member["nid"]: {name: value for name, value in member.items() if name != "nid"}
-        for member in facts.get("members", [])
-        if member["nid"] != facts.get("nid")
+        for member in info.get("members", [])
+        if member["nid"] != info.get("nid")
     }
-    shown["wal"] = facts.get("wal", {})
+    shown["wal"] = info.get("wal", {})
     return json.dumps(shown, default=str)
 
 
-def _raft_node(node: Node, words: Words) -> Any:
+def _raft_node(node: AdminHost, words: Words) -> Any:
     name = option(words[2]) if len(words) > 2 else ""
     if name == "ADD" and len(words) == 5:
         return node.request_change("add", str(words[3]), str(words[4]))
@@ -262,7 +262,7 @@ SUBCOMMANDS: Final = (
     "RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.", acl=ADMIN,
     complexity=INDIRECT, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_raft(node: Node, words: Words) -> Any:
+def do_raft(node: AdminHost, words: Words) -> Any:
     name, size = option(words[1]), len(words)
     if name == "INFO" and size == 2:
         return raft_info(node)

@@ -16,8 +16,8 @@ from pyraft_fast.errors import CommandError, NoQuorum, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Status
 from pyraft_fast.worker.admin.cluster import node_id
-from pyraft_fast.worker.admin.host import Node
-from pyraft_fast.worker.admin.info import DOWN_MS, Facts, is_down, split_addr
+from pyraft_fast.worker.admin.host import AdminHost
+from pyraft_fast.worker.admin.info import DOWN_MS, NodeInfo, is_down, split_addr
 from pyraft_fast.worker.spec import ADMIN, INDIRECT, Commands, sub
 from pyraft_fast.worker.words import Words, arity_error, integer, option
 
@@ -52,21 +52,21 @@ HELP: Final = (
 Member = dict[str, Any]
 
 
-def _others(facts: Facts, nid: str) -> list[Member]:
-    return [member for member in facts.get("members", []) if member["nid"] != nid]
+def _others(info: NodeInfo, nid: str) -> list[Member]:
+    return [member for member in info.get("members", []) if member["nid"] != nid]
 
 
-def _leader(facts: Facts) -> Member | None:
+def _leader(info: NodeInfo) -> Member | None:
     """The leader's member record, or None if this node knows no leader."""
-    nid, addr = facts.get("leader_nid"), facts.get("leader_addr")
+    nid, addr = info.get("leader_nid"), info.get("leader_addr")
     if not nid or not addr:
         return None
-    members: list[Member] = facts.get("members", [])
+    members: list[Member] = info.get("members", [])
     known = next((one for one in members if one["nid"] == nid), {})
     return {**known, "nid": nid, "addr": addr}
 
 
-def _instance(facts: Facts, member: Member, name: str, flag: str) -> dict[str, Any]:
+def _instance(info: NodeInfo, member: Member, name: str, flag: str) -> dict[str, Any]:
     """The fields that masters, replicas and Sentinels have in common."""
     host, port = split_addr(member["addr"])
     silent_ms = max(0, int(member.get("contact_ms", 0)))
@@ -75,7 +75,7 @@ def _instance(facts: Facts, member: Member, name: str, flag: str) -> dict[str, A
         "ip": host,
         "port": str(port),
         "runid": node_id(member["nid"]),
-        "flags": f"s_down,{flag},disconnected" if is_down(facts, member) else flag,
+        "flags": f"s_down,{flag},disconnected" if is_down(info, member) else flag,
         "link-pending-commands": "0",
         "link-refcount": "1",
         "last-ping-sent": "0",
@@ -85,24 +85,24 @@ def _instance(facts: Facts, member: Member, name: str, flag: str) -> dict[str, A
     }
 
 
-def _master(node: Node, facts: Facts) -> Map:
-    leader = _leader(facts)
+def _master(node: AdminHost, info: NodeInfo) -> Map:
+    leader = _leader(info)
     name = node.settings.sentinel_name
     # Without a leader, clients should retry or ask another node.
-    shown = leader or {"nid": facts.get("nid", ""), "addr": facts.get("addr", "")}
-    found = _instance(facts, shown, name, "master")
+    shown = leader or {"nid": info.get("nid", ""), "addr": info.get("addr", "")}
+    found = _instance(info, shown, name, "master")
     if leader is None:
         found["flags"] = "s_down,o_down,master,disconnected"
-    voters = facts.get("voters") or [shown["nid"]]
+    voters = info.get("voters") or [shown["nid"]]
     return Map(
         found
         | {
             "info-refresh": "0",
             "role-reported": "master",
             "role-reported-time": "0",
-            "config-epoch": str(facts.get("term", 0)),
-            "num-slaves": str(len(_others(facts, shown["nid"]))),
-            "num-other-sentinels": str(len(_others(facts, facts.get("nid", "")))),
+            "config-epoch": str(info.get("term", 0)),
+            "num-slaves": str(len(_others(info, shown["nid"]))),
+            "num-other-sentinels": str(len(_others(info, info.get("nid", "")))),
             "quorum": str(len(voters) // 2 + 1),
             "failover-timeout": "180000",
             "parallel-syncs": "1",
@@ -110,37 +110,37 @@ def _master(node: Node, facts: Facts) -> Map:
     )
 
 
-def _masters(node: Node, facts: Facts, words: Words) -> list[Map]:
-    return [_master(node, facts)]
+def _masters(node: AdminHost, info: NodeInfo, words: Words) -> list[Map]:
+    return [_master(node, info)]
 
 
-def _one_master(node: Node, facts: Facts, words: Words) -> Map:
+def _one_master(node: AdminHost, info: NodeInfo, words: Words) -> Map:
     _check_name(node, words)
-    return _master(node, facts)
+    return _master(node, info)
 
 
-def _check_name(node: Node, words: Words) -> None:
+def _check_name(node: AdminHost, words: Words) -> None:
     if str(words[2]) != node.settings.sentinel_name:
         raise CommandError("No such master with that name")
 
 
-def _address(node: Node, facts: Facts, words: Words) -> Any:
-    leader = _leader(facts)
+def _address(node: AdminHost, info: NodeInfo, words: Words) -> Any:
+    leader = _leader(info)
     if leader is None or str(words[2]) != node.settings.sentinel_name:
         return NIL_ARRAY
     host, port = split_addr(leader["addr"])
     return [host, str(port)]
 
 
-def _replicas(node: Node, facts: Facts, words: Words) -> list[Map]:
+def _replicas(node: AdminHost, info: NodeInfo, words: Words) -> list[Map]:
     _check_name(node, words)
-    leader = _leader(facts) or {"nid": "", "addr": ""}
+    leader = _leader(info) or {"nid": "", "addr": ""}
     host, port = split_addr(leader["addr"])
     found = []
-    for member in _others(facts, leader["nid"]):
-        shown = _instance(facts, member, member["addr"], "slave")
-        is_own = member["nid"] == facts.get("nid")
-        if facts.get("unready") if is_own else not member.get("ready", True):
+    for member in _others(info, leader["nid"]):
+        shown = _instance(info, member, member["addr"], "slave")
+        is_own = member["nid"] == info.get("nid")
+        if info.get("unready") if is_own else not member.get("ready", True):
             shown["flags"] = "s_down,slave,disconnected"  # so that clients read elsewhere
         shown |= {
             "info-refresh": "0",
@@ -151,27 +151,27 @@ def _replicas(node: Node, facts: Facts, words: Words) -> list[Map]:
             "master-host": host or "?",
             "master-port": str(port),
             "slave-priority": "100",
-            "slave-repl-offset": str(member.get("match", facts.get("index", 0))),
+            "slave-repl-offset": str(member.get("match", info.get("index", 0))),
             "replica-announced": "1",
         }
         found.append(Map(shown))
     return found
 
 
-def _sentinels(node: Node, facts: Facts, words: Words) -> list[Map]:
+def _sentinels(node: AdminHost, info: NodeInfo, words: Words) -> list[Map]:
     _check_name(node, words)
     found = []
-    for member in _others(facts, facts.get("nid", "")):
-        shown = _instance(facts, member, node_id(member["nid"]), "sentinel")
+    for member in _others(info, info.get("nid", "")):
+        shown = _instance(info, member, node_id(member["nid"]), "sentinel")
         shown |= {"last-hello-message": "0", "voted-leader": "?", "voted-leader-epoch": "0"}
         found.append(Map(shown))
     return found
 
 
-def _check_quorum(node: Node, facts: Facts, words: Words) -> Status:
+def _check_quorum(node: AdminHost, info: NodeInfo, words: Words) -> Status:
     _check_name(node, words)
-    voters = [one for one in facts.get("members", []) if one["nid"] in facts.get("voters", [])]
-    usable = sum(not is_down(facts, one) for one in voters)
+    voters = [one for one in info.get("members", []) if one["nid"] in info.get("voters", [])]
+    usable = sum(not is_down(info, one) for one in voters)
     if usable <= len(voters) // 2:
         raise NoQuorum(
             f"{usable} usable Sentinels. Not enough available Sentinels to reach the majority and "
@@ -180,16 +180,16 @@ def _check_quorum(node: Node, facts: Facts, words: Words) -> Status:
     return Status(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
 
-def _is_down_by_address(node: Node, facts: Facts, words: Words) -> list[Any]:
+def _is_down_by_address(node: AdminHost, info: NodeInfo, words: Words) -> list[Any]:
     """Answer the query that Sentinels send each other. We never grant a vote."""
     port = integer(words[3])
     integer(words[4])
-    leader = _leader(facts)
+    leader = _leader(info)
     is_leader = leader is not None and split_addr(leader["addr"]) == (str(words[2]), port)
-    return [int(is_leader and leader is not None and is_down(facts, leader)), "*", 0]
+    return [int(is_leader and leader is not None and is_down(info, leader)), "*", 0]
 
 
-def _fail_over(node: Node, facts: Facts, words: Words) -> Any:
+def _fail_over(node: AdminHost, info: NodeInfo, words: Words) -> Any:
     _check_name(node, words)
     return node.request_transfer("")
 
@@ -220,7 +220,7 @@ ELSEWHERE: Final = (
     "Tells Sentinel clients which node is the leader.", acl=ADMIN, complexity=INDIRECT,
     leaderless=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_sentinel(node: Node, words: Words) -> Any:
+def do_sentinel(node: AdminHost, words: Words) -> Any:
     if len(words) < 2:
         raise arity_error("sentinel")
     name = option(words[1])
@@ -232,20 +232,20 @@ def do_sentinel(node: Node, words: Words) -> Any:
     function = COMMANDS["sentinel"].subcommand_in(words).function
     answer = Future(words)
 
-    def tell(asked: Future) -> None:
+    def on_done(asked: Future) -> None:
         try:
-            answer.set(function(node, _news(node.info_facts(), asked.value), words))
+            answer.set(function(node, _news(node.info_fields(), asked.value), words))
         except RaftException as error:
             answer.set(error)
 
-    node.request_status().add_done_callback(tell)
+    node.request_status().add_done_callback(on_done)
     return answer
 
 
-def _news(facts: Facts, status: Any) -> Facts:
-    """The node's facts, updated with the leader that consensus knows right now, if any."""
+def _news(info: NodeInfo, status: Any) -> NodeInfo:
+    """The node's INFO fields, updated with the leader that consensus knows right now, if any."""
     if not isinstance(status, dict):
-        return {**facts, "leader_nid": "", "leader_addr": ""}
+        return {**info, "leader_nid": "", "leader_addr": ""}
     nid, addr = status.get("leader", ""), status.get("leader_addr", "")
     is_gone = any(one["nid"] == nid and not one["up"] for one in status.get("peers", []))
-    return {**facts, "leader_nid": "" if is_gone else nid, "leader_addr": "" if is_gone else addr}
+    return {**info, "leader_nid": "" if is_gone else nid, "leader_addr": "" if is_gone else addr}

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.settings import SETTINGS
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 
 LEVEL: Final = 3
 SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
@@ -17,7 +17,7 @@ STORE: Final = "config:shared"  # no machine has such a name
 SHARE: Final = "config set"  # the name of the entry
 
 
-def do_share(node: Node, words: list[Any]) -> bool:
+def do_share(node: AdminHost, words: list[Any]) -> bool:
     """Entry `SHARE {field: text}`."""
     if node.store.level < LEVEL:
         raise TryAgain("the setting came into the log before all nodes could share it; try again")

@@ -6,10 +6,10 @@ from typing import Any
 
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.worker.admin.host import Node
+from pyraft_fast.worker.admin.host import AdminHost
 
 
-def shut_down_safely(node: Node) -> Future:
+def shut_down_safely(node: AdminHost) -> Future:
     """Return a future of True once the node is stopping, or of the reason why it stays."""
     answer = Future(("raft", "shutdown"))
 
@@ -33,7 +33,7 @@ def shut_down_safely(node: Node) -> Future:
     return answer
 
 
-def siblings_of(node: Node) -> Any:
+def siblings_of(node: AdminHost) -> Any:
     """The other groups that stop with this node (`sharding.siblings`), or None."""
     router: Any = node.store.databases.gate.router
     return None if router is None else router.siblings

@@ -12,7 +12,7 @@ from typing import Any, Final
 from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
-from pyraft_fast.rdb.files import Entry, Key, Library
+from pyraft_fast.rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast.rdb.hashes import ExpiringFields
 from pyraft_fast.rdb.payload import dump_value, refuse_newer, restore_value, seal, sealed_pieces
 from pyraft_fast.rdb.values import (
@@ -101,7 +101,7 @@ def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
         if code == codes.DATABASE:
             database = key
         elif code == codes.LIBRARY:
-            yield Library(plain[0])
+            yield RdbLibrary(plain[0])
         elif isinstance(database, int) and code != codes.ABSENT and code not in codes.KEYLESS:
             if deadline is not None:
                 deadline = _by_the_wall(deadline, shift_ms)
@@ -129,7 +129,7 @@ def do_dump(context: Context, words: Words) -> bytes | Future | None:
     if value is None:
         return None
     if type(value) is Stream:
-        if store.chores.may_answer:
+        if store.background_jobs.may_answer:
             return _dump_in_steps(store, value)
         return seal(write_stream(freeze_head(value), value.entries.blocks, store.shift_ms))
     if type(value) is SortedSet:
@@ -155,7 +155,7 @@ def _dump_in_steps(store: Store, stream: Stream) -> Future:
         answer.set(payload.getvalue())
         return False
 
-    store.chores.add(step)
+    store.background_jobs.add(step)
     return answer
 
 

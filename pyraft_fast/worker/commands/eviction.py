@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._memory import Dice, Uses, sample
+from pyraft_fast._memory import Rng, Uses, sample
 from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands
@@ -56,13 +56,13 @@ class Policy(NamedTuple):
         return store.data if self.which == ALL else store.deadlines
 
     def choose(
-        self, store: Store, count: int, samples: int, uses: Uses | None, dice: Dice
+        self, store: Store, count: int, samples: int, uses: Uses | None, rng: Rng
     ) -> list[str]:
         """Choose up to `count` keys to evict, and at least one if there is a candidate."""
         may_go = self.keys(store)
         if self.how == "random":
-            return list(dict.fromkeys(sample(may_go, count, dice)))
-        found = sample(may_go, max(count * samples, SAMPLE_MIN), dice)
+            return list(dict.fromkeys(sample(may_go, count, rng)))
+        found = sample(may_go, max(count * samples, SAMPLE_MIN), rng)
         if self.how == "ttl":
             deadlines, left_ms = store.deadlines, store.left_ms
             found.sort(key=lambda key: left_ms(deadlines[key]))

@@ -105,15 +105,15 @@ def _functions_of(context: Context, code: str) -> tuple[Function, ...]:
     except RaftException as error:
         if str(error).startswith("Error compiling"):
             raise
-        said = error.wire().partition(" script: ")[0]
-        raise CommandError(f"Error registering functions: {said}") from None
+        message = error.wire().partition(" script: ")[0]
+        raise CommandError(f"Error registering functions: {message}") from None
     if not found:
         raise CommandError("No functions registered")
     context.store.outcome.add(found)
-    return tuple(Function(name, said, tuple(flags)) for name, said, flags in found)
+    return tuple(Function(name, message, tuple(flags)) for name, message, flags in found)
 
 
-def _looks(context: Context, words: Words) -> Any:
+def _inspects(context: Context, words: Words) -> Any:
     """Answer the read-only subcommands. Return NotImplemented for the others."""
     COMMANDS["function"].subcommand_in(words)
     name = option(words[1])
@@ -178,10 +178,10 @@ SUBCOMMANDS: Final = (
 
 @COMMANDS.write(
     "FUNCTION subcommand [argument ...]", "7.0.0", "Manages libraries of functions.", level=2,
-    idle=_looks, grows=growth.of_verbs("LOAD", "RESTORE"), acl="", subcommands=SUBCOMMANDS,
+    idle=_inspects, grows=growth.of_verbs("LOAD", "RESTORE"), acl="", subcommands=SUBCOMMANDS,
 )  # fmt: skip
 def do_function(context: Context, words: Words) -> Any:
-    answer = _looks(context, words)
+    answer = _inspects(context, words)
     if answer is not NotImplemented:
         return answer
     libraries: Libraries = context.store.libraries

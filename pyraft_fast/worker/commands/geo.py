@@ -35,23 +35,23 @@ COMMANDS: Final = Commands("geo")
 
 _METERS: Final = {"M": 1.0, "KM": 1000.0, "FT": 0.3048, "MI": 1609.34}
 _SHOWN: Final = ("WITHDIST", "WITHHASH", "WITHCOORD")
-LOOKED_AT_MAX: Final = 250_000  # locations per search, which takes about two seconds
+SCANNED_MAX: Final = 250_000  # locations per search, which takes about two seconds
 _TOO_MANY: Final = (
-    f"there are more than {LOOKED_AT_MAX} places around: search a smaller area, or use COUNT n ANY"
+    f"there are more than {SCANNED_MAX} places around: search a smaller area, or use COUNT n ANY"
 )
 _SIZE_MAX: Final = 1e9  # meters; larger than the earth
 _OPTION_WORDS_MAX: Final = 4
 _STEP_MEMBERS: Final = 1024  # fetched from the sorted set at a time
 
 
-class _Found(NamedTuple):
+class _Hit(NamedTuple):
     member: str
     score: float
     distance: float  # in the requested unit
     place: tuple[float, float]
 
 
-class _Request:
+class _Search:
     """The parameters of a search, filled in as its arguments are parsed."""
 
     def __init__(self, value: SortedSet | None, may_store: bool) -> None:
@@ -142,7 +142,7 @@ def do_geodist(context: Context, words: Words) -> str | None:
     return f"{distance(*decode(first), *decode(second), math) / meters:.4f}"
 
 
-def _read_area(words: Words, request: _Request, is_box: bool) -> None:
+def _read_area(words: Words, request: _Search, is_box: bool) -> None:
     """Parse a radius, or a width and height, followed by the unit."""
     sizes = []
     for word, name in zip(words, ("width", "height") if is_box else ("radius",), strict=False):
@@ -156,7 +156,7 @@ def _read_area(words: Words, request: _Request, is_box: bool) -> None:
     request.is_box = is_box
 
 
-def _read_option(request: _Request, words: Words) -> int:
+def _read_option(request: _Search, words: Words) -> int:
     """Parse an option common to all searches. Returns the words consumed, or 0 for no match."""
     name, left = option(words[0]), len(words) - 1
     if name in _SHOWN:
@@ -175,7 +175,7 @@ def _read_option(request: _Request, words: Words) -> int:
     return 1
 
 
-def _read_store(request: _Request, words: Words) -> int:
+def _read_store(request: _Search, words: Words) -> int:
     """Like `_read_option`, for the options of GEORADIUS."""
     name = option(words[0])
     if name not in ("STORE", "STOREDIST") or len(words) < 2 or not request.may_store:
@@ -184,7 +184,7 @@ def _read_store(request: _Request, words: Words) -> int:
     return 2
 
 
-def _read_search(request: _Request, words: Words) -> int:
+def _read_search(request: _Search, words: Words) -> int:
     """Like `_read_option`, for the options of GEOSEARCH."""
     name = option(words[0])
     if name == "STOREDIST" and request.may_store:
@@ -212,7 +212,7 @@ _SEARCH_OPTIONS: Final = {  # each option's word count, and the option it confli
 
 
 def _read_options(
-    request: _Request, words: Words, read_own: Callable[[_Request, Words], int]
+    request: _Search, words: Words, read_own: Callable[[_Search, Words], int]
 ) -> None:
     at = 0
     while at < len(words):
@@ -223,12 +223,12 @@ def _read_options(
         at += taken
 
 
-def _check(request: _Request, who: str) -> None:
+def _check(request: _Search, who: str) -> None:
     if request.target is not None and request.shown:
         raise CommandError(f"{who} is not compatible with WITHDIST, WITHHASH and WITHCOORD options")
 
 
-def _check_count(request: _Request) -> None:
+def _check_count(request: _Search) -> None:
     if request.is_any and not request.count:
         raise CommandError("the ANY argument requires COUNT argument")
 
@@ -240,7 +240,7 @@ def _members(
     spans = [
         [value.place_of_score(float(score), above=False) for score in square] for square in squares
     ]
-    left = LOOKED_AT_MAX
+    left = SCANNED_MAX
     if not is_any and sum(stop - start for start, stop in spans) > left:
         raise CommandError(_TOO_MANY)  # refuse before doing any work
     for start, stop in spans:
@@ -252,19 +252,19 @@ def _members(
             yield from members
 
 
-def _search(request: _Request) -> list[_Found]:
+def _search(request: _Search) -> list[_Hit]:
     """Find the members in an area. Stored results must not depend on the local math library."""
     if request.value is None:
         return []
     functions: Any = math if request.target is None else trigonometry
     area = Area(*request.place, request.width, request.height, request.is_box)
 
-    def found_in(value: SortedSet) -> Iterator[_Found]:
+    def found_in(value: SortedSet) -> Iterator[_Hit]:
         for member, score in _members(value, ranges(area, functions), request.is_any):
             place = decode(score)
             meters = distance_within(area, *place, functions)
             if meters is not None:
-                yield _Found(member, score, meters / request.meters, place)
+                yield _Hit(member, score, meters / request.meters, place)
 
     found = list(islice(found_in(request.value), request.count if request.is_any else None))
     if request.order or (request.count and not request.is_any):
@@ -272,7 +272,7 @@ def _search(request: _Request) -> list[_Found]:
     return found[: request.count or None]
 
 
-def _answer(store: Store, request: _Request) -> Any:
+def _answer(store: Store, request: _Search) -> Any:
     """Run a search, and return or store its result."""
     found = _search(request)
     if request.target is None:
@@ -282,7 +282,7 @@ def _answer(store: Store, request: _Request) -> Any:
     return store.put_result(request.target, SortedSet(scores))
 
 
-def _show(one: _Found, shown: set[str]) -> Any:
+def _show(one: _Hit, shown: set[str]) -> Any:
     if not shown:
         return one.member
     reply: list[Any] = [one.member]
@@ -297,7 +297,7 @@ def _show(one: _Found, shown: set[str]) -> Any:
 
 def _searched(store: Store, words: Words, target: Any = None) -> Any:
     """Run GEOSEARCH on the key in `words[1]`, storing the result if there is a `target`."""
-    request = _Request(zset(store.find(words[1])), target is not None)
+    request = _Search(zset(store.find(words[1])), target is not None)
     request.target = target
     _read_options(request, words[2:], _read_search)
     name = str(words[0])
@@ -333,9 +333,9 @@ def do_geosearchstore(context: Context, words: Words) -> Any:
     return _searched(context.store, [words[0], *words[2:]], words[1])
 
 
-def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = True) -> _Request:
+def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = True) -> _Search:
     """Parse the arguments of GEORADIUS and its variants."""
-    request = _Request(zset(store.find(words[1])), may_store)
+    request = _Search(zset(store.find(words[1])), may_store)
     at = 3 if by_member else 4
     if not by_member:
         request.place = _point(words[2:4])

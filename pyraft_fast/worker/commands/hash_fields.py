@@ -37,7 +37,7 @@ _OF_SET: Final[_Choices] = {
 }
 
 
-class _Request(NamedTuple):
+class _FieldRequest(NamedTuple):
     options: set[str]
     deadline: int | None
     fields: Words
@@ -62,7 +62,9 @@ def _count(word: Any, error: str) -> int:
     return count
 
 
-def _parse(store: Database, words: Words, at: int, choices: _Choices, width: int = 1) -> _Request:
+def _parse(
+    store: Database, words: Words, at: int, choices: _Choices, width: int = 1
+) -> _FieldRequest:
     """Read options and FIELDS, in any order. Each field takes `width` words."""
     options: set[str] = set()
     deadline, listed = None, words[:0]
@@ -85,7 +87,7 @@ def _parse(store: Database, words: Words, at: int, choices: _Choices, width: int
         at += 1
     if not listed:
         raise CommandError("missing FIELDS argument")
-    return _Request(options, deadline, listed[::width], listed[1::width])
+    return _FieldRequest(options, deadline, listed[::width], listed[1::width])
 
 
 def _fields(words: Words) -> Words:
@@ -139,42 +141,42 @@ def _expire(store: Store, key: Any, value: dict[Any, Any], fields: Words, deadli
 # Keyspace events
 
 
-def _told(look: events.Look, *names: str) -> Iterator[events.Event]:
-    key = look.words[1]
+def _events(diff: events.KeyDiff, *names: str) -> Iterator[events.Event]:
+    key = diff.words[1]
     if names:
-        yield from look.created(key)
+        yield from diff.created(key)
         yield from ((events.HASH, name, key) for name in names)
-        yield from look.ended(key)
+        yield from diff.ended(key)
 
 
-def _on_expire(look: events.Look, reply: Any) -> Iterator[events.Event]:
-    return _told(look, *["hexpire"] * (CHANGED in reply), *["hdel"] * (DELETED in reply))
+def _on_expire(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    return _events(diff, *["hexpire"] * (CHANGED in reply), *["hdel"] * (DELETED in reply))
 
 
-def _lifetime_events(store: Database, request: _Request) -> list[str]:
+def _lifetime_events(store: Database, request: _FieldRequest) -> list[str]:
     if request.deadline is None:
         return []
     return ["hdel" if store.is_due(request.deadline) else "hexpire"]
 
 
-def _persists(look: events.Look) -> bool:
+def _persists(diff: events.KeyDiff) -> bool:
     """Whether HGETEX is about to remove a deadline."""
-    request, value = _parse(look.store, look.words, 2, _OF_GET), look.was.get(look.words[1], {})
+    request, value = _parse(diff.store, diff.words, 2, _OF_GET), diff.was.get(diff.words[1], {})
     deadlines = (_deadline_in(value, field) for field in request.fields)
     return "PERSIST" in request.options and any(one is not None for one in deadlines)
 
 
-def _on_getex(look: events.Look, reply: Any) -> Iterator[events.Event]:
-    names = _lifetime_events(look.store, _parse(look.store, look.words, 2, _OF_GET))
-    return _told(look, *["hpersist"] * look.before, *names * _has_value(look, reply))
+def _on_getex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    names = _lifetime_events(diff.store, _parse(diff.store, diff.words, 2, _OF_GET))
+    return _events(diff, *["hpersist"] * diff.before, *names * _has_value(diff, reply))
 
 
-def _on_setex(look: events.Look, reply: Any) -> Iterator[events.Event]:
-    request = _parse(look.store, look.words, 2, _OF_SET, width=2)
-    return _told(look, *["hset", *_lifetime_events(look.store, request)] * reply)
+def _on_setex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    request = _parse(diff.store, diff.words, 2, _OF_SET, width=2)
+    return _events(diff, *["hset", *_lifetime_events(diff.store, request)] * reply)
 
 
-def _has_value(look: events.Look, reply: Any) -> bool:
+def _has_value(diff: events.KeyDiff, reply: Any) -> bool:
     return any(value is not None for value in reply)
 
 
@@ -299,14 +301,14 @@ def do_hpexpiretime(context: Context, words: Words) -> list[int]:
 # Values and lifetimes together
 
 
-def _weigh(context: Context, words: Words) -> int:
+def _estimate(context: Context, words: Words) -> int:
     value = context.store.data.get(words[1])
     return sum(element(value.get(word)) for word in words[4:]) if isinstance(value, dict) else 0
 
 
 @COMMANDS.write(
     f"HGETDEL key {FIELDS}", "8.0.0", "Returns fields and removes them.", level=4, grows=False,
-    access="RW", fast=True, key_flags="RW delete", weigh=_weigh, argument_steps=50,
+    access="RW", fast=True, key_flags="RW delete", weigh=_estimate, argument_steps=50,
     events=events.when("hdel", _has_value),
 )  # fmt: skip
 def do_hgetdel(context: Context, words: Words) -> list[Any]:
@@ -318,7 +320,7 @@ def do_hgetdel(context: Context, words: Words) -> list[Any]:
 
 @COMMANDS.write(
     f"HGETEX key {TIMES} [PERSIST] {FIELDS}", "8.0.0", "Returns fields and sets their expiry time.",
-    level=4, grows=False, access="RW", fast=True, weigh=_weigh, argument_steps=50,
+    level=4, grows=False, access="RW", fast=True, weigh=_estimate, argument_steps=50,
     events=events.Rule(_on_getex, _persists),
 )  # fmt: skip
 def do_hgetex(context: Context, words: Words) -> list[Any]:

@@ -239,10 +239,10 @@ def do_lset(context: Context, words: Words) -> bool:
     return True
 
 
-def _places(value: Any, wanted: Any, most: int, looked: int, backwards: bool) -> list[int]:
+def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) -> list[int]:
     if type(value) is LongList:
-        return value.places(wanted, most, looked, backwards)
-    return places_of(value, wanted, most, looked, backwards)
+        return value.places(wanted, most, scan_max, backwards)
+    return places_of(value, wanted, most, scan_max, backwards)
 
 
 @COMMANDS.write(

@@ -56,13 +56,13 @@ SESSIONS: Final = "sessions"  # the store with each session's latest number
 ANSWERS: Final = "sessions.answers"  # the store with each session's latest answer
 NAME: Final = "raft.once"
 END: Final = "raft.end"
-CARRIED: Final = 4  # position of the wrapped command's name
+WRAPPED_AT: Final = 4  # position of the wrapped command's name
 
 MINUTE_MS: Final = 60_000
 KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
 AHEAD_MS_MAX: Final = 24 * 60 * MINUTE_MS  # how far in the future a deadline may be
 WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log once it wakes
-LOOK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
+CHECK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
 SPELLINGS_MAX: Final = 4096  # size of the cache of command names
 DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
 
@@ -88,9 +88,9 @@ class Once:
         answer = self.find(name, number, until_ms)
         if answer is not None:
             return answer
-        least, most = self._limits_of(words[CARRIED])
-        if not least < len(words) - CARRIED <= most:
-            raise arity_error(str(words[CARRIED]).lower())
+        least, most = self._limits_of(words[WRAPPED_AT])
+        if not least < len(words) - WRAPPED_AT <= most:
+            raise arity_error(str(words[WRAPPED_AT]).lower())
         now_ms, sessions = self._store.now_ms, self._sessions
         if until_ms > now_ms + AHEAD_MS_MAX:
             raise CommandError(
@@ -101,16 +101,16 @@ class Once:
                 f"there are {SESSIONS_MAX:,} sessions of clients, which is the most: clients that "
                 "are closed in order end theirs, all others end after an hour"
             )
-        value = self._execute(context, words[CARRIED:])
+        value = self._execute(context, words[WRAPPED_AT:])
         if isinstance(value, Wait):
             return again(value, words, now_ms)
         if isinstance(value, SURELY_NOT):
             return value
-        if self._databases.is_noting:
-            self._databases.change(SESSIONS, NAME, partial(_note, name, number, until_ms))
+        if self._databases.is_digesting:
+            self._databases.change(SESSIONS, NAME, partial(_record, name, number, until_ms))
         else:
-            _note(name, number, until_ms, sessions)
-        context.store.notes.touch((NAME, name))  # a retry may be blocked on another node
+            _record(name, number, until_ms, sessions)
+        context.store.tracker.touch((NAME, name))  # a retry may be blocked on another node
         encoded = _encoded(value)
         self._keep(name, encoded)
         if not isinstance(value, RaftException):
@@ -168,7 +168,7 @@ class Once:
         if name in agreement.commands:  # of the program
             limits = 0, sys.maxsize
         elif ours is None or ours.kind != WRITE or name in (NAME, END):
-            raise not_carried(name)
+            raise not_wrappable(name)
         else:
             limits = ours.least, sys.maxsize if ours.most < 0 else ours.most + 1
         if len(self._known) < SPELLINGS_MAX:
@@ -183,7 +183,7 @@ class Once:
             return
         answers[name] = answer
         self._written += size
-        if self._written > LOOK_BYTES:
+        if self._written > CHECK_BYTES:
             self._written = 0
             if sum(map(len, answers.values())) > ANSWERS_BYTES_MAX:
                 long = ANSWERS_BYTES_MAX // 2 // len(answers)
@@ -207,7 +207,7 @@ class Once:
         self._details.pop(name, None)
 
 
-def _note(name: str, number: int, until_ms: int, sessions: Store) -> None:
+def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:
     """Record a write. Its session's expiry is extended at most once a minute."""
     sessions.data[name] = number
     known_until_ms = until_ms + KNOWN_MS
@@ -231,7 +231,7 @@ def again(wait: Wait, words: Words, now_ms: int) -> Wait:
     """
     seconds = AHEAD_MS_MAX / 1000 if wait.seconds is None else wait.seconds
     until_ms = now_ms + min(AHEAD_MS_MAX, int(seconds * 1000) + WAITED_MS)
-    inside = words[CARRIED:] if wait.words is None else wait.words
+    inside = words[WRAPPED_AT:] if wait.words is None else wait.words
     own = (NAME, str(words[1]))
 
     def room(key: Any, value: Any) -> int:
@@ -239,11 +239,11 @@ def again(wait: Wait, words: Words, now_ms: int) -> Wait:
 
     return Wait(
         (*wait.keys, own), wait.seconds, wait.otherwise, wait.takes, room, wait.share,
-        [*words[: CARRIED - 1], str(until_ms), *inside],
+        [*words[: WRAPPED_AT - 1], str(until_ms), *inside],
     )  # fmt: skip
 
 
-def not_carried(name: str) -> RaftException:
+def not_wrappable(name: str) -> RaftException:
     """The error for a wrapped command that is not a write."""
     return CommandError(f"RAFT.ONCE carries writes alone, and '{name}' is none: send it by itself")
 

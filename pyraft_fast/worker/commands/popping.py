@@ -75,13 +75,13 @@ def _waiting(kind: tuple[type, ...], keys: Words, seconds: float | None) -> Wait
     return wait
 
 
-def _room(kind: tuple[type, ...], key: Key, value: Any) -> int:
+def _capacity(kind: tuple[type, ...], key: Key, value: Any) -> int:
     return elements(key, value) if isinstance(value, kind) else 0
 
 
-def _without_other_types(kind: tuple[type, ...], words: Words, look: Any) -> Words | None:
+def _without_other_types(kind: tuple[type, ...], words: Words, peek: Any) -> Words | None:
     def fits(key: Key) -> bool:
-        value = look(key)
+        value = peek(key)
         return value is None or isinstance(value, kind)
 
     if option(words[0]) in ("BLMOVE", "BRPOPLPUSH"):
@@ -96,7 +96,7 @@ def _without_other_types(kind: tuple[type, ...], words: Words, look: Any) -> Wor
 
 
 _RULES: Final = {
-    kind: (partial(_room, kind), partial(_without_other_types, kind)) for kind in (LISTS, ZSETS)
+    kind: (partial(_capacity, kind), partial(_without_other_types, kind)) for kind in (LISTS, ZSETS)
 }
 
 

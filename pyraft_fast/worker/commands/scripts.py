@@ -27,7 +27,7 @@ from pyraft_fast.worker.data.store import Context
 from pyraft_fast.worker.gate import signature_of
 from pyraft_fast.worker.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
 from pyraft_fast.worker.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
-from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, NEWER_LEVEL, Engine, Journal
+from pyraft_fast.worker.lua.engine import FLAGS, METERED_LEVEL, NEWER_LEVEL, LuaEngine, ReplyJournal
 from pyraft_fast.worker.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast.worker.spec import READ, Commands, CommandSpec, level_of, sub
 from pyraft_fast.worker.syntax import ANY
@@ -43,7 +43,7 @@ from pyraft_fast.worker.words import (
 
 COMMANDS: Final = Commands("scripting")
 
-ENGINE: Final = Engine()
+ENGINE: Final = LuaEngine()
 SHORT_CHARS_MAX: Final = 4096  # the SHA-1 of scripts up to this length is cached
 SHORT_MAX: Final = 256  # entries in that cache
 SHEBANG: Final = re.compile(r"#!([^ \n]*)([^\n]*)")
@@ -72,7 +72,7 @@ def _digest(script: str) -> str:
 _sha_of_short: Final = functools.lru_cache(SHORT_MAX)(_digest)
 
 
-class ScriptRun(Journal):
+class ScriptRun(ReplyJournal):
     """Runs the commands of one script, for `redis.call`."""
 
     def __init__(self, context: Context, may_write: bool, user: User | None) -> None:
@@ -85,7 +85,7 @@ class ScriptRun(Journal):
         self._caller: Any = WRITER if may_write else READER
         if user is not None:
             self._caller = ScriptCaller(may_write, (self._store.databases.users, user))
-        self._is_heard: bool = self._store.changes.is_heard
+        self._has_subscribers: bool = self._store.changes.has_subscribers
         router: Any = self._gate.router
         self._is_moving: bool = router is not None and router.touched is not None
         self._scans: dict[int | str, ScriptScans] = {}  # by database
@@ -155,8 +155,8 @@ class ScriptRun(Journal):
         function = row.function
         if row.pages and self._may_write:
             function = self._scan
-        if self._is_heard:
-            function = self._store.changes.telling(row.spec, function)
+        if self._has_subscribers:
+            function = self._store.changes.with_events(row.spec, function)
         if self._is_moving and row.signature.write:
             function = functools.partial(self._gate.router.run_write, row.name, function)
         if self._context is not self._own and self._may_write:
@@ -164,18 +164,21 @@ class ScriptRun(Journal):
         return function(self._context, words)
 
     def may_call(self, words: list[str]) -> bool:
-        """See `Journal`."""
+        """See `ReplyJournal`."""
         if self._is_too_new(words[0]):
             raise ValueError("Invalid command passed to redis.acl_check_cmd()")
         return may_call(self._user, words)
 
     def end(self) -> None:
-        """See `Journal`."""
+        """See `ReplyJournal`."""
         super().end()
         self._scans.clear()
 
     def draw(self) -> int:
-        """See `Journal`. Reads use the node's generator too, since no state depends on them."""
+        """See `ReplyJournal`.
+
+        Reads use the node's generator too, since no state depends on them.
+        """
         return int(self._context.random.getrandbits(48))
 
 
@@ -308,7 +311,7 @@ def run(
     finally:
         caller.end()
         if is_logged and caller.is_runaway:
-            scripts.note_runaway(name, index)
+            scripts.record_runaway(name, index)
     if isinstance(reply, RaftException):
         raise reply  # so that INFO counts it
     return reply

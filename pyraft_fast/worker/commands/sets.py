@@ -19,7 +19,7 @@ from pyraft_fast.worker.idle import has_none, missing, nothing
 from pyraft_fast.worker.lua import costs
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import ITERATION, LINEAR, Commands
-from pyraft_fast.worker.types import Members, RedisSet
+from pyraft_fast.worker.types import RedisSet, SetReply
 from pyraft_fast.worker.weights import of_first
 from pyraft_fast.worker.words import (
     Words,
@@ -51,7 +51,7 @@ def _set_or_view(value: Any) -> RedisSet | PackedSet | None:
 
 def _all_members(value: RedisSet | PackedSet | None) -> Any:
     """The reply with all members of a set."""
-    reply = _new_object(Members)  # its constructor would run in the interpreter
+    reply = _new_object(SetReply)  # its constructor would run in the interpreter
     if type(value) is PackedSet:
         reply.items = tuple(value.members())
     else:
@@ -131,12 +131,12 @@ def _pop_many(context: Context, words: Words) -> Any:
     store = context.store
     value = _set_or_view(store.edit(words[1]))
     if value is None or count == 0:
-        return Members(())
+        return SetReply(())
     if count >= len(value):
         store.delete(words[1])
         return _all_members(value)
     random = context.random.random
-    return Members([value.take_at(int(random() * len(value.items))) for _ in range(count)])
+    return SetReply([value.take_at(int(random() * len(value.items))) for _ in range(count)])
 
 
 @COMMANDS.read("SRANDMEMBER key [count]", "1.0.0", "Returns random members.")
@@ -251,24 +251,24 @@ def _difference(find: Any, keys: Words) -> tuple[RedisSet, list[Any]]:
     "SINTER key ...", "1.0.0", "Returns the intersection of sets.", complexity=LINEAR,
     price=costs.intersection,
 )  # fmt: skip
-def do_sinter(context: Context, words: Words) -> Members:
-    return Members(_inter(_operands(context.store.find, words[1:])))
+def do_sinter(context: Context, words: Words) -> SetReply:
+    return SetReply(_inter(_operands(context.store.find, words[1:])))
 
 
 @COMMANDS.read(
     "SUNION key ...", "1.0.0", "Returns the union of sets.", complexity=LINEAR,
     price=costs.all_elements(4),
 )  # fmt: skip
-def do_sunion(context: Context, words: Words) -> Members:
-    return Members(_union(_operands(context.store.find, words[1:])).items)
+def do_sunion(context: Context, words: Words) -> SetReply:
+    return SetReply(_union(_operands(context.store.find, words[1:])).items)
 
 
 @COMMANDS.read(
     "SDIFF key ...", "1.0.0", "Returns the difference of sets.", complexity=LINEAR,
     price=costs.difference,
 )  # fmt: skip
-def do_sdiff(context: Context, words: Words) -> Members:
-    return Members(_difference(context.store.find, words[1:])[1])
+def do_sdiff(context: Context, words: Words) -> SetReply:
+    return SetReply(_difference(context.store.find, words[1:])[1])
 
 
 def _part(whole: RedisSet, members: list[Any]) -> RedisSet:

@@ -62,7 +62,7 @@ class _Pattern:
         return shown(value) if is_string(value) else None
 
 
-class _Request(NamedTuple):
+class _SortOptions(NamedTuple):
     by: _Pattern | None
     gets: list[_Pattern]
     start: int
@@ -72,7 +72,7 @@ class _Request(NamedTuple):
     target: Any  # None without STORE
 
 
-def _read_request(words: Words, may_store: bool = True) -> _Request:
+def _read_request(words: Words, may_store: bool = True) -> _SortOptions:
     by, target, gets, start, most = None, None, [], 0, -1
     is_descending = is_alpha = False
     at = 2
@@ -97,7 +97,7 @@ def _read_request(words: Words, may_store: bool = True) -> _Request:
         else:
             raise syntax_error()
         at += 1
-    return _Request(by, gets, start, most, is_descending, is_alpha, target)
+    return _SortOptions(by, gets, start, most, is_descending, is_alpha, target)
 
 
 def _elements(value: Any) -> list[str]:
@@ -118,7 +118,7 @@ def _score(word: str | None) -> float:
     return number(word.lstrip(" \t\n\v\f\r"), _NOT_SCORES) if word else 0.0
 
 
-def _sort(store: Store, elements: list[str], request: _Request) -> None:
+def _sort(store: Store, elements: list[str], request: _SortOptions) -> None:
     """Sort in place. Equal numbers are ordered by the elements' bytes."""
     by, turned = request.by, request.is_descending
     if request.is_alpha and by is not None:
@@ -140,7 +140,7 @@ def _sort(store: Store, elements: list[str], request: _Request) -> None:
         elements.sort(key=_score, reverse=turned)
 
 
-def _sorted(store: Store, value: Any, request: _Request) -> list[str]:
+def _sorted(store: Store, value: Any, request: _SortOptions) -> list[str]:
     """The requested elements, in the requested order."""
     elements = _elements(value)
     size = len(elements)
@@ -156,7 +156,7 @@ def _sorted(store: Store, value: Any, request: _Request) -> list[str]:
     return elements[start:stop]
 
 
-def _check_names(request: _Request, size: int, picked: int) -> None:
+def _check_names(request: _SortOptions, size: int, picked: int) -> None:
     """Refuse too many lookups. Even a short command can ask for many per element."""
     count = size * (_NAME_BYTES + len(request.by.word)) if request.by is not None else 0
     count += picked * sum(_NAME_BYTES + len(get.word) for get in request.gets)
@@ -164,7 +164,7 @@ def _check_names(request: _Request, size: int, picked: int) -> None:
         raise CommandError("too many elements for so many patterns: sort fewer, or use LIMIT")
 
 
-def _answer(store: Store, words: Words, request: _Request) -> list[str | None]:
+def _answer(store: Store, words: Words, request: _SortOptions) -> list[str | None]:
     found = _sorted(store, store.find(words[1]), request)
     if not request.gets:
         return list(found)

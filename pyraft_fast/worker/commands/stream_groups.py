@@ -18,7 +18,7 @@ from pyraft_fast.worker.lua import costs
 from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import Stream
-from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
+from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, ConsumerGroup
 from pyraft_fast.worker.words import (
     INT64_MAX,
     Words,
@@ -33,7 +33,7 @@ COMMANDS: Final = Commands("stream")
 
 ACTIVE_LEVEL: Final = 4  # older nodes could not load a snapshot with active times
 _CLAIMED: Final = 100  # the default COUNT of XAUTOCLAIM
-_LOOKS: Final = 10  # it examines at most this many times COUNT entries
+_SCAN_FACTOR: Final = 10  # it examines at most this many times COUNT entries
 _HELP: Final = (
     "XGROUP CREATE key group <id|$> [MKSTREAM] [ENTRIESREAD count]",
     "XGROUP SETID key group <id|$> [ENTRIESREAD count]",
@@ -53,18 +53,20 @@ def no_group_of_key(key: Any, name: Any) -> NoGroup:
     return NoGroup(f"No such consumer group '{cited(name)}' for key name '{cited(key)}'")
 
 
-def group_of(value: Stream | None, name: Any) -> Group | None:
+def group_of(value: Stream | None, name: Any) -> ConsumerGroup | None:
     """Look up a stream's group by name."""
     return None if value is None else value.groups.get(name)
 
 
-def consumer_of(value: Stream, group: Group, name: Any, store: Store, is_active: bool) -> Consumer:
+def consumer_of(
+    value: Stream, group: ConsumerGroup, name: Any, store: Store, is_active: bool
+) -> Consumer:
     """Get or create a consumer, and mark it as seen now. It is active if it gets entries."""
     now_ms = store.now_ms
     consumer = group.consumers.get(name)
     if consumer is None:
         consumer = group.consumers[name] = Consumer(name, now_ms)
-        value.note(name)
+        value.record_change(name)
     consumer.seen_ms = now_ms
     if is_active and store.level >= ACTIVE_LEVEL:
         consumer.active_ms = now_ms
@@ -111,8 +113,8 @@ def _create(store: Store, words: Words) -> Any:
         value = store.data[words[2]] = Stream()
     if words[3] in value.groups:
         raise BusyGroup("Consumer Group name already exists")
-    value.groups[words[3]] = Group(last_id, read)
-    value.note(words[3], last_id)
+    value.groups[words[3]] = ConsumerGroup(last_id, read)
+    value.record_change(words[3], last_id)
     return True
 
 
@@ -126,7 +128,7 @@ def _stream_of(store: Store, words: Words, may_lack: bool = False) -> Stream | N
     return value
 
 
-def _known(store: Store, words: Words) -> tuple[Stream, Group]:
+def _known(store: Store, words: Words) -> tuple[Stream, ConsumerGroup]:
     value = _stream_of(store, words)
     group = group_of(value, words[3])
     if value is None or group is None:
@@ -139,7 +141,7 @@ def _set_id(store: Store, words: Words) -> Any:
     value, group = _known(store, words)
     group.last_id = value.last_id if words[4] == "$" else read_any(words[4])
     group.read = read
-    value.note(words[3], group.last_id)
+    value.record_change(words[3], group.last_id)
     return True
 
 
@@ -147,7 +149,7 @@ def _destroy(store: Store, words: Words) -> Any:
     value = _stream_of(store, words)
     if value is None or value.groups.pop(words[3], None) is None:
         return 0
-    value.note(words[3])
+    value.record_change(words[3])
     return 1
 
 
@@ -164,7 +166,7 @@ def _delete_consumer(store: Store, words: Words) -> Any:
     consumer = group.consumers.get(words[4])
     if consumer is None:
         return 0
-    value.note(words[4])
+    value.record_change(words[4])
     return group.remove(consumer)
 
 
@@ -213,7 +215,7 @@ def do_xack(context: Context, words: Words) -> int:
     count = 0
     for entry_id in [read_id(word) for word in words[3:]]:
         if group.settle(entry_id):
-            value.note("ack", entry_id)
+            value.record_change("ack", entry_id)
             count += 1
     return count
 
@@ -254,14 +256,14 @@ def do_xpending(context: Context, words: Words) -> Any:
     return found
 
 
-def _looked_up(context: Context, words: Words) -> Group:
+def _looked_up(context: Context, words: Words) -> ConsumerGroup:
     group = group_of(stream(context.store.find(words[1])), words[2])
     if group is None:
         raise no_group(words[1], words[2])
     return group
 
 
-def _pending_sums(group: Group) -> list[Any]:
+def _pending_sums(group: ConsumerGroup) -> list[Any]:
     blocks = group.pending.blocks
     if not blocks:
         return [0, None, None, NIL_ARRAY]
@@ -273,7 +275,7 @@ def _pending_sums(group: Group) -> list[Any]:
 # Claiming
 
 
-class Claim(NamedTuple):
+class ClaimOptions(NamedTuple):
     """The options of XCLAIM."""
 
     time_ms: int
@@ -283,7 +285,7 @@ class Claim(NamedTuple):
     just_ids: bool
 
 
-def _claim_options(store: Store, words: Words, at: int) -> Claim:
+def _claim_options(store: Store, words: Words, at: int) -> ClaimOptions:
     now_ms = store.wall_ms
     time_ms, count, last_id = now_ms, UNKNOWN, 0
     flags = set()
@@ -306,7 +308,9 @@ def _claim_options(store: Store, words: Words, at: int) -> Claim:
         at += 1
     if not 0 <= time_ms <= now_ms:
         time_ms = now_ms
-    return Claim(time_ms - store.shift_ms, count, last_id, "FORCE" in flags, "JUSTID" in flags)
+    return ClaimOptions(
+        time_ms - store.shift_ms, count, last_id, "FORCE" in flags, "JUSTID" in flags
+    )
 
 
 def _ids_in(words: Words, at: int) -> list[int]:
@@ -337,7 +341,7 @@ def do_xclaim(context: Context, words: Words) -> list[Any]:
     claim = _claim_options(store, words, 5 + len(ids))
     if claim.last_id > group.last_id:
         group.last_id = claim.last_id
-        value.note(words[2], claim.last_id)
+        value.record_change(words[2], claim.last_id)
     found: list[Any] = []
     for entry_id in ids:
         entry, known = value.entry(entry_id), group.deliveries.get(entry_id)
@@ -352,7 +356,7 @@ def do_xclaim(context: Context, words: Words) -> list[Any]:
             consumer = consumer_of(value, group, words[3], store, is_active=True)
             group.deliver(entry_id, consumer, claim.time_ms, count)
             found.append(shown_id(entry_id) if claim.just_ids else shown(entry))
-        value.note(words[3], entry_id)
+        value.record_change(words[3], entry_id)
     return found
 
 
@@ -385,8 +389,10 @@ def do_xautoclaim(context: Context, words: Words) -> list[Any]:
     found: list[Any] = []
     gone: list[str] = []
     next_id = 0
-    for looks, entry_id in enumerate(group.pending.between(start, None, count * _LOOKS + 1)):
-        if looks == count * _LOOKS or len(found) + len(gone) == count:
+    for scanned, entry_id in enumerate(
+        group.pending.between(start, None, count * _SCAN_FACTOR + 1)
+    ):
+        if scanned == count * _SCAN_FACTOR or len(found) + len(gone) == count:
             next_id = entry_id
             break
         entry, known = value.entry(entry_id), group.deliveries[entry_id]
@@ -399,5 +405,5 @@ def do_xautoclaim(context: Context, words: Words) -> list[Any]:
             found.append(shown_id(entry_id) if just_ids else shown(entry))
         else:
             continue
-        value.note(words[3], entry_id)
+        value.record_change(words[3], entry_id)
     return [shown_id(next_id), found, gone]

@@ -17,7 +17,7 @@ from pyraft_fast.worker.commands.streams import shown, stream
 from pyraft_fast.worker.data.store import Context, Store
 from pyraft_fast.worker.spec import Commands, sub
 from pyraft_fast.worker.types import Stream
-from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, Group
+from pyraft_fast.worker.types.streams import UNKNOWN, Consumer, ConsumerGroup
 from pyraft_fast.worker.words import (
     Words,
     byte_text,
@@ -73,7 +73,7 @@ def _of_stream(store: Store, value: Stream, words: Words) -> Map:
     return about
 
 
-def _whole_group(store: Store, value: Stream, name: str, group: Group, count: int) -> Map:
+def _whole_group(store: Store, value: Stream, name: str, group: ConsumerGroup, count: int) -> Map:
     pending = []
     for entry_id in group.pending.between(0, None, count):
         one = group.deliveries[entry_id]
@@ -99,7 +99,7 @@ def _if_active(store: Store, name: str, consumer: Consumer, ms: int) -> dict[str
     return {name: max(ms, 0) if consumer.active_ms else -1} if store.allows(ACTIVE_LEVEL) else {}
 
 
-def _whole_consumer(store: Store, group: Group, consumer: Consumer, count: int) -> Map:
+def _whole_consumer(store: Store, group: ConsumerGroup, consumer: Consumer, count: int) -> Map:
     pending = []
     for entry_id in consumer.pending.between(0, None, count):
         one = group.deliveries[entry_id]

@@ -16,7 +16,7 @@ from pyraft_fast.worker.notifications import events
 from pyraft_fast.worker.spec import Commands
 from pyraft_fast.worker.syntax import Keys
 from pyraft_fast.worker.types import ByKey, Stream
-from pyraft_fast.worker.types.streams import ID_MAX, Entry, Group
+from pyraft_fast.worker.types.streams import ID_MAX, ConsumerGroup, Entry
 from pyraft_fast.worker.waiting import Unblocked, Wait
 from pyraft_fast.worker.weights import element
 from pyraft_fast.worker.words import Words, integer, option, syntax_error
@@ -28,7 +28,7 @@ _SAMPLES: Final = 4  # entries sampled to estimate the size of a reply
 _WOKEN_MAX: Final = 1000  # waiting clients that one change to a stream can wake
 
 
-class Asked:
+class StreamRead:
     """The parsed arguments. `group` is the group's name, or None for XREAD."""
 
     __slots__ = ("consumer", "group", "ids", "is_pending", "keys", "most", "seconds")
@@ -64,8 +64,8 @@ def _blocks(words: Words) -> bool:
     return _place("BLOCK", words) < len(words)
 
 
-def _asked(words: Words, is_group: bool) -> Asked:
-    asked, at, size = Asked(), 1, len(words)
+def _asked(words: Words, is_group: bool) -> StreamRead:
+    asked, at, size = StreamRead(), 1, len(words)
     while True:
         if at == size:
             raise syntax_error()
@@ -174,7 +174,7 @@ def _from_id(word: Any) -> int:
     return read_id(word)
 
 
-def _groups(store: Store, asked: Asked) -> list[tuple[Any, Stream, Group, int]]:
+def _groups(store: Store, asked: StreamRead) -> list[tuple[Any, Stream, ConsumerGroup, int]]:
     """Each key with its stream, the group, and the id to read from. Raises CommandError."""
     found = []
     for at in range(len(asked.keys)):
@@ -187,7 +187,7 @@ def _groups(store: Store, asked: Asked) -> list[tuple[Any, Stream, Group, int]]:
     return found
 
 
-def _wait(asked: Asked) -> Any:
+def _wait(asked: StreamRead) -> Any:
     if asked.seconds is None:
         return NIL_ARRAY
     name = asked.group
@@ -199,9 +199,9 @@ def _wait(asked: Asked) -> Any:
         new = len(value.behind(group.last_id, _WOKEN_MAX))
         return -(-new // asked.most)  # each client takes up to COUNT entries
 
-    def revise(words: Any, look: Any) -> Any:
+    def revise(words: Any, peek: Any) -> Any:
         for key in asked.keys:
-            if type(look(key)) is not Stream:
+            if type(peek(key)) is not Stream:
                 raise Unblocked("the stream key no longer exists")
         return words
 
@@ -219,7 +219,7 @@ def _nothing_new(context: Context, words: Words) -> Any:
     return _wait(asked)
 
 
-def _weight(context: Context, words: Words) -> int:
+def _estimate(context: Context, words: Words) -> int:
     """Estimate the size of the reply in bytes, from the next few entries.
 
     A request for only a few entries counts as 0, like those for single elements (`weights`).
@@ -247,7 +247,8 @@ def _weight(context: Context, words: Words) -> int:
     "XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key ... "
     "id ...",
     "5.0.0", "Returns new entries for a consumer of a group, or waits for some.", keys=_KEYS,
-    level=2, idle=_nothing_new, weigh=_weight, grows=False, access="R", effects=effects.group_read,
+    level=2, idle=_nothing_new, weigh=_estimate, grows=False, access="R",
+    effects=effects.group_read,
     waits_if=_blocks, events=events.new_consumers,
 )  # fmt: skip
 def do_xreadgroup(context: Context, words: Words) -> Any:
@@ -264,17 +265,21 @@ def do_xreadgroup(context: Context, words: Words) -> Any:
     return found or _wait(asked)
 
 
-def _deliver(store: Store, value: Stream, group: Group, entries: list[Entry], asked: Asked) -> None:
+def _deliver(
+    store: Store, value: Stream, group: ConsumerGroup, entries: list[Entry], asked: StreamRead
+) -> None:
     now_ms = store.now_ms
     consumer = consumer_of(value, group, asked.consumer, store, is_active=True)
     value.read_up_to(group, entries)
-    value.note(consumer.name, group.last_id)
+    value.record_change(consumer.name, group.last_id)
     if asked.is_pending:
         for entry in entries:
             group.deliver(entry[0], consumer, now_ms, 1)
 
 
-def _history(store: Store, value: Stream, group: Group, from_id: int, asked: Asked) -> list[Any]:
+def _history(
+    store: Store, value: Stream, group: ConsumerGroup, from_id: int, asked: StreamRead
+) -> list[Any]:
     """Redeliver a consumer's pending entries. Deleted entries come back as nil."""
     consumer = consumer_of(value, group, asked.consumer, store, is_active=False)
     found: list[Any] = []
@@ -285,5 +290,5 @@ def _history(store: Store, value: Stream, group: Group, from_id: int, asked: Ask
             continue
         found.append(shown(entry))
         group.deliver(entry_id, consumer, store.now_ms, group.deliveries[entry_id].count + 1)
-        value.note(consumer.name, entry_id)
+        value.record_change(consumer.name, entry_id)
     return found

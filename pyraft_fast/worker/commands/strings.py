@@ -111,7 +111,7 @@ def do_get(context: Context, words: Words) -> Any:
     return None if value is None else shown(value)
 
 
-def _weigh_set(context: Context, words: Words) -> int:
+def _estimate_set(context: Context, words: Words) -> int:
     """Estimate the size of the reply, which is only OK unless GET is given."""
     has_get = any(str(word).upper() == "GET" for word in words[3:])
     return of_old_and_new(context, words) if has_get else 0
@@ -157,14 +157,14 @@ def _passes(condition: str, old: Any, compared: Any) -> bool:
     return (old is not None and shown(old) == shown(compared)) == (condition == "IFEQ")
 
 
-def _on_set(look: events.Look, reply: Any) -> Iterator[events.Event]:
-    words, key = look.words, look.words[1]
+def _on_set(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    words, key = diff.words, diff.words[1]
     options, unit, _ = _read_options(words, 3, "set")
     at = _compared_at(words)
-    if at and not _passes(option(words[at - 1]), look.was.get(key), words[at]):
+    if at and not _passes(option(words[at - 1]), diff.was.get(key), words[at]):
         return
-    if ("NX" if key in look.was else "XX") not in options:
-        yield from look.changed(key, events.STRING, "set")
+    if ("NX" if key in diff.was else "XX") not in options:
+        yield from diff.changed(key, events.STRING, "set")
         if unit:
             yield events.GENERIC, "expire", key
 
@@ -172,7 +172,8 @@ def _on_set(look: events.Look, reply: Any) -> Iterator[events.Event]:
 @COMMANDS.write(
     "SET key value [NX|XX] [IFEQ old] [IFNE old] [GET] [EX seconds] [PX ms] [EXAT time] "
     "[PXAT ms-time] [KEEPTTL]",
-    "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4, weigh=_weigh_set,
+    "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4,
+    weigh=_estimate_set,
     weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.Rule(_on_set),
     level_for=_set_level,
 )  # fmt: skip
@@ -231,14 +232,14 @@ def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]
             word in TIME_UNITS
             and at + 1 < len(words)
             and unit in ("", word)
-            and not options & _KEEPERS
+            and not options & _UNTIMED_OPTIONS
         ):
             unit, when = word, words[at + 1]
             at += 1
         elif (
             word in _ALLOWED[name]
             and not options & _ALLOWED[name][word]
-            and not (unit and word in _KEEPERS)
+            and not (unit and word in _UNTIMED_OPTIONS)
         ):
             options.add(word)
             if word in _COMPARISONS:
@@ -251,7 +252,7 @@ def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]
     return options, unit, when
 
 
-_KEEPERS: Final = frozenset({"KEEPTTL", "PERSIST"})
+_UNTIMED_OPTIONS: Final = frozenset({"KEEPTTL", "PERSIST"})
 _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
     "set": {
         "NX": {"XX", *_COMPARISONS}, "XX": {"NX", *_COMPARISONS}, "GET": set(), "KEEPTTL": set(),
@@ -387,12 +388,12 @@ def do_msetnx(context: Context, words: Words) -> int:
     return 1
 
 
-def _on_msetex(look: events.Look, reply: Any) -> Iterator[events.Event]:
-    keys = look.spec.keys.of(look.words) if reply else []
-    unit = _read_options(look.words, 2 + 2 * len(keys), "msetex")[1] if keys else ""
+def _on_msetex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    keys = diff.spec.keys.of(diff.words) if reply else []
+    unit = _read_options(diff.words, 2 + 2 * len(keys), "msetex")[1] if keys else ""
     for key in keys:
-        yield from look.changed(key, events.STRING, "set")
-        if unit and look.is_there(key):
+        yield from diff.changed(key, events.STRING, "set")
+        if unit and diff.is_there(key):
             yield events.GENERIC, "expire", key
 
 

@@ -25,7 +25,7 @@ CELLS_MAX: Final = 128 * 1024 * 1024
 _ROW_CELLS_MIN: Final = 512
 
 
-class _Options(NamedTuple):
+class _LcsOptions(NamedTuple):
     wants_length: bool
     wants_places: bool
     has_lengths: bool  # WITHMATCHLEN
@@ -40,7 +40,7 @@ class _Match(NamedTuple):
     length: int
 
 
-def _read_options(words: Words) -> _Options:
+def _read_options(words: Words) -> _LcsOptions:
     flags = set()
     length_min, at = 0, 3
     while at < len(words):
@@ -55,7 +55,7 @@ def _read_options(words: Words) -> _Options:
         at += 1
     if {"LEN", "IDX"} <= flags:
         raise CommandError("If you want both the length and indexes, please just use IDX.")
-    return _Options("LEN" in flags, "IDX" in flags, "WITHMATCHLEN" in flags, length_min)
+    return _LcsOptions("LEN" in flags, "IDX" in flags, "WITHMATCHLEN" in flags, length_min)
 
 
 def _rows(short: bytes, long: bytes) -> list[int]:

@@ -28,7 +28,7 @@ Aggregate = Callable[[float, float], float]
 REPEATED_MAX: Final = 1_000_000  # members of sets that a command repeats: about half a second
 
 
-class _Plain(Mapping[Any, float]):
+class _ScoredSet(Mapping[Any, float]):
     """A plain set, viewed as members with a score of 1."""
 
     __slots__ = ("_members",)
@@ -53,7 +53,7 @@ class _Source(NamedTuple):
     weight: float
 
 
-class _Options(NamedTuple):
+class _CombineOptions(NamedTuple):
     weights: list[float]
     aggregate: Aggregate
     has_scores: bool
@@ -83,7 +83,7 @@ def _scores(value: Any) -> Scores:
     if type(value) is SortedSet:
         return value.scores
     if type(value) is RedisSet:
-        return _Plain(value)
+        return _ScoredSet(value)
     raise WrongType
 
 
@@ -98,7 +98,7 @@ def _read_keys(words: Words, at: int) -> tuple[Words, Words]:
     return words[at + 1 : at + 1 + count], words[at + 1 + count :]
 
 
-def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _Options:
+def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _CombineOptions:
     """Parse the options that follow `count` keys."""
     weights, has_scores, limit = [1.0] * count, False, 0
     aggregate: Aggregate = _sum
@@ -122,18 +122,18 @@ def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _Options:
         else:
             raise syntax_error()
         at += 1
-    return _Options(weights, aggregate, has_scores, limit)
+    return _CombineOptions(weights, aggregate, has_scores, limit)
 
 
 def _union(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
     result: dict[Any, float] = {}
     for scores, weight in sources:
         for member, score in scores.items():
-            weighed = weight * score
-            if weighed != weighed:  # 0 * inf
-                weighed = 0.0
+            weighted = weight * score
+            if weighted != weighted:  # 0 * inf
+                weighted = 0.0
             old = result.get(member)
-            result[member] = weighed if old is None else aggregate(old, weighed)
+            result[member] = weighted if old is None else aggregate(old, weighted)
     return result
 
 

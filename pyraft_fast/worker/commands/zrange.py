@@ -45,7 +45,7 @@ class _Bound:
         self.value, self.open = value, is_open
 
 
-class _Options:
+class _RangeOptions:
     def __init__(self, by: str, backwards: bool, scores: bool, offset: int, most: int) -> None:
         self.by = by  # "RANK", "SCORE" or "LEX"
         self.backwards, self.scores, self.offset = backwards, scores, offset
@@ -101,7 +101,7 @@ def _lex_places(value: Ranked, low: _Bound, high: _Bound) -> tuple[int, int]:
     return place(low, low.open), place(high, not high.open)
 
 
-def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Options:
+def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _RangeOptions:
     """Parse the words after min and max. `modern` allows ZRANGE's BYSCORE, BYLEX and REV."""
     scores, offset, count, chosen, turned = False, 0, -1, not modern, not modern
     at = 4
@@ -125,7 +125,7 @@ def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Opti
         )
     if scores and by == "LEX":
         raise CommandError("syntax error, WITHSCORES not supported in combination with BYLEX")
-    return _Options(by, backwards, scores, offset, count)
+    return _RangeOptions(by, backwards, scores, offset, count)
 
 
 def _range(context: Context, words: Words, by: str, backwards: bool, modern: bool = False) -> Any:
@@ -152,7 +152,7 @@ def _range(context: Context, words: Words, by: str, backwards: bool, modern: boo
     return _shown(value, start, stop, options)
 
 
-def _by_rank(context: Context, key: Key, first: int, last: int, options: _Options) -> Any:
+def _by_rank(context: Context, key: Key, first: int, last: int, options: _RangeOptions) -> Any:
     value = zset_or_view(context.store.peek(key))
     if value is None:
         return []
@@ -163,7 +163,7 @@ def _by_rank(context: Context, key: Key, first: int, last: int, options: _Option
     return _shown(value, start, stop, options)
 
 
-def _shown(value: Ranked, start: int, stop: int, options: _Options) -> Any:
+def _shown(value: Ranked, start: int, stop: int, options: _RangeOptions) -> Any:
     if start >= stop:
         return []
     if options.scores:

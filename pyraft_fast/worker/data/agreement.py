@@ -89,7 +89,7 @@ def read_agreement(data: bytes) -> Agreement:
     value = unpackb(data)
     try:
         level, commands, shift_ms, index = value
-        read = {str(name): read_value(said) for name, said in commands.items()}
+        read = {str(name): read_value(meaning) for name, meaning in commands.items()}
         return Agreement(int(level), read, int(shift_ms), int(index))
     except (TypeError, ValueError, AttributeError) as error:
         raise ProtocolError(f"an agreement is malformed: {error}") from error
@@ -103,9 +103,9 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     return Meaning(int(version), int(code), bool(stated), int(reach))
 
 
-def plain_value(said: Meaning | Lacking) -> list[Any]:
+def plain_value(meaning: Meaning | Lacking) -> list[Any]:
     """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
-    return [*said[:3]] if isinstance(said, Meaning) and not said.reach else [*said]
+    return [*meaning[:3]] if isinstance(meaning, Meaning) and not meaning.reach else [*meaning]
 
 
 def unpinned(name: str) -> str:

@@ -67,7 +67,7 @@ def _advance_queue(state: State, floor: int) -> int:
     return floor
 
 
-class Kind(NamedTuple):
+class CounterKind(NamedTuple):
     """A built-in machine with a counter."""
 
     writes: tuple[str, ...]
@@ -78,10 +78,11 @@ class Kind(NamedTuple):
 
 
 KINDS: Final = (
-    Kind(("take", "renew", "release"), 1064022975, "last_token", _advance_locks),
-    Kind(("set", "remove"), 3890009236, "version", _advance_config, ("entries", "names")),
-    Kind(("put", "take", "done", "give_back", "retry"), 2031506490, "last", _advance_queue),
-    Kind(("claim", "renew", "give_back"), -1, "newest", lambda state, floor: floor),  # of tasks
+    CounterKind(("take", "renew", "release"), 1064022975, "last_token", _advance_locks),
+    CounterKind(("set", "remove"), 3890009236, "version", _advance_config, ("entries", "names")),
+    CounterKind(("put", "take", "done", "give_back", "retry"), 2031506490, "last", _advance_queue),
+    # Of tasks.
+    CounterKind(("claim", "renew", "give_back"), -1, "newest", lambda state, floor: floor),
 )
 
 
@@ -114,14 +115,14 @@ def advance_counters(items: Iterable[Item], agreement: Agreement, floor: int) ->
                 yield from stored.values()
 
 
-def _is_of_kind(state: State, kind: Kind, meaning: object) -> bool:
+def _is_of_kind(state: State, kind: CounterKind, meaning: object) -> bool:
     """Whether a machine has the original's code, or else its state (as extended subclasses do)."""
     if isinstance(meaning, Meaning) and meaning.code == kind.fingerprint and not meaning.stated:
         return True
     return kind.counter in state[""] and all(state[part] for part in kind.evidence)
 
 
-def _advanced(state: State, kind: Kind, floor: int) -> State:
+def _advanced(state: State, kind: CounterKind, floor: int) -> State:
     changed: State = defaultdict(dict, {part: dict(items) for part, items in state.items()})
     try:
         counter = kind.advance(changed, max(floor, _get(state, kind.counter)))

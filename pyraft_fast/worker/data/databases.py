@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from pyraft_fast._digest import Noted
+from pyraft_fast._digest import DigestedRow
 from pyraft_fast.errors import CommandError, StorageError
 from pyraft_fast.limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast.worker.acl.users import Users
@@ -51,7 +51,7 @@ def database_at(offset: int) -> int:
     return max(0, -offset)
 
 
-class Inside:
+class DatabaseView:
     """The node as a handler sees it in a database other than 0."""
 
     __slots__ = ("outside", "store")
@@ -66,8 +66,8 @@ class Inside:
 
 def inside(node: Any, number: int) -> Any:
     """A view of the node whose store is database `number`."""
-    outside = node.outside if isinstance(node, Inside) else node
-    return Inside(outside, outside.store.databases.enter(number)) if number else outside
+    outside = node.outside if isinstance(node, DatabaseView) else node
+    return DatabaseView(outside, outside.store.databases.enter(number)) if number else outside
 
 
 def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
@@ -96,12 +96,12 @@ def do_count(context: Context, words: Any) -> None:
 
 
 class _Part(NamedTuple):
-    """The attributes that `Noted` needs from a handler's row."""
+    """The attributes that `DigestedRow` needs from a handler's row."""
 
     name: str
     function: Callable[..., Any]
     failure: Any = None
-    tally: None = None  # statistics go to the enclosing command
+    stats: None = None  # statistics go to the enclosing command
     is_built_in: bool = True
 
 
@@ -115,7 +115,7 @@ class Databases:
         "expired_keys",
         "first_keys",
         "gate",
-        "is_noting",
+        "is_digesting",
         "once",
         "users",
     )
@@ -125,7 +125,7 @@ class Databases:
         self._others = others
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.expired_keys = 0  # for INFO; stores with a name are not counted
-        self.is_noting = False  # the entry being applied is digested
+        self.is_digesting = False  # the entry being applied is digested
         self.once: Any = None  # the record of writes sent with RAFT.ONCE; see `once`
         self.users = Users(self)
         self.gate = Gate()
@@ -189,10 +189,12 @@ class Databases:
         """Run part of a command in another database, and include its changes in the digests."""
         self.check(number)
         store = self.enter(number)
-        if not self.is_noting or store.notes.on:
+        if not self.is_digesting or store.tracker.on:
             return run(store)
         part = _Part(name_in(name, number), lambda node, words: run(store))
-        changed: T = Noted(part, store.notes, store.data, store.deadlines).function(None, None)
+        changed: T = DigestedRow(part, store.tracker, store.data, store.deadlines).function(
+            None, None
+        )
         return changed
 
     def exchange(self, one: int, other: int) -> None:
@@ -210,11 +212,11 @@ class Databases:
             if other.number and (other.data or other.deadlines):
                 self.change(other.number, "flushall", lambda store: store.flush())
 
-    def take_notes(self) -> list[Any]:
-        """The combined result of `Notes.take` for all stores."""
-        log = self._main.notes.take()
+    def take_touched(self) -> list[Any]:
+        """The combined result of `KeyTracker.take` for all stores."""
+        log = self._main.tracker.take()
         for number in sorted(self._others, key=_order):
-            log += self._others[number].notes.take()
+            log += self._others[number].tracker.take()
         return log
 
     # Time
@@ -248,7 +250,7 @@ class Databases:
         for store in self.all():
             store.scans.second_passed()
             if store.data.cool_some(1):
-                store.chores.add(store.cool)
+                store.background_jobs.add(store.cool)
 
     # Snapshots
 

@@ -14,7 +14,7 @@ from pyraft_fast._dice import SplitMix
 _MASK: Final = 2**64 - 1
 
 
-class Dice(random.Random):
+class SeededRandom(random.Random):
     """A `random.Random` whose sequence depends only on the integer it was seeded with.
 
     Commands use `random()`, which gives the same floats under every Python version.
@@ -22,7 +22,7 @@ class Dice(random.Random):
 
     _source: SplitMix
 
-    def __new__(cls, *_: Any) -> Dice:
+    def __new__(cls, *_: Any) -> SeededRandom:
         made = super().__new__(cls)
         made._source = source = SplitMix(0)
         # Bind the generator's methods directly. Most commands that draw do so only once.

@@ -127,7 +127,7 @@ class FieldExpiry:
         for clock, now_ms in enumerate(self._clocks()):
             while (listed := self._first(clock)) is not None and listed[0] <= now_ms:
                 if count == count_max:
-                    self._store.notes.is_behind = True
+                    self._store.tracker.is_behind = True
                     return count
                 count += self._remove_from(listed[1], clock, now_ms, count_max - count)
         return count

@@ -83,7 +83,7 @@ class Footprint:
         worthwhile = max(SLACK_BYTES_MIN, SLACK_SHARE_MIN * self._account(total))
         return slack - self._slack_bytes > worthwhile
 
-    def facts(self) -> dict[str, Any]:
+    def info(self) -> dict[str, Any]:
         """The figures for INFO and MEMORY."""
         used, resident = self.used_bytes(), resident_bytes()[0]
         databases = self._store.databases

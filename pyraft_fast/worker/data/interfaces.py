@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 
-from pyraft_fast._digest import Keyspace, Notes
+from pyraft_fast._digest import Keyspace, KeyTracker
 
 Key = Any  # str from clients; in-process calls can use other types, such as bytes
 T = TypeVar("T")
@@ -17,7 +17,7 @@ class Database(Protocol):
     number: int | str
     data: Keyspace
     deadlines: Keyspace
-    notes: Notes
+    tracker: KeyTracker
     now_ms: int
 
     def is_due(self, deadline: int) -> bool: ...

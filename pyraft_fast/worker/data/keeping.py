@@ -8,7 +8,7 @@ removed.
 A stored container must also have a single owner. One that is referenced elsewhere, such as a
 default argument, is copied.
 
-`_digest.Writing` detects these cases, and this module handles them.
+`_digest.WriteHandler` detects these cases, and this module handles them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from pyraft_fast import _digest
-from pyraft_fast._digest import Stored, storable, storable_key
+from pyraft_fast._digest import StoredContainers, storable, storable_key
 from pyraft_fast.worker.data.copies import copied, copy_other
 from pyraft_fast.worker.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast.worker.words import raw, text
@@ -36,11 +36,11 @@ def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
 
     At level 1 the handler runs unwrapped, to match nodes of release 0.1.
     """
-    return function if store.level < 2 else _digest.Writing(function, store, KEEPER).call
+    return function if store.level < 2 else _digest.WriteHandler(function, store, CHECKER).call
 
 
-class Keeper:
-    """The slow paths that `_digest.Writing` calls for large containers and invalid values."""
+class ValueChecker:
+    """The slow paths that `_digest.WriteHandler` calls for large containers and invalid values."""
 
     copy = staticmethod(copy_other)
 
@@ -59,7 +59,11 @@ class Keeper:
         raise TypeError(fault_of(key, value))
 
     def mend(
-        self, data: dict[Any, Any], keys: Iterable[Any], before: dict[Any, Any], stored: Stored
+        self,
+        data: dict[Any, Any],
+        keys: Iterable[Any],
+        before: dict[Any, Any],
+        stored: StoredContainers,
     ) -> None:
         """Remove unstorable values from the containers at `keys`, and raise TypeError.
 
@@ -76,7 +80,8 @@ class Keeper:
             raise TypeError(reason)
 
     def separate(
-        self, data: dict[Any, Any], keys: Iterable[Any], placed: dict[Any, bool], stored: Stored,
+        self, data: dict[Any, Any], keys: Iterable[Any], placed: dict[Any, bool],
+        stored: StoredContainers,
         result: int, error: BaseException | None,
     ) -> None:  # fmt: skip
         """Copy the values at `keys` that are referenced elsewhere. `placed` were just assigned.
@@ -95,10 +100,10 @@ class Keeper:
                 separate(data[key], places if placed.get(key) else stored.chosen, known)
 
 
-KEEPER: Final = Keeper()
+CHECKER: Final = ValueChecker()
 
 
-def put_back(value: Any, held: Any, stored: Stored) -> None:
+def put_back(value: Any, held: Any, stored: StoredContainers) -> None:
     """Restore a container's old contents, as far as they were saved.
 
     For a large dict, `held` is a tuple with a partial copy, which covers every key that the

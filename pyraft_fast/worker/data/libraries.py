@@ -98,7 +98,9 @@ class Libraries:
         """Load one item of `dump`. Raises StorageError if it is malformed."""
         try:
             code, functions = value
-            made = tuple(Function(each, said, tuple(flags)) for each, said, flags in functions)
+            made = tuple(
+                Function(each, description, tuple(flags)) for each, description, flags in functions
+            )
             self.put(Library(name, code, made), replace=False)
         except (CommandError, TypeError, ValueError) as error:
             raise StorageError(f"library {name!r} in a snapshot is malformed: {error}") from error

@@ -44,7 +44,7 @@ def elements_of(value: Any) -> dict[Any, Any] | None:
     return value.scores if isinstance(value, SortedSet) else None
 
 
-class _Kept:
+class _CachedIndex:
     """The index of one collection, and how long it has been unused."""
 
     __slots__ = ("idle_seconds", "order")
@@ -61,7 +61,7 @@ class Scans:
 
     def __init__(self, store: Any) -> None:
         self._store = store
-        self._kept: dict[Any, _Kept] = {}  # by key, least recently used first
+        self._kept: dict[Any, _CachedIndex] = {}  # by key, least recently used first
 
     def clear(self) -> None:
         """Drop all indexes."""
@@ -86,7 +86,7 @@ class Scans:
                 del self._kept[name]
 
     def _read_on(self) -> bool:
-        """A chore: continue building the most recently requested index."""
+        """A background job: continue building the most recently requested index."""
         for name in reversed(self._kept):
             order, source = self._kept[name].order, self._source(name)
             if source is not None and not order.complete:
@@ -100,7 +100,7 @@ class Scans:
         return source if source and len(source) > SMALL else None
 
     def _order(self, name: Any) -> HashOrder:
-        kept = self._kept.pop(name, None) or _Kept()
+        kept = self._kept.pop(name, None) or _CachedIndex()
         kept.idle_seconds = 0
         self._kept[name] = kept
         if len(self._kept) > ORDERS_MAX:
@@ -122,7 +122,7 @@ class Scans:
         while page is None:
             is_read = order.read(source, READ_KEYS)
             if not is_read:
-                self._store.chores.add(self._read_on)
+                self._store.background_jobs.add(self._read_on)
             page = go_on(order, source, is_read, cursor, count)
         return page
 

@@ -30,7 +30,7 @@ class ScriptCache(OrderedDict[str, str]):
         self.chars = 0
         self._runaways.clear()
 
-    def note_runaway(self, name: str, index: int) -> None:
+    def record_runaway(self, name: str, index: int) -> None:
         """Record that a script or function ran out of steps in log entry `index`."""
         if index != self._runaway_index:
             self._runaway_index, self._runaways = index, set()

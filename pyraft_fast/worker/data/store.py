@@ -12,7 +12,7 @@ deadline is in milliseconds: positive for the log's clock, negative for the wall
 Invariants:
 
 - `data` and `deadlines` are never replaced. They record which keys are touched while the store's
-  notes are on (`_digest`).
+  the tracker is on (`_digest`).
 - Every deadline has an item in its clock's heap, at that time or earlier. Extending a deadline, as
   web sessions do on every request, leaves the item alone. When a stale item reaches the top, it is
   moved to the right time or dropped.
@@ -36,7 +36,7 @@ from pyraft_fast._entry import Packed
 from pyraft_fast.errors import CommandError
 from pyraft_fast.limits import WARM_MAX
 from pyraft_fast.worker.data.agreement import OUTCOMES_LEVEL, Agreement
-from pyraft_fast.worker.data.chores import Chores
+from pyraft_fast.worker.data.chores import BackgroundJobs
 from pyraft_fast.worker.data.codes import (
     ABSENT,
     HASH,
@@ -58,7 +58,7 @@ from pyraft_fast.worker.data.scans import Scans
 from pyraft_fast.worker.data.script_cache import ScriptCache
 from pyraft_fast.worker.data.watches import LEVEL as WATCH_LEVEL
 from pyraft_fast.worker.data.watches import Watches
-from pyraft_fast.worker.notifications.changes import Changes
+from pyraft_fast.worker.notifications.changes import KeyObservers
 from pyraft_fast.worker.notifications.channels import Channels
 from pyraft_fast.worker.types import (
     ExpiringHash,
@@ -69,7 +69,7 @@ from pyraft_fast.worker.types import (
     Stream,
     TreeNode,
 )
-from pyraft_fast.worker.types.sets import Members
+from pyraft_fast.worker.types.sets import SetReply
 
 Due = tuple[int, str, Key]
 
@@ -85,7 +85,7 @@ _digest.know(RedisList, _digest.RUN)
 _digest.know(LongList, _digest.BLOCKS)
 _digest.know_long(LongList)
 _digest.know(RedisSet, _digest.ITEMS)
-_digest.know(Members, _digest.ITEMS)
+_digest.know(SetReply, _digest.ITEMS)
 _digest.know(SortedSet, _digest.SCORES)
 _digest.know(Stream, _digest.ITEMS)
 _digest.know(TreeNode, _digest.TREE)
@@ -109,18 +109,42 @@ class Store:
     """
 
     __slots__ = (
-        "_dates", "_heap", "_others", "agreed", "agreement", "changes", "channels", "chores",
-        "data", "databases", "deadlines", "entry_ms", "fields", "has_expiring_fields", "level",
-        "libraries", "notes", "now_ms", "number", "outcome", "removed", "scans", "scripts",
-        "shift_ms", "ttl", "version", "watched", "watches",
+        "_dates",
+        "_heap",
+        "_others",
+        "agreed",
+        "agreement",
+        "background_jobs",
+        "changes",
+        "channels",
+        "data",
+        "databases",
+        "deadlines",
+        "entry_ms",
+        "fields",
+        "has_expiring_fields",
+        "level",
+        "libraries",
+        "now_ms",
+        "number",
+        "outcome",
+        "removed",
+        "scans",
+        "scripts",
+        "shift_ms",
+        "tracker",
+        "ttl",
+        "version",
+        "watched",
+        "watches",
     )  # fmt: skip
 
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
         self.number = number
-        self.notes = _digest.Notes()
+        self.tracker = _digest.KeyTracker()
         self.outcome: _digest.Outcome = _digest.Outcome() if main is None else main.outcome
-        self.data = _digest.Keyspace(self.notes)
-        self.deadlines = _digest.Keyspace(self.notes)  # key -> deadline, see above
+        self.data = _digest.Keyspace(self.tracker)
+        self.deadlines = _digest.Keyspace(self.tracker)  # key -> deadline, see above
         self.data.live_by(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
@@ -132,10 +156,10 @@ class Store:
         self.level = 1  # a copy of `agreement.level`, since commands read it often
         self.version = 0  # the log index that `data` reflects; the same on every node
         self.ttl = TtlView(self)
-        self.chores = Chores()
+        self.background_jobs = BackgroundJobs()
         self.scans = Scans(self)
         self.channels = Channels()  # this node's subscribers
-        self.changes = Changes(self.channels)  # reports key changes to listeners
+        self.changes = KeyObservers(self.channels)  # reports key changes to listeners
         self.scripts = ScriptCache()
         self.libraries = Libraries()  # for FCALL
         self.watched: dict[Key, Any] = {}  # the watches on each key; `Watches` keeps it
@@ -147,8 +171,12 @@ class Store:
             self.databases = Databases(self, self._others)
         else:
             self.databases = main.databases
-            self.notes.digests_bytes = main.notes.digests_bytes
-            self.chores, self.channels, self.scripts = main.chores, main.channels, main.scripts
+            self.tracker.digests_bytes = main.tracker.digests_bytes
+            self.background_jobs, self.channels, self.scripts = (
+                main.background_jobs,
+                main.channels,
+                main.scripts,
+            )
             self.changes, self.libraries = main.changes, main.libraries
             self.watches.counts = lambda: main.watches.counts()
         self._heap: list[Due] = []  # by the log's clock
@@ -161,7 +189,7 @@ class Store:
         self.shift_ms = agreement.shift_ms
         self.outcome.is_on = self.level >= OUTCOMES_LEVEL
         for store in [self, *self._others.values()]:
-            store.notes.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
+            store.tracker.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
         if self.agreed is not None:
             self.agreed()
 
@@ -215,14 +243,14 @@ class Store:
     def remove_due(self, count_max: int) -> int:
         """Remove up to `count_max` expired keys and fields, and return how many were removed."""
         count = 0
-        self.notes.is_behind = False
+        self.tracker.is_behind = False
         for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
             while heap and heap[0][0] <= now:
                 at = self._first(heap)
                 if at is None or at > now:
                     break
                 if count == count_max:
-                    self.notes.is_behind = True
+                    self.tracker.is_behind = True
                     return count
                 self._remove(heapq.heappop(heap)[2])
                 count += 1
@@ -300,7 +328,7 @@ class Store:
             return  # its existing heap item is early enough
         heap = self._heap if deadline >= 0 else self._dates
         if len(heap) >= 2 * len(self.deadlines) + _HEAP_SPARE:
-            # Bypass the notes, because nodes rebuild their heaps at different times.
+            # Bypass the tracker, because nodes rebuild their heaps at different times.
             is_date = deadline < 0
             known = dict.items(self.deadlines)
             heap[:] = [due_item(due, name) for name, due in known if (due < 0) == is_date]
@@ -377,7 +405,7 @@ class Store:
         """The live value of a key, or None. An expired key is removed first."""
         if key in self.deadlines:
             self.drop_due(key)
-        return self.lend(key)
+        return self.get_for_update(key)
 
     def edit(self, key: Key, words: Sequence[Any] = (), new_kind: type | None = None) -> Any:
         """Like `find_for_write`, but may return a view as `peek` does, which saves each change.
@@ -391,7 +419,7 @@ class Store:
             self._drop_if_over(key)
         return self.data.edit(key, words, new_kind, self.level > 1)
 
-    def lend(self, key: Key) -> Any:
+    def get_for_update(self, key: Key) -> Any:
         """The value at a key, expired or not, for a command that may change it in place.
 
         Watches on the key are notified. Digests include the access only from level 2 on, because at
@@ -399,7 +427,7 @@ class Store:
         """
         if self.has_expiring_fields:
             self._drop_if_over(key)
-        return self.data.lend(key, self.level > 1)
+        return self.data.get_for_update(key, self.level > 1)
 
     def _drop_if_over(self, key: Key) -> None:
         if self._is_over(dict.get(self.data, key)):
@@ -513,7 +541,7 @@ class Store:
         return at
 
     def cool(self) -> bool:
-        """A chore: repack collections after a command has unpacked a large number of them."""
+        """A background job: repack collections after a command has unpacked many of them."""
         return self.data.cool_some(COOLED_AT_ONCE)
 
     def clear(self) -> None:
@@ -545,7 +573,7 @@ class Store:
         if self.has_expiring_fields or other.has_expiring_fields:
             self.has_expiring_fields = other.has_expiring_fields = True
         # Either side may have received expired keys.
-        self.notes.is_behind = other.notes.is_behind = True
+        self.tracker.is_behind = other.tracker.is_behind = True
         self.scans.clear()
         other.scans.clear()
 
@@ -599,7 +627,7 @@ class Context(Protocol):
 class Dump:
     """Yields (key, type code, plain value, deadline in ms or None), in the order of `data`.
 
-    Iterating over it, or over its parts (`storage.snapshot.Keyed`), raises a CommandError that
+    Iterating over it, or over its parts (`storage.snapshot.KeyedItems`), raises a CommandError that
     names the key if a value has no plain form.
     """
 

@@ -16,7 +16,7 @@ from pyraft_fast.worker.types.streams import (
     SEQUENCE_BITS,
     SEQUENCE_MAX,
     Consumer,
-    Group,
+    ConsumerGroup,
     Stream,
 )
 
@@ -41,7 +41,7 @@ def freeze_stream(value: Stream) -> list[Any]:
 def freeze_head(value: Stream) -> list[Any]:
     """The plain form without the entries: `[state, groups]`."""
     ids = chain(_halves(value.last_id), _halves(value.deleted_id))
-    state = [*ids, value.added, value.room, value.room_bytes, value.trail]
+    state = [*ids, value.added, value.free_entries, value.free_bytes, value.trail]
     groups = [_freeze_group(name, group) for name, group in value.groups.items()]
     return [state, groups]
 
@@ -53,7 +53,7 @@ def _freeze_block(block: list[Any]) -> list[Any]:
     return flat
 
 
-def _freeze_group(name: str, group: Group) -> list[Any]:
+def _freeze_group(name: str, group: ConsumerGroup) -> list[Any]:
     places = {one: place for place, one in enumerate(group.consumers)}
     pending: list[int] = []
     for entry_id in group.pending.between(0):
@@ -83,7 +83,7 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     state, groups, *blocks = plain
     ms, sequence, deleted_ms, deleted_sequence = state[:4]
     value.last_id, value.deleted_id = _whole(ms, sequence), _whole(deleted_ms, deleted_sequence)
-    value.added, value.room, value.room_bytes, value.trail = state[4:]
+    value.added, value.free_entries, value.free_bytes, value.trail = state[4:]
     for flat in blocks:
         block: list[Any] = []
         at = 0
@@ -95,7 +95,7 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
         value.entries.size += len(block)
         yield
     for name, ms, sequence, read, consumers, pending, *rest in groups:
-        group = value.groups[name] = Group(_whole(ms, sequence), read)
+        group = value.groups[name] = ConsumerGroup(_whole(ms, sequence), read)
         yield from _thaw_group(group, consumers, pending)
         for active in rest:
             for consumer, time_ms in zip(group.consumers.values(), active, strict=True):
@@ -103,7 +103,9 @@ def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
     return value
 
 
-def _thaw_group(group: Group, names: list[Any], pending: list[int]) -> Generator[None, None, None]:
+def _thaw_group(
+    group: ConsumerGroup, names: list[Any], pending: list[int]
+) -> Generator[None, None, None]:
     consumers = [Consumer(names[at], names[at + 1]) for at in range(0, len(names), 2)]
     group.consumers = {one.name: one for one in consumers}
     for at in range(0, len(pending), 5):

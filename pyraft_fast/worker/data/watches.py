@@ -36,12 +36,12 @@ _EXACT: Final = frozenset({str, bytes, int})  # types whose equal values are ind
 class Watch(NamedTuple):
     """Identifies a watch by its node's incarnation, the start of its session, and a counter."""
 
-    origin: int
+    incarnation: int
     start: int
     number: int
 
 
-class Watched(NamedTuple):
+class WatchEntry(NamedTuple):
     """A client's watch, with the size of its keys and the databases they are in."""
 
     watch: Watch
@@ -112,7 +112,7 @@ class Watches:
             known[key] = None
             self._by_key.setdefault(key, {})[watch] = None
         self._size += cost_of(new)
-        self._store.notes.watch(self._by_key, self)
+        self._store.tracker.watch(self._by_key, self)
 
     def is_whole(self, watch: Watch) -> bool:
         """Whether none of a watch's keys has changed or expired since it began.
@@ -139,34 +139,34 @@ class Watches:
                 del self._by_key[key]
                 self._before.pop(key, None)
         if not self._keys:
-            self._store.notes.watch(None, None)
+            self._store.tracker.watch(None, None)
 
-    def of(self, origin: int) -> list[Watch]:
+    def of(self, incarnation: int) -> list[Watch]:
         """The watches of one node."""
-        return [watch for watch in self._keys if watch.origin == origin]
+        return [watch for watch in self._keys if watch.incarnation == incarnation]
 
     def keep(self, origins: Iterable[int]) -> None:
         """Drop the watches of all nodes that are not in `origins`."""
         stay = set(origins)
-        for watch in [one for one in self._keys if one.origin not in stay]:
+        for watch in [one for one in self._keys if one.incarnation not in stay]:
             self.end(watch)
 
     # Changes to keys
 
     def touched(self, key: Key) -> None:
-        """Called by Notes when a key is set, deleted or given a new deadline."""
+        """Called by `KeyTracker` when a key is set, deleted or given a new deadline."""
         for watch in list(self._by_key.get(key, ())):
             self.end(watch)
 
     def fetched(self, key: Key, value: Any) -> None:
-        """Called by Notes when a command fetches a container that it may change in place."""
+        """Called by `KeyTracker` when a command fetches a container that it may change in place."""
         if self.counts():
             held = held_by(value)
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)
 
     def put_back(self, key: Key, value: Any) -> None:
-        """Called by Notes when a key is assigned the object that it already holds."""
+        """Called by `KeyTracker` when a key is assigned the object that it already holds."""
         if key not in self._before or held_by(value) != self._before[key]:
             self.touched(key)
 
@@ -183,7 +183,7 @@ class Watches:
     def _has_changed(self, key: Key) -> bool:
         """Whether a container has changed in place since a command last fetched it."""
         before = self._before.get(key)
-        return before is not None and held_by(self._store.data.look(key)) != before
+        return before is not None and held_by(self._store.data.get_unpacked(key)) != before
 
     # Snapshots
 

@@ -15,7 +15,7 @@ from functools import partial
 from importlib import resources
 from typing import Any, Final
 
-from pyraft_fast._lua import State
+from pyraft_fast._lua import LuaState
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 from pyraft_fast.limits import (
     MIB,
@@ -88,7 +88,7 @@ class Interpreter:
         is_metered, version = level >= METERED_LEVEL, REDIS_VERSIONS[level >= NEWER_LEVEL]
         self._too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps"
         too_long = self._too_long.encode()
-        self._state = State(memory_bytes_max, SCRIPT_STEPS_MAX, too_long, is_metered)
+        self._state = LuaState(memory_bytes_max, SCRIPT_STEPS_MAX, too_long, is_metered)
         # Lua's callbacks must not refer to `self`: the cycle would keep the state's memory alive.
         self._random = libraries.Random()
         self._compiled: set[str] = set()
@@ -146,7 +146,7 @@ class Interpreter:
         text: str,
         keys: list[str],
         arguments: list[str],
-        journal: Journal,
+        journal: ReplyJournal,
         function: str | None = None,
     ) -> Any:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
@@ -165,7 +165,7 @@ class Interpreter:
         raise ReplyError(reply)
 
 
-class Journal:
+class ReplyJournal:
     """Records the replies that a script receives, to replay them if it has to start over."""
 
     def __init__(self, level: int) -> None:
@@ -228,7 +228,7 @@ def _too_large() -> CommandError:
     return CommandError(f"the script was ended: it takes more than {most} MiB")
 
 
-class Engine:
+class LuaEngine:
     """Keeps one shared interpreter per thread, since a process may hold several nodes."""
 
     def __init__(self) -> None:
@@ -257,7 +257,7 @@ class Engine:
         text: str,
         keys: list[str],
         arguments: list[str],
-        journal: Journal,
+        journal: ReplyJournal,
         function: str | None = None,
     ) -> Any:
         """Run a script and return its result. Raises ReplyError or CommandError.

@@ -64,7 +64,7 @@ class Census:
             self._send_pieces(nid, QUESTION, [number, *query])
         return poll.future
 
-    def heard(self, nid: str, note: bytes) -> bool:
+    def receive(self, nid: str, note: bytes) -> bool:
         """Take a note from another node; False if it is about something else."""
         try:
             kind, _, at, total, piece = convert(unpackb(note), _PIECE, "a note")

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._memory import Uses, Using
+from pyraft_fast._memory import UsageHandler, Uses
 from pyraft_fast.worker.data.interfaces import Key
 from pyraft_fast.worker.notifications.channels import Channels
-from pyraft_fast.worker.notifications.events import EXPIRED, GENERIC, HASH, Events
+from pyraft_fast.worker.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
 from pyraft_fast.worker.spec import CommandSpec
 from pyraft_fast.worker.syntax import NO_KEYS, ONE_KEY
 from pyraft_fast.worker.words import Handler, Words
@@ -20,12 +20,12 @@ from pyraft_fast.worker.words import Handler, Words
 TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
 
 
-class Changes:
+class KeyObservers:
     """The observers of one node. Loop thread only."""
 
     def __init__(self, channels: Channels) -> None:
-        self.events = Events(channels)
-        self.tracking: Any = None  # `serving.clients.tracking.Tracking`
+        self.events = KeyspaceEvents(channels)
+        self.tracking: Any = None  # `serving.clients.tracking.TrackingTable`
         self.on_switch: Callable[[], None] = lambda: None
         self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
         self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
@@ -33,7 +33,7 @@ class Changes:
         self.deferred: dict[Callable[[], None], None] | None = None
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
         self.hides_expiry: Callable[[Key], bool] | None = None  # see `sharding.router`
-        self.is_heard = False  # keyspace events have subscribers
+        self.has_subscribers = False  # keyspace events have subscribers
         self.evicted = 0  # keys evicted since this node started
         self._uses: Uses | None = None  # access statistics for eviction
         channels.on_events = self.switched
@@ -41,7 +41,7 @@ class Changes:
 
     def switched(self) -> None:
         """Rewrap the handlers after the first observer came or the last one left."""
-        self.is_heard = self.events.is_heard
+        self.has_subscribers = self.events.has_subscribers
         self.on_switch()
 
     def choose_events(self, letters: str) -> None:
@@ -49,7 +49,7 @@ class Changes:
         self.events.choose(letters)
         self.switched()
 
-    def note_uses(self, uses: Uses | None) -> None:
+    def track_uses(self, uses: Uses | None) -> None:
         """Record key accesses in `uses`, or stop if it is None."""
         self._uses = uses
         self.on_switch()
@@ -71,36 +71,36 @@ class Changes:
             return function
         is_known = spec.is_built_in or spec.keys != NO_KEYS
         keys = spec.keys if is_known else ONE_KEY  # a guess for a program's commands
-        return Using(function, self._uses, None if keys == ONE_KEY else keys.of)
+        return UsageHandler(function, self._uses, None if keys == ONE_KEY else keys.of)
 
     def observed(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap the handler of a logged write for all active observers."""
         if spec.name == "raft.once":  # the command inside is observed instead
             return function
-        function = self._using(spec, self.telling(spec, function))
+        function = self._using(spec, self.with_events(spec, function))
         return self._noting(spec, function) if self._is_tracked else function
 
-    def telling(self, spec: CommandSpec, function: Handler) -> Handler:
+    def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a write for keyspace events only, as needed inside a script."""
-        return self.events.telling(spec, function) if self.is_heard else function
+        return self.events.with_events(spec, function) if self.has_subscribers else function
 
     def observed_read(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap the handler of a read for all active observers."""
-        if self.is_heard:
-            function = self.events.telling_misses(spec, function)
+        if self.has_subscribers:
+            function = self.events.with_misses(spec, function)
         return self._using(spec, function)
 
     def expired(self, key: Key, database: int | str) -> None:
         """Report that a key has expired."""
         if isinstance(database, str):
-            told = self.on_expired.get(database)
-            if told is not None:
-                told(key)
+            callback = self.on_expired.get(database)
+            if callback is not None:
+                callback(key)
             return
         if self.hides_expiry is not None and self.hides_expiry(key):
             return
-        if self.is_heard:
-            self.events.tell(database, EXPIRED, "expired", key)
+        if self.has_subscribers:
+            self.events.publish(database, EXPIRED, "expired", key)
         if self._is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 
@@ -108,10 +108,10 @@ class Changes:
         """Report that fields of a hash have expired, and whether they were its last."""
         if self.hides_expiry is not None and self.hides_expiry(key):
             return
-        if self.is_heard:
-            self.events.tell(database, HASH, "hexpired", key)
+        if self.has_subscribers:
+            self.events.publish(database, HASH, "hexpired", key)
             if is_gone:
-                self.events.tell(database, GENERIC, "del", key)
+                self.events.publish(database, GENERIC, "del", key)
         if self._is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 
@@ -123,25 +123,25 @@ class Changes:
         changes_in_place = not (spec.is_built_in and spec.copies)
 
         def run_on_one_key(node: Any, words: Words) -> Any:
-            notes = node.store.notes
-            notes.see(changes_in_place)
+            tracker = node.store.tracker
+            tracker.see(changes_in_place)
             self._is_noting = True
             try:
                 return function(node, words)
             finally:
                 self._is_noting = False
-                self.tracking.changed(notes.take_seen())
+                self.tracking.changed(tracker.take_seen())
 
         def run(node: Any, words: Words) -> Any:
-            notes = [store.notes for store in node.store.databases.selectable()]
-            for each in notes:
+            tracker = [store.tracker for store in node.store.databases.selectable()]
+            for each in tracker:
                 each.see(changes_in_place)
             self._is_noting = True
             try:
                 return function(node, words)
             finally:
                 self._is_noting = False
-                seen = [each.take_seen() for each in notes]
+                seen = [each.take_seen() for each in tracker]
                 is_known = spec.keyspace != "swap" and None not in seen
                 self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
 

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from pyraft_fast._glob import Glob
 from pyraft_fast._resp import encode_into
 from pyraft_fast.errors import CommandError
-from pyraft_fast.limits import HELD_MESSAGES_MAX, PATTERN_LOOKS_MAX
+from pyraft_fast.limits import HELD_MESSAGES_MAX, PATTERN_STEPS_MAX
 from pyraft_fast.protocol.replies import Push
 from pyraft_fast.worker.words import raw
 
@@ -21,7 +21,7 @@ NAMED, PATTERN, SHARDED = KINDS = "", "p", "s"  # prefixes of `subscribe` and `m
 EVENTS: Final = "__key"  # prefix of keyspace notification channels; see `events`
 
 
-class Message:
+class PubSubMessage:
     """A message that is encoded once per protocol, however many subscribers it has."""
 
     __slots__ = ("_words", "encoded")
@@ -37,20 +37,20 @@ class Message:
         return encoded
 
 
-class Listener(Protocol):
+class ChannelListener(Protocol):
     """A subscriber."""
 
-    def hear(self, message: Message) -> None:
+    def receive(self, message: PubSubMessage) -> None:
         """Receive a message. This must not change any subscription."""
 
 
-Listeners = dict[Listener, None]
+Listeners = dict[ChannelListener, None]
 
 
-def tell_each(listeners: Iterable[Listener], message: Message) -> None:
+def deliver_each(listeners: Iterable[ChannelListener], message: PubSubMessage) -> None:
     """Deliver a message to each listener."""
     for listener in listeners:
-        listener.hear(message)
+        listener.receive(message)
 
 
 class Query(NamedTuple):
@@ -61,12 +61,12 @@ class Query(NamedTuple):
     names: list[str] | None
 
 
-class Courier(Protocol):
+class Broadcaster(Protocol):
     """Delivers messages, and may batch them until the end of a turn."""
 
-    def tell(self, listeners: Any, message: Message) -> None:
+    def broadcast(self, listeners: Any, message: PubSubMessage) -> None:
         """Deliver or queue one message."""
-        tell_each(listeners, message)
+        deliver_each(listeners, message)
 
     def flush(self) -> None:
         """Deliver the queued messages now."""
@@ -77,7 +77,7 @@ class Courier(Protocol):
         return True
 
 
-class Direct(Courier):
+class DirectBroadcaster(Broadcaster):
     """Delivers every message at once."""
 
 
@@ -90,23 +90,24 @@ class Channels:
         self.is_current = False  # this node has caught up with the others since it started
         # Messages that local clients published while a SUBSCRIBE awaited its confirmation
         self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
-        self.courier: Courier = Direct()
+        self.broadcaster: Broadcaster = DirectBroadcaster()
         self.relay: Callable[[str, str], None] | None = None  # passes a PUBLISH to other groups
         self.census: Any = None  # `Census`, where the node runs in a cluster
         self._for_events = 0  # subscribed names that can match keyspace events
-        self.on_events: Callable[[], None] = lambda: None  # called when `hears_events` changes
+        # Called when `has_event_subscribers` changes.
+        self.on_events: Callable[[], None] = lambda: None
 
-    def join(self, listener: Listener, kind: str, name: str) -> None:
+    def join(self, listener: ChannelListener, kind: str, name: str) -> None:
         """Add a subscription. It gets only later messages."""
-        self.courier.flush()
+        self.broadcaster.flush()
         if name not in self.of[kind]:
             self.of[kind][name] = {}
             self._count_events(kind, name, 1)
         self.of[kind][name][listener] = None
 
-    def leave(self, listener: Listener, kind: str, names: Iterable[str]) -> None:
+    def leave(self, listener: ChannelListener, kind: str, names: Iterable[str]) -> None:
         """Undo `join` for each name."""
-        self.courier.flush()
+        self.broadcaster.flush()
         channels = self.of[kind]
         for name in names:
             listeners = channels[name]
@@ -124,7 +125,7 @@ class Channels:
         return {name: len(channels[name]) for name in names if name in channels}
 
     @property
-    def hears_events(self) -> bool:
+    def has_event_subscribers(self) -> bool:
         """Whether any subscription can match keyspace notifications."""
         return self._for_events > 0
 
@@ -133,9 +134,9 @@ class Channels:
         is_open = kind == PATTERN and EVENTS.startswith(start)
         if kind == SHARDED or not (is_open or start.startswith(EVENTS)):
             return
-        did_hear = self.hears_events
+        had_subscribers = self.has_event_subscribers
         self._for_events += step
-        if did_hear != self.hears_events:
+        if had_subscribers != self.has_event_subscribers:
             self.on_events()
 
     def publish(self, channel: str, text: str) -> int:
@@ -145,11 +146,13 @@ class Channels:
         count = 0
         named = self.of[NAMED].get(channel)
         if named is not None:
-            self.courier.tell(named, Message("message", channel, text))
+            self.broadcaster.broadcast(named, PubSubMessage("message", channel, text))
             count = len(named)
         for pattern, listeners in self.of[PATTERN].items():
             if fits(pattern, channel):
-                self.courier.tell(listeners, Message("pmessage", pattern, channel, text))
+                self.broadcaster.broadcast(
+                    listeners, PubSubMessage("pmessage", pattern, channel, text)
+                )
                 count += len(listeners)
         return count
 
@@ -160,11 +163,11 @@ class Channels:
         listeners = self.of[SHARDED].get(channel)
         if listeners is None:
             return 0
-        self.courier.tell(listeners, Message("smessage", channel, text))
+        self.broadcaster.broadcast(listeners, PubSubMessage("smessage", channel, text))
         return len(listeners)
 
     def _hold(self, channel: str, text: str, is_sharded: bool) -> None:
-        if self.courier.is_own():
+        if self.broadcaster.is_own():
             for messages in self.held.values():
                 if len(messages) <= HELD_MESSAGES_MAX:
                     messages.append((channel, text, is_sharded))
@@ -173,6 +176,6 @@ class Channels:
 def fits(pattern: str, channel: str) -> bool:
     """Whether a pattern matches a channel. A match that takes too long counts as a miss."""
     try:
-        return Glob(raw(pattern), PATTERN_LOOKS_MAX).fits(channel)
+        return Glob(raw(pattern), PATTERN_STEPS_MAX).fits(channel)
     except CommandError:
         return False

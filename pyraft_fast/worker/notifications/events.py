@@ -38,7 +38,7 @@ ENDS: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})  # words that give a strin
 ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
 
-class Look:
+class KeyDiff:
     """Compares a command's keys before and after it runs."""
 
     __slots__ = ("before", "deadline", "kind", "spec", "store", "was", "words")
@@ -50,7 +50,9 @@ class Look:
         self.store = store
         self.words: Words = words
         self.was = {  # any word may be a key
-            word: data.look(word) for word in words[1:] if word in data and _lives(store, word)
+            word: data.get_unpacked(word)
+            for word in words[1:]
+            if word in data and _is_live(store, word)
         }
         self.deadline = dict.get(store.deadlines, words[1])
         self.before: Any = None  # extra state for the rule
@@ -85,20 +87,20 @@ class Look:
 
 
 class Rule(NamedTuple):
-    """Derives a write's events from its reply. `before` computes `Look.before`."""
+    """Derives a write's events from its reply. `before` computes `KeyDiff.before`."""
 
-    events: Callable[[Look, Any], Iterator[Event]]
-    before: Callable[[Look], Any] | None = None
+    events: Callable[[KeyDiff, Any], Iterator[Event]]
+    before: Callable[[KeyDiff], Any] | None = None
 
 
-def _lives(store: Database, key: Key) -> bool:
+def _is_live(store: Database, key: Key) -> bool:
     deadline = dict.get(store.deadlines, key)
     return deadline is None or not store.is_due(deadline)
 
 
-def _differs(look: Look, reply: Any) -> bool:
-    key = look.words[1]
-    return key in look.store.data and _bytes(look.was.get(key)) != _bytes(look.store.data[key])
+def _differs(diff: KeyDiff, reply: Any) -> bool:
+    key = diff.words[1]
+    return key in diff.store.data and _bytes(diff.was.get(key)) != _bytes(diff.store.data[key])
 
 
 def _bytes(value: Any) -> bytes | None:
@@ -106,39 +108,39 @@ def _bytes(value: Any) -> bytes | None:
     return value if value is None or type(value) is bytes else raw(str(value))
 
 
-def _writes_bits(look: Look, reply: Any) -> bool:
+def _writes_bits(diff: KeyDiff, reply: Any) -> bool:
     """BITFIELD creates its key even if all of its writes fail."""
-    return any(answer is not None for answer in reply) and _differs(look, reply)
+    return any(answer is not None for answer in reply) and _differs(diff, reply)
 
 
-def when(name: str, has_changed: Callable[[Look, Any], bool]) -> Rule:
+def when(name: str, has_changed: Callable[[KeyDiff, Any], bool]) -> Rule:
     """The rule of a command that may change its first key."""
 
-    def rule(look: Look, reply: Any) -> Iterator[Event]:
-        if has_changed(look, reply):
-            yield from look.changed(look.words[1], look.kind, name)
+    def rule(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+        if has_changed(diff, reply):
+            yield from diff.changed(diff.words[1], diff.kind, name)
         else:
-            yield from look.created(look.words[1])
+            yield from diff.created(diff.words[1])
 
     return Rule(rule)
 
 
 def always(name: str) -> Rule:
     """For a command that always changes its first key."""
-    return when(name, lambda look, reply: True)
+    return when(name, lambda diff, reply: True)
 
 
 def if_counted(name: str) -> Rule:
     """For a command that returns the number of changes."""
-    return when(name, lambda look, reply: reply > 0)
+    return when(name, lambda diff, reply: reply > 0)
 
 
 def if_returned(name: str) -> Rule:
     """For a command that returns what it removed."""
-    return when(name, lambda look, reply: isinstance(reply, str) or bool(reply))
+    return when(name, lambda diff, reply: isinstance(reply, str) or bool(reply))
 
 
-set_range: Final = when("setrange", lambda look, reply: str(look.words[3]) != "")
+set_range: Final = when("setrange", lambda diff, reply: str(diff.words[3]) != "")
 set_bit: Final = when("setbit", _differs)
 set_bits: Final = when("setbit", _writes_bits)
 
@@ -147,19 +149,19 @@ set_bits: Final = when("setbit", _writes_bits)
 
 
 @Rule
-def set_expiring(look: Look, reply: Any) -> Iterator[Event]:
+def set_expiring(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For SETEX and PSETEX."""
-    yield from look.changed(look.words[1], STRING, "set")
-    yield GENERIC, "expire", look.words[1]
+    yield from diff.changed(diff.words[1], STRING, "set")
+    yield GENERIC, "expire", diff.words[1]
 
 
 @Rule
-def set_several(look: Look, reply: Any) -> Iterator[Event]:
+def set_several(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For MSET and MSETNX."""
     if reply == 0 and reply is not False:  # of MSETNX
         return
-    known = set(look.was)
-    for key in look.words[1::2]:
+    known = set(diff.was)
+    for key in diff.words[1::2]:
         if key not in known:
             known.add(key)
             yield NEW, "new", key
@@ -167,54 +169,54 @@ def set_several(look: Look, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def getex(look: Look, reply: Any) -> Iterator[Event]:
+def getex(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For GETEX."""
-    key = look.words[1]
-    if reply is None or len(look.words) == 2:
+    key = diff.words[1]
+    if reply is None or len(diff.words) == 2:
         return
-    if not look.is_there(key):
+    if not diff.is_there(key):
         yield GENERIC, "del", key
-    elif not ENDS.isdisjoint(_upper(look.words[2:])):
+    elif not ENDS.isdisjoint(_upper(diff.words[2:])):
         yield GENERIC, "expire", key
-    elif look.deadline is not None:
+    elif diff.deadline is not None:
         yield GENERIC, "persist", key
 
 
 @Rule
-def deleted(look: Look, reply: Any) -> Iterator[Event]:
+def deleted(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For a command that deletes its keys."""
-    for key in dict.fromkeys(look.words[1:]):
-        if key in look.was:
+    for key in dict.fromkeys(diff.words[1:]):
+        if key in diff.was:
             yield GENERIC, "del", key
 
 
 @Rule
-def removed(look: Look, reply: Any) -> Iterator[Event]:
+def removed(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For a command that returns whether it has deleted its key."""
     if reply:
-        yield GENERIC, "del", look.words[1]
+        yield GENERIC, "del", diff.words[1]
 
 
 @Rule
-def evicted(look: Look, reply: Any) -> Iterator[Event]:
+def evicted(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For RAFT.EVICT."""
-    for key in dict.fromkeys(look.words[2:]):
-        if key in look.was and not look.is_there(key):
+    for key in dict.fromkeys(diff.words[2:]):
+        if key in diff.was and not diff.is_there(key):
             yield EVICTED, "evicted", key
 
 
 @Rule
-def expire(look: Look, reply: Any) -> Iterator[Event]:
+def expire(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For EXPIRE and its relatives."""
-    key = look.words[1]
+    key = diff.words[1]
     if reply:
-        yield GENERIC, "expire" if look.is_there(key) else "del", key
+        yield GENERIC, "expire" if diff.is_there(key) else "del", key
 
 
 @Rule
-def renamed(look: Look, reply: Any) -> Iterator[Event]:
+def renamed(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For RENAME and RENAMENX."""
-    source, target = look.words[1:3]
+    source, target = diff.words[1:3]
     if source != target and not (reply == 0 and reply is not False):
         yield NEW, "new", target
         yield GENERIC, "rename_from", source
@@ -222,32 +224,32 @@ def renamed(look: Look, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def copied(look: Look, reply: Any) -> Iterator[Event]:
+def copied(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For COPY."""
     if reply:
-        options = _upper(look.words)
+        options = _upper(diff.words)
         where = int(options[options.index("DB", 3) + 1]) if "DB" in options[3:] else None
-        target = look.store.number if where is None else where
-        yield NEW, "new", look.words[2], target
-        yield GENERIC, "copy_to", look.words[2], target
+        target = diff.store.number if where is None else where
+        yield NEW, "new", diff.words[2], target
+        yield GENERIC, "copy_to", diff.words[2], target
 
 
 @Rule
-def restored(look: Look, reply: Any) -> Iterator[Event]:
+def restored(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For RESTORE."""
-    key = look.words[1]
-    if look.is_there(key):
+    key = diff.words[1]
+    if diff.is_there(key):
         yield NEW, "new", key
         yield GENERIC, "restore", key
-    elif key in look.was:
+    elif key in diff.was:
         yield GENERIC, "del", key
 
 
 @Rule
-def moved_key(look: Look, reply: Any) -> Iterator[Event]:
+def moved_key(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """For MOVE."""
     if reply:
-        key, target = look.words[1], int(look.words[2])
+        key, target = diff.words[1], int(diff.words[2])
         yield NEW, "new", key, target
         yield GENERIC, "move_from", key
         yield GENERIC, "move_to", key, target
@@ -255,34 +257,34 @@ def moved_key(look: Look, reply: Any) -> Iterator[Event]:
 
 def stores(name: str, place: int = 1) -> Rule:
     """The rule of a command that stores its result."""
-    return Rule(lambda look, reply: look.stored(look.words[place], look.kind, name))
+    return Rule(lambda diff, reply: diff.stored(diff.words[place], diff.kind, name))
 
 
 def may_store(kind: str, name: str) -> Rule:
     """The rule of a command with an optional STORE or STOREDIST."""
 
-    def rule(look: Look, reply: Any) -> Iterator[Event]:
-        options = _upper(look.words[:-1])  # the last word may be a key of that name
+    def rule(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+        options = _upper(diff.words[:-1])  # the last word may be a key of that name
         for word in ("STORE", "STOREDIST"):
             if word in options[2:]:
                 place = len(options) - options[::-1].index(word)
-                yield from look.stored(look.words[place], kind, name)
+                yield from diff.stored(diff.words[place], kind, name)
                 return
 
     return Rule(rule)
 
 
 @Rule
-def moved_element(look: Look, reply: Any) -> Iterator[Event]:
+def moved_element(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """LMOVE and its relatives."""
     if reply is None:
         return
-    source, target, *ends = look.words[1:5]
-    taken, given = ("r", "l") if "rpoplpush" in str(look.words[0]).lower() else _sides(ends)
-    yield from look.created(target)
+    source, target, *ends = diff.words[1:5]
+    taken, given = ("r", "l") if "rpoplpush" in str(diff.words[0]).lower() else _sides(ends)
+    yield from diff.created(target)
     yield LIST, f"{given}push", target
     yield LIST, f"{taken}pop", source
-    yield from look.ended(source)
+    yield from diff.ended(source)
 
 
 def _sides(words: Words) -> list[str]:
@@ -292,36 +294,36 @@ def _sides(words: Words) -> list[str]:
 def popped(name: str) -> Rule:
     """The rule of a command whose reply names the key that it popped from."""
 
-    def rule(look: Look, reply: Any) -> Iterator[Event]:
+    def rule(diff: KeyDiff, reply: Any) -> Iterator[Event]:
         if reply:
-            yield from look.changed(reply[0], look.kind, name)
+            yield from diff.changed(reply[0], diff.kind, name)
 
     return Rule(rule)
 
 
 @Rule
-def popped_several(look: Look, reply: Any) -> Iterator[Event]:
+def popped_several(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """Like `popped`, with the direction after the keys."""
     if reply:
-        count_at = look.spec.keys.count_at
-        end = look.words[count_at + int(look.words[count_at]) + 1]
-        yield from look.changed(reply[0], look.kind, POPS[str(end).upper()])
+        count_at = diff.spec.keys.count_at
+        end = diff.words[count_at + int(diff.words[count_at]) + 1]
+        yield from diff.changed(reply[0], diff.kind, POPS[str(end).upper()])
 
 
-def _move_member(look: Look, reply: Any) -> Iterator[Event]:
-    source, target = look.words[1:3]
+def _move_member(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+    source, target = diff.words[1:3]
     if reply and source != target:
-        yield from look.changed(source, SET, "srem")
-        yield from look.created(target)
-        if not look.before:
+        yield from diff.changed(source, SET, "srem")
+        yield from diff.created(target)
+        if not diff.before:
             yield SET, "sadd", target
 
 
-def _add_scores(look: Look, reply: Any) -> Iterator[Event]:
-    if _scores(look) != look.before:
-        name = str(look.words[0]).lower()
-        adds = name == "zincrby" or (name == "zadd" and "INCR" in _zadd_options(look.words))
-        yield from look.changed(look.words[1], ZSET, "zincr" if adds else "zadd")
+def _add_scores(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+    if _scores(diff) != diff.before:
+        name = str(diff.words[0]).lower()
+        adds = name == "zincrby" or (name == "zadd" and "INCR" in _zadd_options(diff.words))
+        yield from diff.changed(diff.words[1], ZSET, "zincr" if adds else "zadd")
 
 
 def _zadd_options(words: Words) -> list[str]:
@@ -333,65 +335,67 @@ def _zadd_options(words: Words) -> list[str]:
     return options
 
 
-def _scores(look: Look) -> dict[Any, Any]:
+def _scores(diff: KeyDiff) -> dict[Any, Any]:
     """The scores of all members that the command may name."""
-    value = look.store.data.look(look.words[1])
+    value = diff.store.data.get_unpacked(diff.words[1])
     if type(value) is not SortedSet:
         return {}
-    return {word: value.scores.get(word) for word in look.words[2:]}
+    return {word: value.scores.get(word) for word in diff.words[2:]}
 
 
-class _Seen(NamedTuple):
+class _StreamState(NamedTuple):
     """The state of a stream before a command."""
 
     length: int
     consumers: dict[str, int]  # how many, by group
 
 
-def _seen(look: Look, key: Key) -> _Seen:
-    value = look.store.data.look(key)
+def _seen(diff: KeyDiff, key: Key) -> _StreamState:
+    value = diff.store.data.get_unpacked(key)
     if type(value) is not Stream:
-        return _Seen(0, {})
-    return _Seen(len(value), {name: len(one.consumers) for name, one in value.groups.items()})
+        return _StreamState(0, {})
+    return _StreamState(
+        len(value), {name: len(one.consumers) for name, one in value.groups.items()}
+    )
 
 
-def _streams(look: Look) -> dict[Key, _Seen]:
+def _streams(diff: KeyDiff) -> dict[Key, _StreamState]:
     """All streams that the command names."""
-    return {key: _seen(look, key) for key in look.spec.keys.of(look.words)}
+    return {key: _seen(diff, key) for key in diff.spec.keys.of(diff.words)}
 
 
-def _add_entry(look: Look, reply: Any) -> Iterator[Event]:
+def _add_entry(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     if reply is not None:
-        key = look.words[1]
-        yield from look.created(key)
+        key = diff.words[1]
+        yield from diff.created(key)
         yield STREAM, "xadd", key
-        if _seen(look, key).length <= look.before[key].length:
+        if _seen(diff, key).length <= diff.before[key].length:
             yield STREAM, "xtrim", key
 
 
-def _new_consumers(look: Look, reply: Any) -> Iterator[Event]:
+def _new_consumers(diff: KeyDiff, reply: Any) -> Iterator[Event]:
     """A consumer is created by its first request."""
-    for key, before in look.before.items():
-        now = _seen(look, key).consumers
+    for key, before in diff.before.items():
+        now = _seen(diff, key).consumers
         if any(count > before.consumers.get(name, 0) for name, count in now.items()):
             yield STREAM, "xgroup-createconsumer", key
 
 
-def _change_group(look: Look, reply: Any) -> Iterator[Event]:
-    verb = str(look.words[1]).lower()
+def _change_group(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+    verb = str(diff.words[1]).lower()
     if verb == "help":
         return
-    key, group = look.words[2:4]
-    before, now = look.before[key].consumers, _seen(look, key).consumers
+    key, group = diff.words[2:4]
+    before, now = diff.before[key].consumers, _seen(diff, key).consumers
     if verb in ("create", "setid") or before.get(group) != now.get(group):
-        yield from look.created(key)
+        yield from diff.created(key)
         yield STREAM, f"xgroup-{verb}", key
 
 
-def _has_member(look: Look) -> bool:
+def _has_member(diff: KeyDiff) -> bool:
     """Whether the destination of SMOVE already has the member."""
-    target = look.was.get(look.words[2])
-    return type(target) is RedisSet and look.words[3] in target
+    target = diff.was.get(diff.words[2])
+    return type(target) is RedisSet and diff.words[3] in target
 
 
 def _upper(words: Words) -> list[str]:
@@ -405,7 +409,7 @@ changed_group: Final = Rule(_change_group, _streams)
 new_consumers: Final = Rule(_new_consumers, _streams)
 
 
-class Events:
+class KeyspaceEvents:
     """The notifications of one node."""
 
     def __init__(self, channels: Channels) -> None:
@@ -417,11 +421,11 @@ class Events:
         self._wanted = letters.replace("A", EVENTS)
 
     @property
-    def is_heard(self) -> bool:
+    def has_subscribers(self) -> bool:
         """Whether events are enabled and have subscribers."""
-        return bool(self._wanted) and self._channels.hears_events
+        return bool(self._wanted) and self._channels.has_event_subscribers
 
-    def telling(self, spec: CommandSpec, function: Handler) -> Handler:
+    def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a write so that it publishes its events."""
         rule: Rule | None = spec.events
         if rule is None:
@@ -429,15 +433,15 @@ class Events:
 
         def run(node: Any, words: Words) -> Any:
             try:
-                look = Look(spec, node.store, words)
-                look.before = None if rule.before is None else rule.before(look)
+                diff = KeyDiff(spec, node.store, words)
+                diff.before = None if rule.before is None else rule.before(diff)
             except Exception:  # bad arguments: the handler reports them
                 return function(node, words)
             reply = function(node, words)
             if not isinstance(reply, Wait):
                 try:
-                    self._tell_all(
-                        rule.events(look, None if reply is NIL_ARRAY else reply), node.store
+                    self._publish_all(
+                        rule.events(diff, None if reply is NIL_ARRAY else reply), node.store
                     )
                 except Exception:
                     logger.exception("cannot determine the events of command %r", spec.name)
@@ -445,11 +449,11 @@ class Events:
 
         return run
 
-    def _tell_all(self, events: Iterator[Event], store: Database) -> None:
+    def _publish_all(self, events: Iterator[Event], store: Database) -> None:
         for kind, name, key, *other in events:
-            self.tell(other[0] if other else store.number, kind, name, key)
+            self.publish(other[0] if other else store.number, kind, name, key)
 
-    def telling_misses(self, spec: CommandSpec, function: Handler) -> Handler:
+    def with_misses(self, spec: CommandSpec, function: Handler) -> Handler:
         """Wrap a read so that it publishes `keymiss` events."""
         if MISS not in self._wanted or not spec.is_built_in:
             return function
@@ -459,12 +463,12 @@ class Events:
             reply = function(node, words)
             for key in keys_of(words):
                 if not node.store.has(key):
-                    self.tell(node.store.number, MISS, "keymiss", key)
+                    self.publish(node.store.number, MISS, "keymiss", key)
             return reply
 
         return run
 
-    def tell(self, database: int | str, kind: str, name: str, key: Key) -> None:
+    def publish(self, database: int | str, kind: str, name: str, key: Key) -> None:
         """Publish an event if its class is enabled."""
         if kind not in self._wanted:
             return

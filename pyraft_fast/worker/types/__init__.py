@@ -10,13 +10,21 @@ from pyraft_fast.worker.types.hashes import ExpiringHash
 from pyraft_fast.worker.types.lists import RedisList
 from pyraft_fast.worker.types.longlists import LongList
 from pyraft_fast.worker.types.pairs import ByKey, FlatMap, Pairs
-from pyraft_fast.worker.types.sets import Members, RedisSet
+from pyraft_fast.worker.types.sets import RedisSet, SetReply
 from pyraft_fast.worker.types.streams import Stream
 from pyraft_fast.worker.types.trees import TreeNode
 from pyraft_fast.worker.types.zsets import SortedSet
 
 __all__ = [
-    "ByKey", "ExpiringHash",
-    "FlatMap", "LongList", "Members", "Pairs", "RedisList", "RedisSet", "SortedSet",
-    "Stream", "TreeNode",
+    "ByKey",
+    "ExpiringHash",
+    "FlatMap",
+    "LongList",
+    "Pairs",
+    "RedisList",
+    "RedisSet",
+    "SetReply",
+    "SortedSet",
+    "Stream",
+    "TreeNode",
 ]  # fmt: skip

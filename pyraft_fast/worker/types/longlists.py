@@ -220,7 +220,7 @@ class LongList(RedisList):
         cut = len(items) - n.__index__() % len(items) if items else 0
         self._refill(items[cut:] + items[:cut])
 
-    def places(self, wanted: Any, most: int, looked: int, backwards: bool) -> list[int]:
+    def places(self, wanted: Any, most: int, scan_max: int, backwards: bool) -> list[int]:
         """Like `_elements.places_of`. Blocks that cannot contain a wanted str are not unpacked."""
         sought = None
         if type(wanted) is str:
@@ -233,13 +233,13 @@ class LongList(RedisList):
         )
         found: list[int] = []
         for start, size, part in reversed(parts) if backwards else parts:
-            if looked <= 0 or len(found) >= most:
+            if scan_max <= 0 or len(found) >= most:
                 break
             if type(part) is not Packed or sought is None or packed_has(part, sought):
                 items = list(_iter(self)) if part is None else opened(part)
-                places = places_of(items, wanted, most - len(found), looked, backwards)
+                places = places_of(items, wanted, most - len(found), scan_max, backwards)
                 found += [start + place for place in places]
-            looked -= size
+            scan_max -= size
         return found
 
     # The middle

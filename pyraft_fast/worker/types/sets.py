@@ -18,7 +18,7 @@ def in_order(members: Iterable[Any]) -> list[Any]:
     return list(members)
 
 
-class Members(Set[Any]):
+class SetReply(Set[Any]):
     """A copy of a set's members for a reply, in the order of `items`, which must be distinct.
 
     The encoder recognizes it by `__resp_set__`.
@@ -43,7 +43,7 @@ class Members(Set[Any]):
     def __or__(self, other: Any) -> Any:
         if not isinstance(other, Iterable):
             return NotImplemented
-        return Members(dict.fromkeys([*self.items, *in_order(other)]))
+        return SetReply(dict.fromkeys([*self.items, *in_order(other)]))
 
     __ror__ = __or__
 
@@ -51,7 +51,7 @@ class Members(Set[Any]):
         if not isinstance(other, Iterable):
             return NotImplemented
         kept = other if isinstance(other, Set) else set(other)
-        return Members(member for member in self.items if member in kept)
+        return SetReply(member for member in self.items if member in kept)
 
     __rand__ = __and__
 
@@ -59,13 +59,13 @@ class Members(Set[Any]):
         if not isinstance(other, Iterable):
             return NotImplemented
         mine = set(self.items)
-        return Members(dict.fromkeys(member for member in in_order(other) if member not in mine))
+        return SetReply(dict.fromkeys(member for member in in_order(other) if member not in mine))
 
     def __xor__(self, other: Any) -> Any:
         if not isinstance(other, Iterable):
             return NotImplemented
-        theirs = Members(in_order(other))
-        return Members([*(self - set(theirs.items)), *self.__rsub__(theirs)])
+        theirs = SetReply(in_order(other))
+        return SetReply([*(self - set(theirs.items)), *self.__rsub__(theirs)])
 
     __rxor__ = __xor__
 

@@ -49,7 +49,7 @@ class Delivery:
         self.count = count
 
 
-class Group:
+class ConsumerGroup:
     """A consumer group, which distributes the entries after `last_id` among its consumers."""
 
     __slots__ = ("consumers", "deliveries", "last_id", "pending", "read")
@@ -93,9 +93,9 @@ class Group:
         del self.consumers[consumer.name]
         return len(ids)
 
-    def copy(self) -> Group:
+    def copy(self) -> ConsumerGroup:
         """A copy."""
-        twin = Group(self.last_id, self.read)
+        twin = ConsumerGroup(self.last_id, self.read)
         for name, one in self.consumers.items():
             twin.consumers[name] = Consumer(name, one.seen_ms, one.active_ms)
         for entry_id in self.pending.between(0):
@@ -109,17 +109,24 @@ class Stream:
     """Entries by id, and groups by name."""
 
     __slots__ = (
-        "_is_shared", "added", "deleted_id", "entries", "groups", "last_id", "room", "room_bytes",
+        "_is_shared",
+        "added",
+        "deleted_id",
+        "entries",
+        "free_bytes",
+        "free_entries",
+        "groups",
+        "last_id",
         "trail",
     )  # fmt: skip
 
     def __init__(self) -> None:
         self.entries = Blocks()
-        self.room = self.room_bytes = 0  # the space left in the last block
+        self.free_entries = self.free_bytes = 0  # the space left in the last block
         self.last_id = 0  # the last id assigned, even if its entry is gone
         self.added = 0  # the number of entries ever added
         self.deleted_id = 0  # the highest id deleted; trimming does not count
-        self.groups: dict[str, Group] = {}
+        self.groups: dict[str, ConsumerGroup] = {}
         self.trail = 0  # a running hash of changes that the length and ends do not reveal
         self._is_shared = False  # `share_blocks` has been called; local to this node
 
@@ -141,7 +148,7 @@ class Stream:
         halves = [half for one in ids for half in divmod(one, 2**SEQUENCE_BITS)]
         return [self.entries.size, self.added, self.trail, *halves, *ends]
 
-    def note(self, what: str, entry_id: int = 0) -> None:
+    def record_change(self, what: str, entry_id: int = 0) -> None:
         """Make a change to a group, or in the middle of the stream, visible to digests."""
         self.trail = mix(self.trail ^ (entry_id & SEQUENCE_MAX), digest(what))
 
@@ -151,7 +158,7 @@ class Stream:
         nbytes = ENTRY_BYTES + WORD_BYTES * len(words)
         for word in words:
             nbytes += len(word)
-        if self.room > 0 and self.room_bytes > nbytes:
+        if self.free_entries > 0 and self.free_bytes > nbytes:
             block = entries.blocks[-1]
             before = block[-1]
             if len(before) == len(words) + 1:  # field names usually repeat, so share the strings
@@ -161,9 +168,9 @@ class Stream:
             block.append((entry_id, *words))
         else:
             entries.blocks.append([(entry_id, *words)])
-            self.room, self.room_bytes = BLOCK_ENTRIES, BLOCK_BYTES
-        self.room -= 1
-        self.room_bytes -= nbytes
+            self.free_entries, self.free_bytes = BLOCK_ENTRIES, BLOCK_BYTES
+        self.free_entries -= 1
+        self.free_bytes -= nbytes
         entries.size += 1
         self.last_id = entry_id
         self.added += 1
@@ -177,9 +184,9 @@ class Stream:
         self._own(at)
         self.entries.take(at, place)
         if at == len(blocks):  # the last block is gone, and the one before was full
-            self.room = 0
+            self.free_entries = 0
         self.deleted_id = max(self.deleted_id, entry_id)
-        self.note("delete", entry_id)
+        self.record_change("delete", entry_id)
         return True
 
     def trim(self, length: int | None, least_id: int, whole: bool, limit: int) -> int:
@@ -208,7 +215,7 @@ class Stream:
             gone += 1
         del blocks[:gone]
         if not blocks:
-            self.room = 0
+            self.free_entries = 0
         entries.size -= removed
         return removed
 
@@ -245,7 +252,7 @@ class Stream:
             return self.added - self.entries.size + (entry_id == first_id)
         return UNKNOWN
 
-    def lag(self, group: Group) -> int | None:
+    def lag(self, group: ConsumerGroup) -> int | None:
         """The number of entries that a group has yet to read, or None if that is unknown."""
         read = group.read
         if not self.added:
@@ -254,7 +261,7 @@ class Stream:
             read = self.count_up_to(group.last_id)
         return None if read == UNKNOWN else self.added - read
 
-    def read_up_to(self, group: Group, entries: list[Entry]) -> None:
+    def read_up_to(self, group: ConsumerGroup, entries: list[Entry]) -> None:
         """Record that a group has received these entries, which follow its `last_id`."""
         if group.read != UNKNOWN and not self.has_gap_behind(entries[0][0]):
             group.read += len(entries)
@@ -290,7 +297,7 @@ class Stream:
         twin = Stream()
         twin.entries.blocks = [block[:] for block in self.entries.blocks]
         twin.entries.size = self.entries.size
-        twin.room, twin.room_bytes = self.room, self.room_bytes
+        twin.free_entries, twin.free_bytes = self.free_entries, self.free_bytes
         twin.last_id, twin.added, twin.deleted_id = self.last_id, self.added, self.deleted_id
         twin.groups = {name: group.copy() for name, group in self.groups.items()}
         twin.trail = self.trail
