@@ -10,10 +10,10 @@ DIR ?= data
 ARGS ?=
 BIN = $(VENV)/bin
 # setup.py compiles some modules of these packages, and inlines their constants and those of
-# limits.py.
-ROOMS = core consensus machines rdb serving/* sharding storage worker worker/*
-COMPILED = pyraft_fast/limits.py $(wildcard $(ROOMS:%=pyraft_fast/%/*.py))
-SOURCES = setup.py pyproject.toml pyraft_fast/version.py $(wildcard ext/* pyraft_fast/*.pxd $(ROOMS:%=pyraft_fast/%/*.pxd)) $(COMPILED)
+# _limits.py.
+PACKAGES = _commands _commands/* _consensus _consensus/* _native _raft _rdb _server/* _storage machines
+COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
+SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*) $(COMPILED)
 
 .PHONY: run wheel wheels test test-long coverage check docs bytecode fix clean bench crash fuzz hunt soak
 
@@ -68,7 +68,7 @@ check: $(VENV)/.ready-test docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
-	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini $(patsubst ext/%.pyx,pyraft_fast.%,$(wildcard ext/*.pyx))
+	$(BIN)/python -m mypy.stubtest --mypy-config-file ext/mypyc.ini $(patsubst %.pyx,pyraft_fast._native.%,$(notdir $(wildcard ext/*/*.pyx)))
 
 fix: $(VENV)/.ready-test
 	$(BIN)/ruff check --fix .
@@ -93,12 +93,12 @@ bench: $(VENV)/.ready-run
 ## Kill -9 rounds, the long form of the test: make crash ROUNDS=200
 ROUNDS ?= 200
 crash: $(VENV)/.ready-test
-	PYRAFT_FAST_CRASH_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest -s tests/process/test_crash_rounds.py $(ARGS)
+	PYRAFT_FAST_CRASH_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest -s tests/e2e/test_crash_rounds.py $(ARGS)
 
 ## Faults of every kind on real nodes for SECONDS: make hunt SECONDS=600 ARGS="--seed 7"
 SECONDS ?= 600
 hunt: $(VENV)/.ready-test
-	$(BIN)/python -m tests.process.hunt --seconds $(SECONDS) $(ARGS)
+	$(BIN)/python -m tests.e2e.hunt --seconds $(SECONDS) $(ARGS)
 
 ## Every codec against its slow twin, COUNT random inputs each.
 COUNT ?= 1000000
@@ -119,4 +119,4 @@ fuzz: $(VENV)/.ready-test
 SEEDS ?= 20000
 JOBS ?= $(shell nproc)
 soak: $(VENV)/.ready-test
-	$(BIN)/python -m tests.simulator --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)
+	$(BIN)/python -m tests.sim --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)

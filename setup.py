@@ -48,9 +48,9 @@ JOBS = len(os.sched_getaffinity(0))  # a container may have few of its host's pr
 OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
 BUILD_DIR = "build/cython-trace" if TRACE else "build/cython"
-NAMES = sorted(path.stem for path in Path("ext").glob("*.pyx"))
+EXTENSIONS = sorted(Path("ext").glob("*/*.pyx"))
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
-FLAGS = ["-g0", "-include", "ext/cold_paths.h", "-include", "ext/old_glibc.h"]
+FLAGS = ["-g0", "-include", "ext/include/cold_paths.h", "-include", "ext/include/old_glibc.h"]
 # The code that sets up a module is long and runs once, so it is not worth optimizing.
 ONCE = '__attribute__((cold, optimize("O0")))'
 FLAGS += [f"-DCYTHON_SMALL_CODE={ONCE}"]
@@ -61,67 +61,68 @@ QUIET = (
     "stringop-overread",
 )  # fmt: skip
 FLAGS += [] if TRACE else [f"-Wno-{name}" for name in QUIET]
-SHARED = sorted(glob("ext/*.h") + glob("ext/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
+HEADERS = sorted(glob("ext/*/*.h"))
+SHARED = sorted(HEADERS + glob("ext/*/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
 # Each of these modules has a .pxd file that declares its C types.
-TYPED = sorted(path[:-4] for path in glob("pyraft_fast/*/**/*.pxd", recursive=True))
+TYPED = sorted(path[:-4] for path in glob("pyraft_fast/**/[!_]*.pxd", recursive=True))
 CONSENSUS = [
-    *sorted(set(glob("pyraft_fast/core/*.py")) - {"pyraft_fast/core/__init__.py"}),
-    "pyraft_fast/consensus/diskwork.py",
-    "pyraft_fast/consensus/driver.py",
-    "pyraft_fast/consensus/forward.py",
-    "pyraft_fast/consensus/lease_notice.py",
-    "pyraft_fast/consensus/outlet.py",
-    "pyraft_fast/consensus/peers.py",
-    "pyraft_fast/consensus/publish.py",
-    "pyraft_fast/consensus/receiving.py",
-    "pyraft_fast/consensus/resending.py",
-    "pyraft_fast/consensus/serving_side.py",
-    "pyraft_fast/consensus/ticking.py",
-    "pyraft_fast/consensus/transfers.py",
-    "pyraft_fast/consensus/wal.py",
-    "pyraft_fast/storage/groups.py",
-    "pyraft_fast/storage/oldfiles.py",
-    "pyraft_fast/storage/segments.py",
-    "pyraft_fast/storage/spares.py",
+    *sorted(set(glob("pyraft_fast/_raft/*.py")) - {"pyraft_fast/_raft/__init__.py"}),
+    "pyraft_fast/_consensus/log/writer.py",
+    "pyraft_fast/_consensus/driver.py",
+    "pyraft_fast/_consensus/transport/proposals.py",
+    "pyraft_fast/_consensus/lease_notice.py",
+    "pyraft_fast/_consensus/transport/sender.py",
+    "pyraft_fast/_consensus/transport/peers.py",
+    "pyraft_fast/_consensus/publisher.py",
+    "pyraft_fast/_consensus/transport/receiver.py",
+    "pyraft_fast/_consensus/resend.py",
+    "pyraft_fast/_consensus/serving_side.py",
+    "pyraft_fast/_consensus/ticker.py",
+    "pyraft_fast/_consensus/transport/large_messages.py",
+    "pyraft_fast/_consensus/log/wal.py",
+    "pyraft_fast/_storage/write_groups.py",
+    "pyraft_fast/_storage/old_files.py",
+    "pyraft_fast/_storage/segments.py",
+    "pyraft_fast/_storage/spares.py",
 ]
 HANDLERS = [
-    "pyraft_fast/rdb/packed.py",
-    "pyraft_fast/rdb/reader.py",
-    "pyraft_fast/rdb/streams.py",
-    "pyraft_fast/rdb/values.py",
-    "pyraft_fast/rdb/writing.py",
-    "pyraft_fast/sharding/router.py",
-    "pyraft_fast/worker/notifications/channels.py",
-    "pyraft_fast/worker/commands/expiry.py",
-    "pyraft_fast/worker/commands/hashes.py",
-    "pyraft_fast/worker/commands/keys.py",
-    "pyraft_fast/worker/commands/lists.py",
-    "pyraft_fast/worker/lua/engine.py",
-    "pyraft_fast/worker/lua/values.py",
-    "pyraft_fast/worker/commands/picks.py",
-    "pyraft_fast/worker/commands/publishing.py",
-    "pyraft_fast/worker/commands/scripts.py",
-    "pyraft_fast/worker/commands/sets.py",
-    "pyraft_fast/worker/data/store.py",
-    "pyraft_fast/worker/commands/stream_groups.py",
-    "pyraft_fast/worker/commands/stream_ids.py",
-    "pyraft_fast/worker/commands/stream_reads.py",
-    "pyraft_fast/worker/commands/streams.py",
-    "pyraft_fast/worker/commands/strings.py",
-    "pyraft_fast/worker/types/blocks.py",
-    "pyraft_fast/worker/types/streams.py",
-    "pyraft_fast/worker/words.py",
-    "pyraft_fast/worker/commands/zrange.py",
-    "pyraft_fast/worker/commands/zsets.py",
+    "pyraft_fast/_rdb/packed.py",
+    "pyraft_fast/_rdb/reader.py",
+    "pyraft_fast/_rdb/streams.py",
+    "pyraft_fast/_rdb/values.py",
+    "pyraft_fast/_rdb/writer.py",
+    "pyraft_fast/_server/sharding/router.py",
+    "pyraft_fast/_commands/notifications/channels.py",
+    "pyraft_fast/_commands/data/expiry.py",
+    "pyraft_fast/_commands/data/hashes.py",
+    "pyraft_fast/_commands/data/keys.py",
+    "pyraft_fast/_commands/data/lists.py",
+    "pyraft_fast/_commands/lua/engine.py",
+    "pyraft_fast/_commands/lua/values.py",
+    "pyraft_fast/_commands/data/picks.py",
+    "pyraft_fast/_commands/data/pubsub.py",
+    "pyraft_fast/_commands/data/scripts.py",
+    "pyraft_fast/_commands/data/sets.py",
+    "pyraft_fast/_commands/state/store.py",
+    "pyraft_fast/_commands/data/stream_groups.py",
+    "pyraft_fast/_commands/data/stream_ids.py",
+    "pyraft_fast/_commands/data/stream_reads.py",
+    "pyraft_fast/_commands/data/streams.py",
+    "pyraft_fast/_commands/data/strings.py",
+    "pyraft_fast/_commands/types/blocks.py",
+    "pyraft_fast/_commands/types/streams.py",
+    "pyraft_fast/_commands/words.py",
+    "pyraft_fast/_commands/data/zrange.py",
+    "pyraft_fast/_commands/data/zsets.py",
 ]
 # Code that runs for every command or batch gets -O2. That takes nearly twice as long to compile as
 # -O1, and saves 5 to 15 % of the instructions.
 HOT = {
     "_ahead", "_lua", "_quorum", "_rdb", "_resp", "_routing", "_wire",
     "apply", "connection", "gate", "origin", "reader", "row",
-    "driver", "following", "groups", "log", "progress", "publish", "raft", "replication", "state",
-    "wal", "work",
-    "engine", "running", "scripts", "store", "strings", "words",
+    "driver", "follower", "log", "progress", "publisher", "raft", "replication", "state", "wal",
+    "work", "write_groups",
+    "engine", "runner", "scripts", "store", "strings", "words",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 
@@ -135,7 +136,7 @@ def extension(name: str, source: str) -> Extension:
     return Extension(
         name,
         [source],
-        include_dirs=["ext"],
+        include_dirs=sorted(glob("ext/*/")),
         depends=SHARED,
         extra_compile_args=[f"-O{LEVEL}", "-Wall", "-Wsign-compare", *FLAGS],
         define_macros=[("CYTHON_TRACE", "1")] if TRACE else [],
@@ -144,7 +145,7 @@ def extension(name: str, source: str) -> Extension:
 
 def hot_path() -> list[Extension]:
     """Codecs, shared memory and sockets, in Cython; the classes of serving, in Python."""
-    extensions = [extension(f"pyraft_fast.{name}", f"ext/{name}.pyx") for name in NAMES]
+    extensions = [extension(f"pyraft_fast._native.{path.stem}", str(path)) for path in EXTENSIONS]
     directives = {"boundscheck": TRACE, "wraparound": False}
     made = translated(extensions, directives)
     extensions = [extension(path.replace("/", "."), f"{path}.py") for path in TYPED]
@@ -156,7 +157,12 @@ def translated(extensions: list[Extension], directives: dict[str, bool]) -> list
     """Translate everything to C first. Compiling uses threads, and Cython is not thread-safe."""
     directives = {"language_level": 3, "linetrace": TRACE, **directives}
     return cythonize(
-        extensions, compiler_directives=directives, build_dir=BUILD_DIR, nthreads=JOBS, quiet=True
+        extensions,
+        compiler_directives=directives,
+        include_path=[".", *sorted(glob("ext/*/"))],
+        build_dir=BUILD_DIR,
+        nthreads=JOBS,
+        quiet=True,
     )
 
 
@@ -164,12 +170,12 @@ def compiled(name: str, sources: list[str]) -> list[Extension]:
     extensions = mypycify(
         ["--config-file=ext/mypyc.ini", *sources],
         opt_level=LEVEL,
-        group_name=f"pyraft_fast.{name}",
+        group_name=f"pyraft_fast._native.{name}",
         multi_file=True,  # half the time of one large file, and they are compiled side by side
     )
     for made in extensions:
         made.extra_compile_args = [*made.extra_compile_args, *FLAGS]
-        made.include_dirs.append("build/pyraft_fast")  # where a group with a dot has its headers
+        made.include_dirs.append("build/pyraft_fast/_native")  # the group's headers
         for path in map(Path, made.sources):
             path.write_text(TOP_LEVEL.sub(rf"{ONCE} \g<0>", path.read_text()))
     return extensions
@@ -180,7 +186,7 @@ def made_before() -> Path:
     tools = sys.version, version("cython"), version("mypy"), os.environ.get("CC"), LEVEL, TRACE
     key = hashlib.sha256(repr((tools, os.environ.get("CFLAGS"))).encode())
     package = [path for path in Path("pyraft_fast").rglob("*.p*") if path.suffix != ".pyc"]
-    for path in sorted([Path("setup.py"), *Path("ext").iterdir(), *package]):
+    for path in sorted([Path("setup.py"), *Path("ext").rglob("*.*"), *package]):
         key.update(repr((path, path.read_bytes())).encode())
     return OBJECTS / f"{key.hexdigest()}.zip"
 
@@ -258,7 +264,7 @@ class BuildSideBySide(build_ext):
             key = hashlib.sha256(repr((sys.version, version("mypy"), flags)).encode())
             # Each mypyc module depends on the headers of all the others.
             beside = glob(f"{os.path.dirname(source)}/**/*.h", recursive=True)
-            for path in (source, *sorted(glob("ext/*.h")), *sorted(beside)):
+            for path in (source, *HEADERS, *sorted(beside)):
                 key.update(Path(path).read_bytes())
             kept = OBJECTS / key.hexdigest()
             if kept.exists():

@@ -14,10 +14,12 @@ too, and must not load the serving side with it.
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast.version import VERSION as __version__
+from pyraft_fast._version import VERSION as __version__
 
 if TYPE_CHECKING:
     from pyraft_fast import raft, resp
+    from pyraft_fast._commands.acl.login import Login
+    from pyraft_fast._server.tasks.services import Service
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
     from pyraft_fast.machines.index import Index
@@ -26,8 +28,6 @@ if TYPE_CHECKING:
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
-    from pyraft_fast.tasks.services import Service
-    from pyraft_fast.worker.acl.login import Login
 
 __all__ = [
     "Future",
@@ -54,12 +54,12 @@ _HOMES = {
     "Future": "future",
     "Index": "machines.index",
     "Leases": "machines.table",
-    "Login": "worker.acl.login",
+    "Login": "_commands.acl.login",
     "Machine": "machines.machine",
     "Node": "node",
     "RaftException": "errors",
     "RaftNode": "node",
-    "Service": "tasks.services",
+    "Service": "_server.tasks.services",
     "Table": "machines.table",
     "converts": "machines.machine",
     "make_default_node": "raft",

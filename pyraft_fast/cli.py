@@ -65,7 +65,7 @@ def _prepare_process() -> None:
     """Make this process fit for a server. It may fork, so call it before the large imports."""
     import logging
 
-    from pyraft_fast.serving.process import log_output, standalone
+    from pyraft_fast._server.process import log_output, standalone
 
     if os.getpid() == 1:
         standalone.fork_under_init()
@@ -85,7 +85,7 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
 
 def run_node(argv: Sequence[str]) -> int:
     """Start a node from its flags and wait until it has stopped."""
-    from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser, join_lists
+    from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser, join_lists
     from pyraft_fast.raft import node_of, parse_default_args
 
     parser = FlagParser(
@@ -99,7 +99,7 @@ def run_node(argv: Sequence[str]) -> int:
     parser.set_defaults(raft_default_address=LOCAL_ADDRESS)
     args = parse_default_args(parser, join_lists(_flag_file(argv)))
     if args.raft_group_count > 1 and args.raft_group_number is None:
-        from pyraft_fast.sharding.launcher import launch
+        from pyraft_fast._server.sharding.launcher import launch
 
         return launch(argv, args)
     node = node_of(args)
@@ -116,8 +116,8 @@ def run_node(argv: Sequence[str]) -> int:
 
 def dump_files(argv: Sequence[str]) -> int:
     """Print a node's files, one record per line."""
-    from pyraft_fast.flags import FlagParser
-    from pyraft_fast.storage.dump import lines
+    from pyraft_fast._config.flags import FlagParser
+    from pyraft_fast._storage.dump import lines
 
     parser = FlagParser(prog="pyraft-fast dump", description=dump_files.__doc__)
     parser.add_argument("file", nargs="+", help="a raft_*.log or raft_*.dat file")
@@ -145,78 +145,78 @@ def _put_out(text: str) -> None:
 
 def recover_node(argv: Sequence[str]) -> int:
     """Make a one-node cluster from a survivor's files; see `recover`."""
-    from pyraft_fast import recover
+    from pyraft_fast._tools import recover
 
     return recover.run(argv, sys.stdout, sys.stdin)
 
 
 def bench(argv: Sequence[str]) -> int:
     """Measure nodes and peers; see `bench`."""
-    from pyraft_fast.bench.run import run
+    from pyraft_fast._tools.bench.run import run
 
     return run(argv, sys.stdout, sys.stderr)
 
 
 def replay(argv: Sequence[str]) -> int:
     """Run the log of a node through a program's handlers; see `replay`."""
-    from pyraft_fast.replay.command import run
+    from pyraft_fast._tools.replay.command import run
 
     gc.set_threshold(*GC_THRESHOLDS)
     return run(argv, _put_out, sys.stderr)
 
 
 def backup(argv: Sequence[str]) -> int:
-    """Fetch a backup from a running cluster, or check one; see `moving.backup`."""
-    from pyraft_fast.moving.backup import run
+    """Fetch a backup from a running cluster, or check one; see `_tools.data.backup`."""
+    from pyraft_fast._tools.data.backup import run
 
     return run(argv, sys.stdout, sys.stderr)
 
 
 def restore(argv: Sequence[str]) -> int:
-    """Prepare a new node to start from a backup; see `moving.restore`."""
-    from pyraft_fast.moving.restore import run
+    """Prepare a new node to start from a backup; see `_tools.data.restore`."""
+    from pyraft_fast._tools.data.restore import run
 
     return run(argv, sys.stdout)
 
 
 def import_data(argv: Sequence[str]) -> int:
-    """Copy the data of Redis into a cluster; see `moving.importing`."""
-    from pyraft_fast.moving.importing import run
+    """Copy the data of Redis into a cluster; see `_tools.data.importer`."""
+    from pyraft_fast._tools.data.importer import run
 
     return run(argv, sys.stdout, sys.stderr)
 
 
 def rebalance(argv: Sequence[str]) -> int:
-    """Move slots between groups; see `moving.rebalance`."""
-    from pyraft_fast.moving.rebalance import run
+    """Move slots between groups; see `_tools.data.rebalance`."""
+    from pyraft_fast._tools.data.rebalance import run
 
     return run(argv, sys.stdout)
 
 
 def versions(argv: Sequence[str]) -> int:
     """Show the versions of a running cluster; see `versions`."""
-    from pyraft_fast.versions import run
+    from pyraft_fast._tools.versions import run
 
     return run(argv, sys.stdout, sys.stderr)
 
 
 def dev(argv: Sequence[str]) -> int:
-    """Run a cluster in this terminal; see `console.dev`."""
-    from pyraft_fast.console.dev import run
+    """Run a cluster in this terminal; see `_tools.console.dev`."""
+    from pyraft_fast._tools.console.dev import run
 
     return run(argv, sys.stdout)
 
 
 def status(argv: Sequence[str]) -> int:
-    """Show the members of a running cluster; see `console.status`."""
-    from pyraft_fast.console.status import run
+    """Show the members of a running cluster; see `_tools.console.status`."""
+    from pyraft_fast._tools.console.status import run
 
     return run(argv, sys.stdout)
 
 
 def state(argv: Sequence[str]) -> int:
-    """Show the state of a machine; see `console.state`."""
-    from pyraft_fast.console.state import run
+    """Show the state of a machine; see `_tools.console.state`."""
+    from pyraft_fast._tools.console.state import run
 
     return run(argv, sys.stdout)
 
@@ -230,8 +230,8 @@ COMMANDS = {
 
 def _no_command(word: str) -> ConfigError:
     """The error for a first argument that is neither a command nor a flag."""
-    from pyraft_fast.address import may_hold_password
-    from pyraft_fast.flags import LOCAL_ADDRESS, suggestion
+    from pyraft_fast._config.address import may_hold_password
+    from pyraft_fast._config.flags import LOCAL_ADDRESS, suggestion
 
     if may_hold_password(word):
         return ConfigError("an address is not a command; try `pyraft-fast status ADDRESS`")

@@ -13,14 +13,14 @@ from collections.abc import Iterator
 from dataclasses import asdict, astuple, dataclass
 from typing import Any
 
-from pyraft_fast._entry import KIND_COMMANDS, decode_record
+from pyraft_fast._limits import LOG_ITEMS_MAX
+from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import OS_DISK
+from pyraft_fast._storage.segments import Segment, find_segments, read_segment
+from pyraft_fast._storage.write_groups import BrokenGroup, parse_group
 from pyraft_fast.errors import RaftException, StorageError
 from pyraft_fast.future import Future
-from pyraft_fast.limits import LOG_ITEMS_MAX
-from pyraft_fast.storage import names
-from pyraft_fast.storage.disk import OS_DISK
-from pyraft_fast.storage.groups import BrokenGroup, parse_group
-from pyraft_fast.storage.segments import Segment, find_segments, read_segment
 
 
 @dataclass(slots=True)

@@ -18,32 +18,32 @@ from functools import partial, update_wrapper
 from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from pyraft_fast.address import parse_address
-from pyraft_fast.client.retrying import Retrier, RetryingCalls
+from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.acl.login import Login
+from pyraft_fast._commands.admin.config import change_settings, show_settings
+from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
+from pyraft_fast._config.address import parse_address
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._node.context_manager import NodeContextManager
+from pyraft_fast._node.peer import Peer
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.protected_mode import refuse_stranger
+from pyraft_fast._server.process.restore import import_snapshot
+from pyraft_fast._server.tasks.lease import Lease
+from pyraft_fast._server.tasks.supervisor import TaskSupervisor
+from pyraft_fast.client.retrier import Retrier, RetryingCalls
 from pyraft_fast.client.rules import TIMEOUT_SECONDS
-from pyraft_fast.embedding import NodeContextManager
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
 from pyraft_fast.machines.calls import Calls, MachineCalls, Waiting  # noqa: F401  # a released name
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Position, read_position
-from pyraft_fast.machines.following import Changes, Condition, until
+from pyraft_fast.machines.followers import Changes, Condition, until
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.ordered import OrderedSender
-from pyraft_fast.peer import Peer
 from pyraft_fast.read_level import ReadLevel, parse_level
-from pyraft_fast.serving.process.engine import Engine
-from pyraft_fast.serving.process.exposed import refuse_stranger
-from pyraft_fast.serving.process.restoring import import_snapshot
-from pyraft_fast.settings import Settings
-from pyraft_fast.tasks.keeper import TaskSupervisor
-from pyraft_fast.tasks.lease import Lease
-from pyraft_fast.worker.acl.catalogue import Catalogue
-from pyraft_fast.worker.acl.login import Login
-from pyraft_fast.worker.admin.config import change_settings, show_settings
 from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.data.codes import DATABASE, KEYLESS
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
@@ -69,8 +69,8 @@ def _arguments_of(
 
 def _add_zookeeper(settings: Settings, port: int) -> None:
     """Add the parts of the ZooKeeper program. Other nodes do not load them."""
-    from pyraft_fast.zookeeper.server import Server
-    from pyraft_fast.zookeeper.tree import Tree
+    from pyraft_fast._server.zookeeper.server import Server
+    from pyraft_fast._server.zookeeper.tree import Tree
 
     server = Server(port)
     settings.machines = [*settings.machines, Tree]

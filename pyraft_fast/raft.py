@@ -25,7 +25,21 @@ from types import ModuleType
 from typing import Any
 
 from pyraft_fast import common
-from pyraft_fast.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
+from pyraft_fast._commands.admin.log_level import LEVELS as LOG_LEVELS
+from pyraft_fast._commands.noop import idle
+from pyraft_fast._commands.versions import version
+from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
+from pyraft_fast._config.files import directives
+from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
+from pyraft_fast._config.passwords import trim
+from pyraft_fast._config.settings import SETTINGS, Setting, Settings
+from pyraft_fast._deferred import DeferredNode
+from pyraft_fast._limits import MIB
+from pyraft_fast._server.process.log_output import handler_for
+from pyraft_fast._server.sharding.siblings import is_launched
+from pyraft_fast._storage import names
+from pyraft_fast._storage.manifest import forget_log
+from pyraft_fast._version import VERSION
 from pyraft_fast.common import (
     CONF_LOG_FILE_MAX,
     CONF_LOG_MAX,
@@ -41,23 +55,9 @@ from pyraft_fast.common import (
     bytes_to_str,
     intcast,
 )
-from pyraft_fast.configuration import directives
-from pyraft_fast.deferred import DeferredNode
 from pyraft_fast.errors import ConfigError, printable
-from pyraft_fast.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
-from pyraft_fast.limits import MIB
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
-from pyraft_fast.passwords import trim
-from pyraft_fast.serving.process.log_output import handler_for
-from pyraft_fast.settings import SETTINGS, Setting, Settings
-from pyraft_fast.sharding.siblings import is_launched
-from pyraft_fast.storage import names
-from pyraft_fast.storage.manifest import forget_log
-from pyraft_fast.version import VERSION
-from pyraft_fast.worker.admin.log_level import LEVELS as LOG_LEVELS
-from pyraft_fast.worker.idle import idle
-from pyraft_fast.worker.versions import version
 
 __all__ = [
     "CONF_LOG_FILE_MAX",

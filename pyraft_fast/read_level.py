@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyraft_fast._limits import READ_AGE_MS_MAX
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.limits import READ_AGE_MS_MAX
 
 LINEARIZABLE: Final = "linearizable"
 LEASE: Final = "lease"

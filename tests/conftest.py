@@ -17,7 +17,7 @@ import pytest
 from hypothesis import settings
 
 from tests import ROOT
-from tests.samples import IS_LONG
+from tests.support.samples import IS_LONG
 
 # Test properties for the final summary. With several workers, only reports reach the main process.
 REWRITTEN: Final = "rewritten"  # the name of a transcript
@@ -26,15 +26,15 @@ ROUNDS_HEAD: Final = f"{'fault':31}{'operations':>11}{'unknown':>9}{'silence':>1
 
 # Schedule the slowest files first, so that the run does not end by waiting for one of them.
 LONGEST: Final = (
-    "tests/test_packaging.py",
-    "tests/process/test_upgrades.py",
-    "tests/process/test_rig_faults.py",
-    "tests/process/test_faults.py",
-    "tests/test_compiled.py",
-    "tests/simulator/test_bugs.py",
-    "tests/simulator/test_simulator.py",
+    "tests/repo/test_packaging.py",
+    "tests/e2e/test_upgrades.py",
+    "tests/e2e/test_rig_faults.py",
+    "tests/e2e/test_faults.py",
+    "tests/repo/test_compiled.py",
+    "tests/sim/test_bugs.py",
+    "tests/sim/test_simulator.py",
 )
-PROCESS_TESTS: Final = ROOT / "tests" / "process"
+PROCESS_TESTS: Final = ROOT / "tests" / "e2e"
 
 # Normal runs repeat the same few examples. The long run tries more, and different ones.
 settings.register_profile(
@@ -53,7 +53,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite-golden",
         action="store_true",
-        help="write what the rules do now into tests/core/golden; then read the difference",
+        help="write what the rules do now into tests/unit/raft/golden; then read the difference",
     )
     parser.addoption(
         "--first-cases",

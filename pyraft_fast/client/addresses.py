@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
-from pyraft_fast.address import Address, parse_address
+from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast.errors import ConfigError
 
 PORT: Final = 6379  # the default in URLs, as in other Redis clients

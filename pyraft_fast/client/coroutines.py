@@ -14,8 +14,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from pyraft_fast._resp import ReplyParser
-from pyraft_fast.address import Address
+from pyraft_fast._config.address import Address
+from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.client.rules import (
     CONNECT_SECONDS,
     READ,

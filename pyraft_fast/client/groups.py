@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from pyraft_fast._routing import slot_of
-from pyraft_fast.address import Address, parse_address
+from pyraft_fast._config.address import Address, parse_address
+from pyraft_fast._limits import SLOTS
+from pyraft_fast._native._routing import slot_of
 from pyraft_fast.errors import CommandError, Moved, ReplyError
-from pyraft_fast.limits import SLOTS
 
 # The answer of one group would be mistaken for that of the whole cluster.
 PER_GROUP: Final = frozenset(

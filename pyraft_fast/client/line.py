@@ -8,8 +8,8 @@ import socket
 import ssl
 from typing import Any
 
-from pyraft_fast._resp import ReplyParser
-from pyraft_fast.address import Address
+from pyraft_fast._config.address import Address
+from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import ProtocolError
 
 

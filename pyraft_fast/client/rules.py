@@ -25,8 +25,9 @@ from copy import copy
 from itertools import chain, count
 from typing import Any, Final, NamedTuple
 
-from pyraft_fast._resp import encode_command
-from pyraft_fast.address import Address
+from pyraft_fast._config.address import Address
+from pyraft_fast._limits import ARGC_MAX, COMMAND_BYTES_MAX
+from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client.addresses import read_members
 from pyraft_fast.client.failures import OURS, failure_of, failures_with
 from pyraft_fast.client.groups import MACHINE, GroupMap, guess_slot, redirection
@@ -42,7 +43,6 @@ from pyraft_fast.errors import (
     TryAgain,
     Uncertain,
 )
-from pyraft_fast.limits import ARGC_MAX, COMMAND_BYTES_MAX
 from pyraft_fast.protocol.failures import read_details
 from pyraft_fast.read_level import parse_level
 
@@ -106,7 +106,7 @@ def _size(word: Any) -> int:
 
 
 class ClientSession:
-    """A numbered sequence of writes, one at a time; see `worker.commands.once`."""
+    """A numbered sequence of writes, one at a time; see `_commands.data.once`."""
 
     __slots__ = ("name", "number", "until", "until_ms")
 

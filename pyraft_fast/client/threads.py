@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from pyraft_fast.address import Address
+from pyraft_fast._config.address import Address
 from pyraft_fast.client.line import Line
 from pyraft_fast.client.rules import (
     CONNECT_SECONDS,

@@ -13,12 +13,12 @@ from typing import Any
 
 import msgspec
 
+from pyraft_fast._commands.state.agreement import MACHINES_LEVEL
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.codecs import Purpose, PydanticCodec, RecordCodec
 from pyraft_fast.machines.constraints import check_of
 from pyraft_fast.machines.forms import Form, misfit, reading
 from pyraft_fast.machines.records import may_assign
-from pyraft_fast.worker.data.agreement import MACHINES_LEVEL
 
 
 class ArgumentIntake:

@@ -7,6 +7,14 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any, Final, Protocol, TypeVar
 
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.reach import reach_of
+from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
+from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
+from pyraft_fast._commands.state.databases import LEVEL
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.upgrades import NoPins
+from pyraft_fast._commands.words import Handler, Words, arity_error
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.arguments import Preparation
@@ -16,19 +24,11 @@ from pyraft_fast.machines.feed import Feed
 from pyraft_fast.machines.guard import guarding
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.purity import check_pure
-from pyraft_fast.machines.running import CommandRun, GapScreen
+from pyraft_fast.machines.runner import CommandRun, GapScreen
 from pyraft_fast.machines.shape import Method, Parameter, Shape, shape_of
 from pyraft_fast.machines.state import StoredFields, Work
 from pyraft_fast.machines.versions.lineage import Lineage, Release, classes_of
 from pyraft_fast.machines.versions.registry import Registry
-from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
-from pyraft_fast.worker.data.databases import LEVEL
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.reach import reach_of
-from pyraft_fast.worker.spec import DeclaredVersion, Source, mark
-from pyraft_fast.worker.upgrading import NoPins
-from pyraft_fast.worker.waiting import Wait
-from pyraft_fast.worker.words import Handler, Words, arity_error
 
 M = TypeVar("M", bound=Machine)
 WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from pyraft_fast._commands.state import leases
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.state import StoredDict, Work
-from pyraft_fast.worker.data import leases
-from pyraft_fast.worker.data.store import Store
 
 
 class DefaultTable(StoredDict):
@@ -82,7 +82,7 @@ class CounterTable(StoredDict):
 
 
 class LeaseTable(StoredDict):
-    """A table whose deadlines move after an outage; see `worker.data.leases`."""
+    """A table whose deadlines move after an outage; see `_commands.state.leases`."""
 
     def enter(self) -> None:
         """A read sees an item until the log removes it, since an outage may yet extend it."""

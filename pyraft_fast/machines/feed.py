@@ -16,9 +16,9 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
+from pyraft_fast._limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.future import Future
-from pyraft_fast.limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
 from pyraft_fast.machines.frozen import FrozenItems
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION

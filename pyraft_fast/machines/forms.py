@@ -23,9 +23,9 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect as kinds
 
-from pyraft_fast._digest import storable
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._digest import storable
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.limits import MIB
 from pyraft_fast.machines.codecs import (
     DefaultMap,
     ItemsCodec,

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from pyraft_fast._entry import Packed, unpacked
+from pyraft_fast._native._entry import Packed, unpacked
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.state import Part, StoredDict
 

@@ -28,10 +28,10 @@ from collections.abc import Iterator
 from types import BuiltinFunctionType, CodeType, FrameType, MethodDescriptorType, TracebackType
 from typing import Any, Final
 
+from pyraft_fast._commands.fingerprint import package
 from pyraft_fast.errors import RaftException
-from pyraft_fast.machines.purity.excuses import is_excused
+from pyraft_fast.machines.purity.exemptions import is_excused
 from pyraft_fast.machines.purity.rules import HOMES, SYSTEM, name_of, rule_of
-from pyraft_fast.worker.fingerprint import package
 
 
 class ImpureWrite(RaftException):

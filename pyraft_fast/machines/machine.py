@@ -35,8 +35,8 @@ from typing import (
     overload,
 )
 
+from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.limits import NAME_LENGTH_MAX
 from pyraft_fast.machines.attributes import assign_attribute
 from pyraft_fast.machines.state import Field, StoredFields, Work
 from pyraft_fast.machines.table import Table

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
+from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.limits import CALLS_MAX
 from pyraft_fast.machines.calls import Ask, Calls
 from pyraft_fast.machines.machine import Machine
 

@@ -14,6 +14,8 @@ from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_or
 
 import msgspec
 
+from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.arguments import ArgumentIntake, intake_of
 from pyraft_fast.machines.attributes import ImplicitField, implicit_fields
@@ -26,8 +28,6 @@ from pyraft_fast.machines.machine import Command, Converter, Machine, check_name
 from pyraft_fast.machines.records import bind
 from pyraft_fast.machines.state import Field, StoredDict
 from pyraft_fast.machines.table import Leases, Table
-from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
-from pyraft_fast.worker.fingerprint import fingerprint
 
 logger = logging.getLogger(__name__)
 

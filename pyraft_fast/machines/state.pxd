@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._digest cimport asked, lying, storable
+from pyraft_fast._native._digest cimport asked, lying, storable
 from pyraft_fast.machines.forms cimport Form
 
 cdef class StoredFields(Part)

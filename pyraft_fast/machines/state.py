@@ -21,15 +21,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from pyraft_fast._digest import asked, lying, storable
+from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
+from pyraft_fast._native._digest import asked, lying, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.table import Table
 from pyraft_fast.machines.views import Spellings, View
-from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
 
 if TYPE_CHECKING:
-    from pyraft_fast.worker.data.store import Store
+    from pyraft_fast._commands.state.store import Store
 
 GONE: Final = object()  # in place of a value that was removed
 NONE: Final = object()  # in place of an argument that was not given

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from pyraft_fast._elements import HashOrder
+from pyraft_fast._native._elements import HashOrder
 from pyraft_fast.errors import NeedsServingThread, TryAgain
 
 END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names

@@ -11,7 +11,7 @@ import socket
 from collections import deque
 from typing import Any
 
-from pyraft_fast._resp import ReplyParser, encode
+from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.protocol.base import base_io
 

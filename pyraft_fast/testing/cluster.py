@@ -17,7 +17,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta, timezone
 from typing import Any, Final, TypeVar
 
-from pyraft_fast import _entry
+from pyraft_fast._commands.state import leases
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast._native import _entry
 from pyraft_fast.errors import (
     ClusterDown,
     ConfigError,
@@ -34,7 +36,7 @@ from pyraft_fast.node import RaftNode
 from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.entries import Checkpoint, RecordedEntries
 from pyraft_fast.testing.history import History
-from pyraft_fast.testing.importing import stop_script
+from pyraft_fast.testing.importer import stop_script
 from pyraft_fast.testing.nodes import become, handlers_of, stand_in
 from pyraft_fast.testing.programs import NotFound, ProgramCode
 from pyraft_fast.testing.replay import play
@@ -42,8 +44,6 @@ from pyraft_fast.testing.replica import InProcessReplica
 from pyraft_fast.testing.replies import Reply
 from pyraft_fast.testing.report import Differs, text_of
 from pyraft_fast.testing.timeline import Timeline
-from pyraft_fast.worker.data import leases
-from pyraft_fast.worker.data.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 
 M = TypeVar("M", bound=Machine)
 BEGINNING: Final = datetime(2026, 1, 1, tzinfo=timezone.utc)

@@ -16,10 +16,10 @@ from collections.abc import Iterator
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._storage.parts import hashable
+from pyraft_fast._tools.replay.differences import Held
 from pyraft_fast.errors import RaftException
-from pyraft_fast.replay.showing import Held
-from pyraft_fast.serialization import packb, unpackb
-from pyraft_fast.storage.parts import hashable
 from pyraft_fast.testing.entries import RecordedEntries
 from pyraft_fast.testing.history import CommandResult
 from pyraft_fast.testing.programs import Places

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from pyraft_fast import _entry
+from pyraft_fast._native import _entry
 from pyraft_fast.errors import ConfigError
 
 LOG_BYTES_MAX: Final = 1 << 30

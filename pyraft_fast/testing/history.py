@@ -10,18 +10,18 @@ import re
 from contextlib import nullcontext
 from typing import Any, Final, NamedTuple
 
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.codes import PLAIN
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_value
+from pyraft_fast._tools.replay.touched_keys import KeyRecorder
+from pyraft_fast._tools.replay.tracer import Function
 from pyraft_fast.errors import HandlerError, RaftException
 from pyraft_fast.machines.guard import ImpureWrite, guarding
-from pyraft_fast.replay.showing import TEXT, Held, held_by, pack_value
-from pyraft_fast.replay.touching import KeyRecorder
-from pyraft_fast.replay.watching import Function
-from pyraft_fast.serialization import packb, unpackb
-from pyraft_fast.serving.replica.row import UNLIMITED, Row
-from pyraft_fast.worker.commands.once import NAME as ONCE
-from pyraft_fast.worker.data.agreement import unpinned
-from pyraft_fast.worker.data.codes import PLAIN
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.waiting import Wait
 
 ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
@@ -86,7 +86,7 @@ class Recorder:
         self.number = number  # of the next command
 
     def watch(self, row: Row) -> Function:
-        """Wrap a row so that its runs are recorded; see `replay.watching.CommandObserver`."""
+        """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
         if row.name == ONCE:  # the write that it wraps is recorded
             return row.perform
         touching = KeyRecorder(self._store, row.offset)

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from pyraft_fast import _entry
+from pyraft_fast._commands.spec import Source, declared
+from pyraft_fast._commands.table import CALLBACKS
+from pyraft_fast._limits import LOG_ITEMS_MAX
+from pyraft_fast._native import _entry
 from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError
 from pyraft_fast.future import Future
-from pyraft_fast.limits import LOG_ITEMS_MAX
 from pyraft_fast.log import LogItem
-from pyraft_fast.machines.following import Changes, Condition
+from pyraft_fast.machines.followers import Changes, Condition
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.node import RaftNode
-from pyraft_fast.worker.spec import Source, declared
-from pyraft_fast.worker.table import CALLBACKS
 
 M = TypeVar("M", bound=Machine)
 T = TypeVar("T")

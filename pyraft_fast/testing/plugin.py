@@ -21,7 +21,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
     After the test all of them are compared. See docs/testing-programs.md of pyraft-fast.
     """
-    from pyraft_fast.testing.checking import watch
+    from pyraft_fast.testing.comparison import watch
 
     with watch(request.config.pluginmanager, request.node) as found:
         yield found

@@ -9,6 +9,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple, TypeAlias
 from weakref import WeakSet
 
+from pyraft_fast._commands.table import CALLBACKS, check_entry
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.purity import check_pure
@@ -16,10 +17,9 @@ from pyraft_fast.machines.purity.check import enforce
 from pyraft_fast.machines.purity.handlers import examine_handler
 from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
-from pyraft_fast.testing.importing import MAIN, find, load
+from pyraft_fast.testing.importer import MAIN, find, load
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.table import CALLBACKS, check_entry
 from pyraft_fast.worker.worker import MergedWorker, Worker
 
 WRITES: Final = {"w", "e"}  # flags of a handler table

@@ -1,6 +1,6 @@
 """One node of a test cluster, built from a real node's parts but without ports or processes.
 
-Commands take the same path as in `serving.process.service`: writes are batched, reads wait for a
+Commands take the same path as in `_server.process.service`: writes are batched, reads wait for a
 read index, and blocking calls wait for data. Connections, clock skew and nodes of other versions
 are left out.
 """
@@ -12,8 +12,32 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from pyraft_fast._entry import header
-from pyraft_fast.client.retrying import Retrier
+from pyraft_fast._commands.blocking import PendingRead
+from pyraft_fast._commands.data.once import Once
+from pyraft_fast._commands.spec import SPECS, UNDESCRIBED, CommandSpec
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._native._entry import header
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.connection_commands import COMMANDS
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.node_status import gather
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.members import MemberInfo, Members
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.propose import SWEEP_SECONDS, Proposer
+from pyraft_fast._server.replica.reader import Reader
+from pyraft_fast._server.replica.reads import ReadQueue
+from pyraft_fast._server.replica.roles import LETTERS, NO_ROLE
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
+from pyraft_fast._storage.disk import OsDisk
+from pyraft_fast._storage.snapshot import write_snapshot
+from pyraft_fast._tools.replay.tracer import Tracer
+from pyraft_fast.client.retrier import Retrier
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -22,34 +46,10 @@ from pyraft_fast.errors import (
     StorageError,
 )
 from pyraft_fast.future import Future
-from pyraft_fast.replay.watching import Tracer
-from pyraft_fast.serving.clients.calls import Call
-from pyraft_fast.serving.clients.connection_commands import COMMANDS
-from pyraft_fast.serving.clients.front import Front
-from pyraft_fast.serving.clients.waiting import Waits
-from pyraft_fast.serving.process.engine import Engine
-from pyraft_fast.serving.process.facts import gather
-from pyraft_fast.serving.replica.apply import Applier
-from pyraft_fast.serving.replica.members import MemberInfo, Members
-from pyraft_fast.serving.replica.origin import Origin
-from pyraft_fast.serving.replica.propose import SWEEP_SECONDS, Proposer
-from pyraft_fast.serving.replica.reader import Reader
-from pyraft_fast.serving.replica.reads import ReadQueue
-from pyraft_fast.serving.replica.roles import LETTERS, NO_ROLE
-from pyraft_fast.serving.replica.row import UNLIMITED, Row
-from pyraft_fast.serving.replica.rows import Rows
-from pyraft_fast.serving.upgrades.versions import VersionOwner, Versions
-from pyraft_fast.storage.disk import OsDisk
-from pyraft_fast.storage.snapshot import write_snapshot
 from pyraft_fast.testing.history import History, Recorder
 from pyraft_fast.testing.nodes import SimulatedNode
 from pyraft_fast.testing.programs import BuiltIn, ProgramCode
 from pyraft_fast.testing.replies import NextChange, Reply, Time
-from pyraft_fast.worker.commands.once import Once
-from pyraft_fast.worker.data.agreement import SYSTEM_OFFSET, unpinned
-from pyraft_fast.worker.data.copies import copied
-from pyraft_fast.worker.spec import SPECS, UNDESCRIBED, CommandSpec
-from pyraft_fast.worker.waiting import PendingRead
 from pyraft_fast.worker.worker import MergedWorker
 
 PORT: Final = 5010

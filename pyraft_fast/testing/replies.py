@@ -7,9 +7,9 @@ import math
 from collections.abc import Generator, Sequence
 from typing import Any, Protocol
 
+from pyraft_fast._commands.blocking import PendingRead
+from pyraft_fast._server.clients.waiters import Waiter
 from pyraft_fast.future import Future
-from pyraft_fast.serving.clients.waiting import Waiter
-from pyraft_fast.worker.waiting import PendingRead
 
 
 class Time(Protocol):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from pyraft_fast.replay.showing import (
+from pyraft_fast._tools.replay.differences import (
     PlainBytes,
     command_line,
     difference,

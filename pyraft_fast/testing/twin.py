@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from multiprocessing.connection import Connection
 from typing import Any, Final
 
-from pyraft_fast.serialization import packb, unpackb
+from pyraft_fast._serialization import packb, unpackb
 
 END: Final = b""
 FAILED: Final = b"failed"

@@ -1,0 +1,1 @@
+"""Workers and their handler tables, under pyraft's module paths."""

@@ -8,12 +8,9 @@ from __future__ import annotations
 import time
 from typing import Any, Final
 
-from pyraft_fast.errors import CommandError
-from pyraft_fast.protocol.replies import Status, Verbatim
-from pyraft_fast.version import VERSION
-from pyraft_fast.worker.acl import acting
-from pyraft_fast.worker.acl import commands as acl
-from pyraft_fast.worker.admin import (
+from pyraft_fast._commands.acl import commands as acl
+from pyraft_fast._commands.acl import run_as
+from pyraft_fast._commands.admin import (
     cluster,
     command,
     config,
@@ -24,10 +21,13 @@ from pyraft_fast.worker.admin import (
     raft_control,
     sentinel,
 )
-from pyraft_fast.worker.admin.host import AdminHost
-from pyraft_fast.worker.commands import eviction, once, publishing
-from pyraft_fast.worker.spec import ADMIN, Commands
-from pyraft_fast.worker.words import Words, alone, integer  # noqa: F401  # released names
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.data import eviction, once, pubsub
+from pyraft_fast._commands.spec import ADMIN, Commands
+from pyraft_fast._commands.words import Words, alone, integer  # noqa: F401  # released names
+from pyraft_fast._version import VERSION
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status, Verbatim
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
 COMMANDS: Final = Commands("server")
@@ -90,8 +90,8 @@ class BaseWorker(Worker):
     def __init__(self, addr: str | None = None) -> None:
         super().__init__(addr)
         for module in (
-            acl, acting, cluster, command, config, copies, eviction, info, machine_state, memory,
-            once, publishing, raft_control, sentinel,
+            acl, run_as, cluster, command, config, copies, eviction, info, machine_state, memory,
+            once, pubsub, raft_control, sentinel,
         ):  # fmt: skip
             self.handler.update(module.COMMANDS.table())
         self.handler.update(COMMANDS.table())

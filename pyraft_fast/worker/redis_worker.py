@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyraft_fast.worker.commands import data_commands, functions, scripts
+from pyraft_fast._commands.data import data_commands, functions, scripts
 from pyraft_fast.worker.worker import RespProtocol, Worker
 
 

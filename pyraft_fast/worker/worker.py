@@ -12,9 +12,9 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from pyraft_fast._commands.table import CALLBACKS, HandlerDict, Table
 from pyraft_fast.errors import RaftException
-from pyraft_fast.worker.listener import CONNECTIONS_MAX, Listener, serve
-from pyraft_fast.worker.table import CALLBACKS, HandlerDict, Table
+from pyraft_fast.worker._listener import CONNECTIONS_MAX, Listener, serve
 
 
 class RespProtocol:

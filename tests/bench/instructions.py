@@ -20,8 +20,8 @@ from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 
-from pyraft_fast._resp import encode_command
-from tests.process.cluster import ROOT, Node, eventually
+from pyraft_fast._native._resp import encode_command
+from tests.e2e.cluster import ROOT, Node, eventually
 
 CLIENTS, VALUE = 50, "x" * 64
 OK = b"+OK\r\n"

@@ -15,8 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
-from tests.process.cluster import eventually
-from tests.sharding.nodes import groups
+from tests.e2e.cluster import eventually
+from tests.e2e.sharding.nodes import groups
 
 CLIENTS, PER_COMMAND = 4, 100
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.cluster import ROOT, alive, children_of
+from tests.e2e.cluster import ROOT, alive, children_of
 
 pytestmark = pytest.mark.process
 TINY = ["--quick", "--seconds", "0.02", "--rounds", "1", "--keys", "50", "--many-keys", "500"]

@@ -17,13 +17,13 @@ from xml.etree import ElementTree
 
 import pytest
 
-from pyraft_fast.bench import generator, report
-from pyraft_fast.bench.processes import CpuMeter, uninterrupted
-from pyraft_fast.bench.protocols import Client, EtcdGateway, Resp, encode
-from pyraft_fast.bench.run import run
-from pyraft_fast.bench.servers import Server
-from pyraft_fast.bench.session import Figure, Options, Session
-from pyraft_fast.bench.workloads import REQUESTS, Workload, parse
+from pyraft_fast._tools.bench import generator, report
+from pyraft_fast._tools.bench.processes import CpuMeter, uninterrupted
+from pyraft_fast._tools.bench.protocols import Client, EtcdGateway, Resp, encode
+from pyraft_fast._tools.bench.run import run
+from pyraft_fast._tools.bench.servers import Server
+from pyraft_fast._tools.bench.session import Figure, Options, Session
+from pyraft_fast._tools.bench.workloads import REQUESTS, Workload, parse
 
 RESP = Resp()
 

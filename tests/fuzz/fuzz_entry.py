@@ -18,10 +18,10 @@ from typing import Any
 
 import msgpack
 
-from pyraft_fast import _entry
+from pyraft_fast._native import _entry
 from pyraft_fast.errors import ProtocolError, RaftException
 from tests.fuzz.command import Difference, run
-from tests.twins import entry_twin
+from tests.support.twins import entry_twin
 
 ARENA_BYTES = 1 << 20
 KEYS_AND_TEXTS = ("", "SET", "key:000000012345", "x" * 31, "x" * 32, "é", "\udc80", "y" * 300)

@@ -8,10 +8,10 @@ from __future__ import annotations
 import sys
 from random import Random
 
-from pyraft_fast._glob import Glob
-from pyraft_fast.worker.words import text
+from pyraft_fast._commands.words import text
+from pyraft_fast._native._glob import Glob
 from tests.fuzz.command import run
-from tests.twins import glob_twin
+from tests.support.twins import glob_twin
 
 ALPHABETS = (b"ab*", b"ab*?", b"ab*?[]^-\\", b"a\xff\x80*[-]\xc3\xa9", b"a\0\n.$+(*")
 LENGTHS = (0, 1, 2, 4, 8, 14)

@@ -12,10 +12,10 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from pyraft_fast import _entry
+from pyraft_fast._native import _entry
 from pyraft_fast.errors import InvariantError, RaftException
 from tests.fuzz.command import run
-from tests.twins import group_twin
+from tests.support.twins import group_twin
 
 EDGES = (0, 1, 254, 255, 256, 257, 447, 448, 511, 512, 513, 1023, 1024)
 VOTES = ("", "1", "n_1", "é", "\udc80", "\ud800", "v" * 31, "v" * 300, "v" * 700, "v" * 2000)

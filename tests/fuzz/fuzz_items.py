@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from typing import Any
 
-from pyraft_fast._entry import Chunks
+from pyraft_fast._native._entry import Chunks
 from pyraft_fast.errors import CommandError, RaftException
 from tests.fuzz.command import run
 from tests.fuzz.fuzz_entry import NUMBERS, random_value
-from tests.twins import items_twin
+from tests.support.twins import items_twin
 
 ODD = ({1}, 2**64, -(2**63) - 1, "\ud800", {1.5: 1}, {"a": [{2}]}, object, deque([1, "a"]))
 SIZES = (31, 32, 255, 256, 65535, 65536)

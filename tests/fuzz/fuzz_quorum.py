@@ -8,10 +8,10 @@ from __future__ import annotations
 import sys
 from random import Random
 
-from pyraft_fast import _quorum
-from pyraft_fast.limits import MEMBERS_MAX
+from pyraft_fast._limits import MEMBERS_MAX
+from pyraft_fast._native import _quorum
 from tests.fuzz.command import run
-from tests.twins import quorum_twin
+from tests.support.twins import quorum_twin
 
 TWIN_VOTERS_MAX = 7  # the twin tries every way in which silent voters could answer
 

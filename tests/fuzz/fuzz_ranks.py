@@ -12,9 +12,9 @@ from math import inf
 from random import Random
 from typing import Any
 
-from pyraft_fast._ranks import Ranks
+from pyraft_fast._native._ranks import Ranks
 from tests.fuzz.command import run
-from tests.twins import ranks_twin
+from tests.support.twins import ranks_twin
 
 SIZES = (0, 1, 2, 3, 5, 191, 192, 193, 255, 256, 257, 384, 385, 1000, 3000)
 SCORES = (0.0, -0.0, 1.0, 1.5, -1.0, 5e-324, -5e-324, 1e308, inf, -inf)

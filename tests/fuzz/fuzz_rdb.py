@@ -10,13 +10,13 @@ import contextlib
 import sys
 from random import Random
 
-from pyraft_fast import _rdb
+from pyraft_fast._native import _rdb
+from pyraft_fast._rdb.reader import RdbReader
+from pyraft_fast._rdb.values import read_value
+from pyraft_fast._rdb.writer import FORMS, write_value
 from pyraft_fast.errors import BadPayload
-from pyraft_fast.rdb.reader import RdbReader
-from pyraft_fast.rdb.values import read_value
-from pyraft_fast.rdb.writing import FORMS, write_value
 from tests.fuzz.command import run
-from tests.twins import rdb_twin
+from tests.support.twins import rdb_twin
 
 FORMS_READ = (*range(6), 7, *range(9, 33))
 ODD = (0, 1, 0x20, 0x40, 0x80, 0x81, 0xC0, 0xC3, 0xE0, 0xF0, 0xF4, 0xFE, 0xFF)

@@ -18,10 +18,10 @@ from typing import Any
 
 import hiredis
 
-from pyraft_fast import _resp
+from pyraft_fast._native import _resp
 from pyraft_fast.errors import ProtocolError, ReplyError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Push, Status, Verbatim
-from tests.twins import resp_twin
+from tests.support.twins import resp_twin
 
 # Small bounds, so that random numbers lie on both sides of them.
 REQUEST_LIMITS = {

@@ -16,9 +16,9 @@ import sys
 from random import Random
 from typing import Any
 
-from pyraft_fast._ring import Ring
+from pyraft_fast._native._ring import Ring
 from pyraft_fast.errors import InvariantError
-from tests.twins.ring_twin import CONTROL_BYTES, TwinRing
+from tests.support.twins.ring_twin import CONTROL_BYTES, TwinRing
 
 Call = tuple[str, int]
 PAIRS = ((Ring, Ring), (TwinRing, TwinRing), (Ring, TwinRing), (TwinRing, Ring))

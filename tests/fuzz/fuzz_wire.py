@@ -11,8 +11,8 @@ from __future__ import annotations
 import sys
 from random import Random
 
-from pyraft_fast import _entry
-from pyraft_fast._wire import (
+from pyraft_fast._native import _entry
+from pyraft_fast._native._wire import (
     Entry,
     Frame,
     FrameReader,
@@ -21,10 +21,10 @@ from pyraft_fast._wire import (
     encode_frame,
     encode_message,
 )
-from pyraft_fast.core.messages import MessageKind
+from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast.errors import ProtocolError
 from tests.fuzz.command import Difference, run
-from tests.twins import wire_twin
+from tests.support.twins import wire_twin
 
 FRAME_BYTES_MAX = 4096
 EDGES = (0, 1, 127, 128, 255, 256, 65535, 65536, 2**32 - 1, 2**32, 2**63, 2**64 - 1)

@@ -10,14 +10,14 @@ import contextlib
 from collections import Counter
 from random import Random
 
-from pyraft_fast.zookeeper import wire
-from pyraft_fast.zookeeper.editor import Editor
-from pyraft_fast.zookeeper.mirror import TreeMirror
-from pyraft_fast.zookeeper.reads import READS
-from pyraft_fast.zookeeper.znodes import Znode, check_path, split
+from pyraft_fast._server.zookeeper import wire
+from pyraft_fast._server.zookeeper.editor import Editor
+from pyraft_fast._server.zookeeper.mirror import TreeMirror
+from pyraft_fast._server.zookeeper.reads import READS
+from pyraft_fast._server.zookeeper.znodes import Znode, check_path, split
+from tests.e2e.zookeeper import protocol as zk
+from tests.e2e.zookeeper.requests import random_request
 from tests.fuzz.command import run
-from tests.zookeeper import protocol as zk
-from tests.zookeeper.requests import random_request
 
 REQUESTS = 30  # in one input
 EDGES = [zk.number(value) for value in (0, 1, -1, -2, 14, 2**31 - 1, -(2**31))]

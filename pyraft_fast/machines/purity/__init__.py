@@ -7,8 +7,8 @@ anything that can differ between nodes, or between a run and its replay after a 
 - Program variables that change, or that were computed from any of the above.
 - Results that depend on the order of a set (`order.py`).
 
-`check.py` walks from definition to definition, and `reading.py` reads each one. `sources.py` finds
-syntax trees, `lookup.py` resolves names, and `values.py` infers types. `excuses.py` holds the
+`check.py` walks from definition to definition, and `analyzer.py` reads each one. `sources.py` finds
+syntax trees, `lookup.py` resolves names, and `values.py` infers types. `exemptions.py` holds the
 `pure` decorator, and `handlers.py` applies the check to handler tables. Code that the check cannot
 follow passes; `machines/guard.py` can watch it at run time.
 """
@@ -16,6 +16,6 @@ follow passes; `machines/guard.py` can watch it at run time.
 from __future__ import annotations
 
 from pyraft_fast.machines.purity.check import check_pure
-from pyraft_fast.machines.purity.excuses import pure
+from pyraft_fast.machines.purity.exemptions import pure
 
 __all__ = ["check_pure", "pure"]

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from types import FunctionType, MethodType
 from typing import Any, Final
 
+from pyraft_fast._commands.fingerprint import DEFINITIONS_MAX, module_tree, package
 from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines.purity.excuses import is_excused
+from pyraft_fast.machines.purity.analyzer import Analyzer, cells_of
+from pyraft_fast.machines.purity.exemptions import is_excused
 from pyraft_fast.machines.purity.lookup import Finding, UsedCode
-from pyraft_fast.machines.purity.reading import Analyzer, cells_of
 from pyraft_fast.machines.purity.sources import is_own
 from pyraft_fast.machines.purity.values import AbstractValue, known
-from pyraft_fast.worker.fingerprint import DEFINITIONS_MAX, module_tree, package
 
 logger = logging.getLogger(__name__)
 

@@ -15,6 +15,7 @@ import sys
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, ClassVar, Final, NamedTuple, get_origin
 
+from pyraft_fast._commands.fingerprint import file_of
 from pyraft_fast.machines.machine import Command
 from pyraft_fast.machines.purity.rules import FUNCTIONS, OUTSIDE, Ban, name_of, rule_of
 from pyraft_fast.machines.purity.sources import changes_in, is_own, source_of
@@ -27,7 +28,6 @@ from pyraft_fast.machines.purity.values import (
     is_data,
     known,
 )
-from pyraft_fast.worker.fingerprint import file_of
 
 IMPORTS_MAX: Final = 20  # re-exports followed to find a name's module
 TEXT_CHARACTERS_MAX: Final = 50  # of an expression quoted in a message

@@ -10,7 +10,7 @@ from importlib.util import resolve_name
 from types import CodeType, FunctionType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast.worker.fingerprint import first_line, is_program, module_tree, package
+from pyraft_fast._commands.fingerprint import first_line, is_program, module_tree, package
 
 Function: TypeAlias = "ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda"
 

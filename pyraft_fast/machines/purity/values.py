@@ -17,8 +17,8 @@ from functools import lru_cache
 from types import GenericAlias, ModuleType, UnionType
 from typing import Any, Final
 
+from pyraft_fast._commands.state.view import DataView
 from pyraft_fast.machines.purity.rules import FUNCTIONS
-from pyraft_fast.worker.data.view import DataView
 
 CONTAINERS: Final = (list, dict, set, bytearray, deque)  # mutable
 SET_OPERATIONS: Final = ("union", "intersection", "difference", "symmetric_difference")

@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.versions.schema import Labels, Schema
-from pyraft_fast.worker.data.agreement import MACHINES
-from pyraft_fast.worker.data.databases import Databases
-from pyraft_fast.worker.data.store import Store
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):

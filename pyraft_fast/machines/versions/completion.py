@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from pyraft_fast.limits import KIB
+from pyraft_fast._limits import KIB
 from pyraft_fast.machines.versions.lineage import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds

@@ -12,14 +12,14 @@ import zlib
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._elements import HashOrder
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._native._elements import HashOrder
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.shape import FieldMigration
 from pyraft_fast.machines.state import StoredDict
 from pyraft_fast.machines.views import END, READ_NAMES
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.upgrading import MIGRATE
 
 PAGE_NAMES: Final = 128
 

@@ -23,6 +23,8 @@ from contextlib import closing, contextmanager
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
+from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL
+from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.versions.catalog import CatalogEntry
@@ -32,8 +34,6 @@ from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines.versions.steps import step_words
 from pyraft_fast.machines.views import END
-from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL
-from pyraft_fast.worker.upgrading import MIGRATE, MigrationHost
 
 Job: TypeAlias = Generator[float, None, None]
 POLL_SECONDS: Final = 0.005

@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Final, NoReturn
 
-from pyraft_fast._entry import packb, unpackb
+from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, StorageError
 
 SECONDS_MAX: Final = 3600

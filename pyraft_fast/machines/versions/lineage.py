@@ -6,6 +6,10 @@ import ast
 from functools import cached_property
 from typing import Any
 
+from pyraft_fast._commands.fingerprint import fingerprint, module_tree
+from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES, MACHINES_LEVEL, Meaning
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION, Method, shape_of
@@ -21,10 +25,6 @@ from pyraft_fast.machines.versions.schema import (
     relabelings,
     schema_of,
 )
-from pyraft_fast.serialization import packb, unpackb
-from pyraft_fast.worker.data.agreement import COMPLETE_LEVEL, MACHINES, MACHINES_LEVEL, Meaning
-from pyraft_fast.worker.fingerprint import fingerprint, module_tree
-from pyraft_fast.worker.upgrading import MIGRATE
 
 
 def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:

@@ -7,8 +7,10 @@ from typing import Any, Final
 
 from msgspec import ValidationError
 
+from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError
-from pyraft_fast.limits import KIB, MIB
 from pyraft_fast.machines.forms import explained
 from pyraft_fast.machines.machine import NothingYet
 from pyraft_fast.machines.shape import VERSION
@@ -17,8 +19,6 @@ from pyraft_fast.machines.versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines.versions.conversion import Conversion, converted
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.schema import TABLE, labels, losses, relabelings, stored_type
-from pyraft_fast.worker.data.databases import Databases
-from pyraft_fast.worker.upgrading import MIGRATE
 
 ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
 SMALL_BYTES_MAX: Final = MIB

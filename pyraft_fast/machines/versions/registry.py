@@ -6,6 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from typing import Any, Final
 
+from pyraft_fast._commands.state.agreement import MACHINES, MACHINES_LEVEL
+from pyraft_fast._commands.upgrades import (
+    MIGRATE,
+    MachineOffer,
+    MachineVersions,
+    MigrationHost,
+    NodeOffers,
+)
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines.state import Work
 from pyraft_fast.machines.versions import catalog
@@ -15,14 +23,6 @@ from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.migration import Migration
 from pyraft_fast.machines.versions.steps import MigrationSteps, step_words
 from pyraft_fast.machines.views import END
-from pyraft_fast.worker.data.agreement import MACHINES, MACHINES_LEVEL
-from pyraft_fast.worker.upgrading import (
-    MIGRATE,
-    MachineOffer,
-    MachineVersions,
-    MigrationHost,
-    NodeOffers,
-)
 
 OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
 

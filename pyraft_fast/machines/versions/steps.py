@@ -9,15 +9,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._commands.state.agreement import MACHINES, read_value
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.state import TooManyItems, Work
 from pyraft_fast.machines.versions.catalog import CatalogEntry, decode, entry_of, stored_version
 from pyraft_fast.machines.versions.lineage import Lineage
 from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration, swap
 from pyraft_fast.machines.views import END
-from pyraft_fast.worker.data.agreement import MACHINES, read_value
-from pyraft_fast.worker.data.store import Store
-from pyraft_fast.worker.upgrading import MIGRATE
 
 SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 

@@ -1,0 +1,72 @@
+# The hot operations at the ends of a long, partly packed list. Included by _elements.pyx.
+#
+# These are methods of `LongList`; see _commands/types/long_lists.py.
+
+cdef enum:
+    END_MAX = 256
+
+LONG_END_MAX = END_MAX  # elements at an end, before some of them become a block
+cdef object _append = deque.append
+cdef object _pop = deque.pop
+cdef object _popleft = deque.popleft
+
+
+@cython.final
+cdef class Middle:
+    """Everything in a long list before its last elements, which are in the deque itself."""
+
+    cdef public object front  # the first elements, in a deque
+    cdef public object blocks
+    cdef public object sizes  # of the blocks
+    cdef public Py_ssize_t inner  # elements in front and in all blocks
+    cdef public bint is_even  # all blocks have the usual size
+
+    def __cinit__(self):
+        self.front, self.blocks, self.sizes = deque(), deque(), deque()
+        self.inner, self.is_even = 0, True
+
+
+@cython.binding(True)
+def long_length(self, /):
+    """The number of elements."""
+    return (<Middle?> self.middle).inner + deque_length(self)
+
+
+@cython.binding(True)
+def long_push(self, value, /):
+    """Append an element; returns how many there are."""
+    cdef Middle middle = self.middle
+    _append(self, value)
+    if deque_length(self) >= END_MAX:
+        self.pack_last()
+    return middle.inner + deque_length(self)
+
+
+@cython.binding(True)
+def long_appendleft(self, value, /):
+    """Put an element in front."""
+    cdef Middle middle = self.middle
+    middle.front.appendleft(value)
+    middle.inner += 1
+    if deque_length(middle.front) >= END_MAX:
+        self.pack_first()
+
+
+@cython.binding(True)
+def long_popleft(self, /):
+    """Remove and return the first element; raises IndexError when there is none."""
+    cdef Middle middle = self.middle
+    if not deque_length(middle.front) and not self.open_first():
+        return _popleft(self)
+    value = middle.front.popleft()
+    middle.inner -= 1
+    return value
+
+
+@cython.binding(True)
+def long_pop(self, index=-1, /):
+    """Remove and return the element at `index`; raises IndexError as a list does."""
+    return _pop(self) if index is _last and deque_length(self) else self.pop_at(index)
+
+
+cdef object _last = -1  # small ints are singletons

@@ -1,0 +1,212 @@
+# cython: language_level=3, auto_pickle=False, autotestdict=False
+"""How much memory this process uses, and which keys were used recently.
+
+`Uses` keeps a number in each of a bounded set of slots, chosen by the key's hash. Two keys may
+share a slot, and then both look used when one was. That makes eviction slightly less accurate, but
+costs only 4 bytes per key.
+"""
+
+from pyraft_fast._native._system import give_back_memory
+
+from cpython.dict cimport PyDict_Check, PyDict_Keys, PyDict_Size
+from cpython.object cimport PyObject_Hash
+from cpython.ref cimport PyObject
+from cpython.unicode cimport PyUnicode_CheckExact
+from libc.stdint cimport uint32_t, uint64_t
+from libc.stdlib cimport calloc, free
+
+
+cdef extern from "arenas.h":
+    ctypedef struct usage:
+        size_t used_bytes
+        size_t free_bytes
+    bint arenas_watch()
+    usage arenas_usage(size_t most)
+    bint arenas_release(size_t most)
+    usage heap_usage()
+    bint heap_is_counted()
+
+
+cdef extern from "dict_layout.h":
+    bint dict_layout_check()
+    Py_ssize_t dict_places(PyObject* data)
+    PyObject* dict_key_at(PyObject* data, Py_ssize_t place)
+
+
+cdef enum:
+    POOLS_SAMPLED = 2048  # enough for an estimate within about 1 %
+    PLACES_FIRST = 1 << 12
+    PLACES_MAX = 1 << 24
+    TRIES = 8  # attempts per key to find a position that is not a gap
+    COUNT_FIRST = 5  # of a key that was used once, as in Redis
+    COUNT_MAX = 255
+    COUNT_FACTOR = 10
+
+dict_layout_check()
+cdef bint _is_counted = arenas_watch() and heap_is_counted()
+
+
+def allocated_bytes():
+    """The memory in use according to the allocators, or None if they cannot tell."""
+    if not _is_counted:
+        return None
+    return arenas_usage(POOLS_SAMPLED).used_bytes + heap_usage().used_bytes
+
+
+def free_bytes():
+    """The memory that the allocators keep for reuse, as far as they can tell."""
+    return arenas_usage(POOLS_SAMPLED).free_bytes + heap_usage().free_bytes
+
+
+def release(size_t pools_max, /):
+    """Return free memory to the system. Returns False if there is more for another call."""
+    if not arenas_release(pools_max):
+        return False
+    # malloc still counts trimmed pages as free. Without `allocated_bytes`, callers subtract that
+    # figure from resident memory, and would subtract those pages twice.
+    if _is_counted:
+        give_back_memory()
+    return True
+
+
+cdef class Rng:
+    """Fast random numbers that need not agree between nodes."""
+
+    cdef uint64_t _state
+
+    def __cinit__(self, uint64_t seed):
+        self._state = seed * 2 + 1
+
+    cdef uint64_t draw(self) noexcept:
+        self._state ^= self._state << 13
+        self._state ^= self._state >> 7
+        self._state ^= self._state << 17
+        return self._state >> 11
+
+    cdef bint falls(self, uint64_t sides) noexcept:
+        """True with a probability of 1 / `sides`."""
+        return self.draw() % sides == 0
+
+
+cdef class Uses:
+    """When keys were last used or, with `counts`, roughly how often.
+
+    `now` is an increasing, nonzero number. With `counts`, each increment decays all counts by one.
+    """
+
+    cdef uint32_t* _places
+    cdef Py_ssize_t _size
+    cdef Rng _rng
+    cdef readonly bint counts
+    cdef readonly uint32_t began
+    cdef public uint32_t now
+
+    def __cinit__(self, bint counts, uint32_t now, uint64_t seed):
+        self._size = PLACES_FIRST
+        self._places = <uint32_t*> calloc(self._size, sizeof(uint32_t))
+        if self._places == NULL:
+            raise MemoryError
+        self._rng = Rng(seed)
+        self.counts = counts
+        self.now = self.began = now
+
+    def __dealloc__(self):
+        free(self._places)
+
+    @property
+    def places(self):
+        """The number of slots."""
+        return self._size
+
+    def fit(self, Py_ssize_t keys):
+        """Grow to one slot per key, up to a limit, keeping the recorded uses."""
+        cdef Py_ssize_t size = self._size, at
+        cdef uint32_t* places
+        while size < keys and size < PLACES_MAX:
+            size *= 2
+        if size == self._size:
+            return
+        places = <uint32_t*> calloc(size, sizeof(uint32_t))
+        if places == NULL:
+            return  # carry on with fewer slots
+        for at in range(size):
+            places[at] = self._places[at & (self._size - 1)]
+        free(self._places)
+        self._places = places
+        self._size = size
+
+    cdef int touch(self, object key) except -1:
+        cdef Py_ssize_t at = PyObject_Hash(key) & (self._size - 1)
+        cdef uint32_t count
+        if not self.counts:
+            self._places[at] = self.now
+            return 0
+        count = self._count(self._places[at])
+        if count < COUNT_FIRST:
+            count = COUNT_FIRST
+        elif count < COUNT_MAX and self._rng.falls(1 + (count - COUNT_FIRST) * COUNT_FACTOR):
+            count += 1
+        self._places[at] = self.now << 8 | count
+        return 0
+
+    cdef uint32_t _count(self, uint32_t place) noexcept:
+        """A slot's count, minus one for each increment of `now` since its last use."""
+        cdef uint32_t count = place & COUNT_MAX, passed = (self.now & 0xffffff) - (place >> 8)
+        return count - passed if passed < count else 0
+
+    def used(self, key, /):
+        """Record a use of `key`."""
+        self.touch(key)
+
+    def worth(self, key, /):
+        """A score that rises with recency or frequency of use; 0 if unknown."""
+        cdef uint32_t place = self._places[PyObject_Hash(key) & (self._size - 1)]
+        return self._count(place) if self.counts else place
+
+
+cdef class UsageHandler:
+    """Wraps a handler, and records the use of each command's keys."""
+
+    cdef object _function
+    cdef object _keys_of
+    cdef Uses _uses
+
+    def __cinit__(self, function, Uses uses not None, keys_of):
+        """`keys_of(words)` returns a command's keys. None means its first argument."""
+        self._function = function
+        self._keys_of = keys_of
+        self._uses = uses
+
+    def __call__(self, node, words):
+        value = self._function(node, words)
+        try:
+            if self._keys_of is None:
+                self._uses.touch(words[1])
+            else:
+                for key in self._keys_of(words):
+                    self._uses.touch(key)
+        except Exception:
+            pass  # bookkeeping must never change a command's answer
+        return value
+
+
+def sample(object data, Py_ssize_t count, Rng rng not None, /):
+    """Draw `count` random str keys, with replacement. Returns [] if there are none."""
+    cdef list found = [], known
+    cdef PyObject* key
+    cdef Py_ssize_t places, tries
+    if not PyDict_Check(data):
+        raise TypeError("not a dict")
+    if PyDict_Size(data) == 0:
+        return found
+    places = dict_places(<PyObject*> data)
+    for tries in range(count * TRIES):
+        if len(found) == count:
+            return found
+        key = dict_key_at(<PyObject*> data, rng.draw() % <uint64_t> places)
+        if key != NULL and PyUnicode_CheckExact(<object> key):
+            found.append(<object> key)
+    known = [each for each in PyDict_Keys(data) if type(each) is str]  # there are mostly gaps
+    while known and len(found) < count:
+        found.append(known[rng.draw() % <uint64_t> len(known)])
+    return found

@@ -1,0 +1,837 @@
+# cython: language_level=3, auto_pickle=False, autotestdict=False, binding=False
+"""The keyspace that tracks what handlers touch, and 64-bit digests of their changes.
+
+A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:
+
+- `on`: record the keys that are set or removed, and a digest of each fetched container, which the
+  handler may change in place. `KeyTracker.end` folds the handler's name and every changed key,
+  value and deadline into one word.
+- `shut`, for read handlers: refuse to set or remove anything.
+- `keeps`, for a program's write handlers: refuse values that a snapshot could not restore.
+
+A container that was fetched but not changed does not count, because nodes may read keys in
+different orders with the same effect. Replies do not count either: they are not data, and may name
+the node. This module only defines when two results are equal; others act on a difference.
+
+Equal changes give equal digests in every process. Tracking is bounded, never raises and never
+changes data. To all other code a `Keyspace` is a dict, and packed values are invisible
+(`_digest_packed.pxi`).
+"""
+
+from collections import deque
+from collections.abc import ItemsView, ValuesView
+
+from pyraft_fast._native import _entry
+from pyraft_fast._native._ranks import Ranks
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_Check, PyBytes_GET_SIZE
+from cpython.dict cimport (
+    PyDict_Check,
+    PyDict_Clear,
+    PyDict_Contains,
+    PyDict_Copy,
+    PyDict_DelItem,
+    PyDict_GetItemWithError,
+    PyDict_Next,
+    PyDict_SetItem,
+    PyDict_Size,
+)
+from cpython.float cimport PyFloat_AS_DOUBLE, PyFloat_Check
+from cpython.list cimport PyList_Check, PyList_GET_ITEM
+from cpython.long cimport PyLong_AsLongLongAndOverflow, PyLong_Check
+from cpython.object cimport Py_TYPE, PyObject, PyTypeObject, visitproc
+from cpython.sequence cimport PySequence_Fast_GET_ITEM, PySequence_Fast_GET_SIZE
+from cpython.set cimport PyFrozenSet_Check, PySet_Check, PySet_GET_SIZE
+from cpython.tuple cimport PyTuple_Check
+from cpython.unicode cimport (
+    PyUnicode_AsEncodedString,
+    PyUnicode_Check,
+    PyUnicode_DATA,
+    PyUnicode_GET_LENGTH,
+    PyUnicode_KIND,
+)
+from libc.string cimport memcpy, memmove, memset, strlen
+
+cdef extern from "pythread.h":
+    unsigned long PyThread_get_thread_ident() nogil
+
+ctypedef unsigned long long u64
+
+include "_digest_value.pxi"
+
+cdef enum:
+    KEYS_MAX = 1024  # tracked per command; beyond this, only the command's name counts
+    SCAN_MAX = 4096  # keys scanned when a handler asks for all values
+    CHECK_EVERY = 16  # one in this many runs of a read handler is checked
+    SHOWN_MAX = 128  # characters of a key in an error
+    COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
+
+cdef object _nothing = object()
+
+include "_growing.pxi"
+
+cdef class Keyspace(GrowingDict)
+
+include "_digest_storable.pxi"
+include "_digest_packed.pxi"
+include "_digest_strings.pxi"
+include "_digest_views.pxi"
+include "_digest_outcome.pxi"
+include "_digest_writing.pxi"
+
+
+@cython.final
+cdef class KeyTracker:
+    """Tracks the keys that one command touches, between `begin` and `end`.
+
+    Only the handler's thread counts. Other threads may read the data while it releases the GIL.
+    """
+
+    cdef readonly bint on
+    cdef public bint is_behind  # more keys have expired than the last entry removed
+    cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
+    cdef bint keeps  # a program's write handler is running, so `stored` checks its values
+    cdef StoredContainers stored
+    # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
+    # new value, False after any other change, or else the digest of the container that it fetched.
+    cdef dict touched_keys
+    cdef bint shut
+    cdef unsigned long thread
+    cdef bint over
+    cdef bint cleared
+    cdef dict written
+    cdef dict fetched
+    cdef list log  # alternating names and digests of tracked handlers
+    cdef dict asked  # keys that clients are blocked on, or None
+    cdef dict hits  # those of them that were touched, in order
+    cdef dict watched  # keys whose changes are reported to `watcher`, or None
+    cdef object watcher
+    cdef dict seen  # every touched key, or None unless `see` was called
+    cdef bint sees_fetched
+    cdef bint saw_all
+
+    def __cinit__(self):
+        self.log = []
+        self.on = self.keeps = self.shut = self.over = self.cleared = False
+        self.stored = StoredContainers()
+        self.written = {}
+        self.fetched = {}
+        self.hits = {}
+
+    def ask(self, dict asked, /):
+        """Track which of these keys this thread touches. None stops the tracking.
+
+        Fetching a container counts, since the handler may change it in place.
+        """
+        self.asked = asked
+        self.thread = PyThread_get_thread_ident()
+
+    def take_hits(self, /):
+        """Return and reset the awaited keys that were touched."""
+        hits, self.hits = self.hits, {}
+        return list(hits)
+
+    cpdef bint asks(self):
+        """Whether any client is blocked on a key."""
+        return self.asked is not None and PyDict_Size(self.asked) > 0
+
+    def touch(self, key, /):
+        """Signal a change to something that is not a key but that callers can wait for."""
+        if self.asked is not None and key in self.asked:
+            PyDict_SetItem(self.hits, key, None)
+
+    def see(self, bint changes_in_place, /):
+        """Start recording every key that this thread sets or removes.
+
+        With `changes_in_place`, also record the containers that it fetches.
+        """
+        self.seen, self.sees_fetched, self.saw_all = {}, changes_in_place, False
+        self.thread = PyThread_get_thread_ident()
+
+    def take_seen(self, /):
+        """Stop recording. Returns the keys in order, or None if any key may have changed."""
+        seen, self.seen = self.seen, None
+        return None if self.saw_all else list(seen)
+
+    def watch(self, dict watched, watcher, /):
+        """Report accesses to these keys to `watcher`.
+
+        - `touched(key)`: the key is set or removed.
+        - `fetched(key, value)`: a mutable value is handed out.
+        - `put_back(key, value)`: the key is set to the object it already holds.
+        """
+        self.watched, self.watcher = watched, watcher
+        self.thread = PyThread_get_thread_ident()
+
+    def begin(self, /):
+        """Start tracking a command."""
+        self.over = self.cleared = False
+        PyDict_Clear(self.written)
+        PyDict_Clear(self.fetched)
+        self.thread = PyThread_get_thread_ident()
+        self.on = True
+
+    def end(self, str name, Keyspace data, Keyspace deadlines, /):
+        """The digest of a command: its name and what it changed since `begin`."""
+        cdef u64 total = 0
+        cdef u64 now
+        self.on = False
+        if not self.over:
+            for key in self.written:
+                total += mixed(checked(key), state(key, data, deadlines))
+            for key, before in self.fetched.items():
+                now = checked(data.get_unpacked(key))
+                if now != <u64>before and key not in self.written:
+                    total += mixed(checked(key), state(key, data, deadlines))
+        total = mixed(total, mixed(self.over, self.cleared))
+        PyDict_Clear(self.written)
+        PyDict_Clear(self.fetched)
+        return mixed(mixed(IS_COMMAND, checked(name)), total)
+
+    def touched(self, Keyspace data, /):
+        """The keys changed since `begin`, and those whose containers were only fetched.
+
+        Returns None if there were too many to track.
+        """
+        if self.over or self.cleared:
+            return None
+        changed, others = list(self.written), []
+        for key, before in self.fetched.items():
+            (others if checked(data.get_unpacked(key)) == <u64>before else changed).append(key)
+        return changed, others
+
+    def take(self, /):
+        """Return and reset [name, digest, name, digest, ...] of the `DigestedRow` handlers."""
+        log, self.log = self.log, []
+        return log
+
+    cdef int lock(self, bint tracks) except -1:
+        """Start refusing changes. With `tracks`, also track fetched containers."""
+        if tracks:
+            self.begin()
+        self.thread = PyThread_get_thread_ident()
+        self.shut = True
+        return 0
+
+    cdef inline bint noting(self) noexcept:
+        """Whether to track what this thread does."""
+        return (
+            self.on or self.keeps or self.asked is not None or self.watched is not None
+            or self.seen is not None
+        ) and self.thread == PyThread_get_thread_ident()
+
+    cdef inline bint keeping(self) noexcept:
+        """Whether this thread runs a program's handler that writes."""
+        return self.keeps and self.thread == PyThread_get_thread_ident()
+
+    cdef inline bint is_alone(self) noexcept:
+        """Whether no digest, watch or blocked client needs to know what is touched."""
+        return not self.on and self.watched is None and self.seen is None and not self.asks()
+
+    cdef inline bint needs_value(self, object key) except -1:
+        """Whether a digest, check or watch must look at the unpacked value of a fetched key."""
+        return (
+            self.on or self.keeps or self.shut or (self.watched is not None and key in self.watched)
+        )
+
+    cdef inline bint refusing(self) noexcept:
+        """Whether this thread may change nothing."""
+        return self.shut and self.thread == PyThread_get_thread_ident()
+
+    cdef object unlock(self, Keyspace data):
+        """Stop refusing changes. Returns a key that was changed in place, or `_nothing`."""
+        cdef u64 now
+        cdef bint was_on = self.on
+        changed = _nothing
+        self.on = self.shut = False
+        if was_on:
+            for key, before in self.fetched.items():
+                now = checked(data.get_unpacked(key))
+                if now != <u64>before:
+                    changed = key
+            PyDict_Clear(self.fetched)
+        return changed
+
+    cdef int hit(self, object key) except -1:
+        """Record a touched key for blocked clients. Returns whether digests are off."""
+        if self.asked is not None and key in self.asked:
+            PyDict_SetItem(self.hits, key, None)
+        return not self.on
+
+    cdef void clear(self) noexcept:
+        """Record that all keys are gone, which supersedes the tracked changes."""
+        self.cleared = self.saw_all = True
+        if self.touched_keys is not None:
+            self.touched_keys = {_nothing: False}
+        PyDict_Clear(self.written)
+        PyDict_Clear(self.fetched)
+
+    cdef int clearing(self, Keyspace data) except -1:
+        """All keys are about to go. Every waiting client looks again."""
+        if self.asked is not None:
+            self.hits.update(dict.fromkeys(self.asked))
+        watcher = self.watcher  # it may end its watch meanwhile
+        if watcher is not None:
+            for key in list(self.watched):
+                if PyDict_Contains(data, key):
+                    watcher.touched(key)
+        return 0
+
+    cdef int exchange(self, Keyspace mine, Keyspace others) except -1:
+        """Record that all keys are about to be replaced."""
+        if self.noting():
+            self.clearing(mine)
+            self.clearing(others)
+            self.clear()
+        return 0
+
+    cdef int write(self, object key, object same=_nothing) except -1:
+        """Record that a key is set or removed. `same` is its old value, if that is set again."""
+        if self.watched is not None and key in self.watched:
+            if same is _nothing:
+                self.watcher.touched(key)
+            else:
+                self.watcher.put_back(key, same)
+        if self.seen is not None:
+            PyDict_SetItem(self.seen, key, None)
+        if self.touched_keys is not None and self.touched_keys.get(key) is not True:
+            self.touched_keys[key] = False
+        if self.hit(key):
+            return 0
+        if PyDict_Size(self.written) < KEYS_MAX:
+            PyDict_SetItem(self.written, key, None)
+        else:
+            self.over = True
+        return 0
+
+    cdef int fetch(self, object key, object value) except -1:
+        if (
+            PyUnicode_Check(value) or value is None or PyLong_Check(value)
+            or PyFloat_Check(value) or PyBytes_Check(value)
+        ):
+            return 0  # cannot be changed in place
+        if self.keeps:
+            self.stored.fetch(key, value)
+            if self.touched_keys is not None and key not in self.touched_keys:
+                self.touched_keys[key] = in_place_digest(value, self.stored)
+        if self.watched is not None and key in self.watched:
+            self.watcher.fetched(key, value)
+        if self.seen is not None and self.sees_fetched:
+            PyDict_SetItem(self.seen, key, None)
+        if self.hit(key):
+            return 0
+        if key in self.fetched or key in self.written:
+            return 0
+        if PyDict_Size(self.fetched) < KEYS_MAX:
+            PyDict_SetItem(self.fetched, key, checked(value))
+        else:
+            self.over = True
+        return 0
+
+    cdef int fetch_all(self, Keyspace data) except -1:
+        if self.asked is not None:
+            self.hits.update(dict.fromkeys(self.asked))  # wake every blocked client
+        self.saw_all = self.saw_all or self.sees_fetched
+        if self.watched is not None:
+            for key in list(self.watched):
+                if PyDict_Contains(data, key):
+                    self.fetch(key, data.live(key))
+        if not (self.on or self.keeps):
+            return 0
+        if PyDict_Size(data) > SCAN_MAX:
+            self.over = True
+            return 0
+        for key in dict.keys(data):
+            self.fetch(key, data.live(key))
+        return 0
+
+
+cdef int refuse(object what) except -1:
+    raise RuntimeError(f"a handler that reads (flag 'r') may not change data: {shown(what)}")
+
+
+cdef str shown(object key):
+    return f"{str(key)[:SHOWN_MAX]!r}"
+
+
+cdef u64 state(object key, Keyspace data, Keyspace deadlines) except? 0:
+    """The digest of a key's current value, or its absence, and its deadline."""
+    cdef PyObject* found = PyDict_GetItemWithError(deadlines, key)
+    cdef u64 due = 2 if found is NULL else checked(<object>found)
+    found = PyDict_GetItemWithError(data, key)
+    if found is NULL:
+        return mixed(1, due)
+    return mixed(stored_digest(<object> found, data.tracker.digests_bytes, 0), due)
+
+
+cdef class Keyspace(GrowingDict):
+    """A dict that reports touched keys to its `KeyTracker`.
+
+    After `pack`, it stores wide strings and rarely used collections in packed form, and unpacks
+    them on access. The packed form is visible only through explicit calls such as
+    `dict.get(keyspace, key)`, and through `get` in code compiled by mypyc.
+    """
+
+    cdef KeyTracker tracker
+    cdef Keyspace deadlines  # deadlines of its keys, if it has some
+    cdef readonly Py_ssize_t warm_max  # how many collections stay unpacked; -1 disables packing
+    cdef object warm  # their keys, oldest first
+    cdef Py_ssize_t scanned  # the work of views; see SCANNED_MAX
+
+    def __cinit__(self, KeyTracker tracker=None, /):
+        self.tracker = KeyTracker() if tracker is None else tracker
+        self.warm_max = -1
+        self.warm = deque()
+
+    def __init__(self, KeyTracker tracker=None, /):
+        """Keyspaces that share `tracker` are tracked together."""
+
+    def live_by(self, Keyspace deadlines, /):
+        """Drop a key's deadline whenever a program's handler replaces or removes its value."""
+        self.deadlines = deadlines
+
+    cdef int clear_deadline(self, object key) except -1:
+        if self.deadlines is not None and PyDict_Size(self.deadlines) and PyDict_Contains(
+            self.deadlines, key
+        ):
+            del self.deadlines[key]
+        return 0
+
+    # Packed values
+
+    def pack(self, Py_ssize_t warm_max, /):
+        """Start packing collections, except for the `warm_max` most recently set or fetched."""
+        self.warm_max = warm_max
+
+    def load(self, key, int code, plain, /):
+        """Store a small collection from a snapshot in packed form. If False, thaw and set it."""
+        packed = None if self.warm_max < 0 else packed_plain(code, plain)
+        if packed is not None:
+            self.put(key, packed)
+        return packed is not None
+
+    cdef int place(self, object key, object value) except -1:
+        """Set a key without tracking it."""
+        if self.warm_max < 0 or is_narrow(<PyObject*> value):
+            return self.put(key, value)
+        if Py_TYPE(value) == &PyUnicode_Type:
+            return self.put(key, packed_text(value))
+        if isinstance(value, PackedView):  # it has saved its changes itself
+            return 0
+        self.put(key, value)
+        return self.came(key)
+
+    cdef int came(self, object key) except -1:
+        """Register an unpacked collection, and pack old ones if there are too many."""
+        cdef int steps = COOLED_AT_ONCE
+        self.warm.append(key)
+        while steps > 0 and len(self.warm) > self.warm_max:
+            self.cool(self.warm.popleft())
+            steps -= 1
+        return 0
+
+    cdef int cool(self, object key) except -1:
+        """Pack the value at `key`, or requeue it if something else refers to it."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL or is_fixed(found) or is_packed(found):
+            return 0
+        if refs_of(found) > 1:
+            self.warm.append(key)
+            return 0
+        value = <object> found  # hold it, since allocating may run a finalizer
+        packed = packed_alone(value)
+        if packed is None or refs_of(found) > 2 or PyDict_GetItemWithError(self, key) != found:
+            return 0
+        return self.put(key, packed)
+
+    def cool_some(self, Py_ssize_t steps, /):
+        """Pack up to `steps` surplus collections. Returns whether another call is worthwhile."""
+        cdef Py_ssize_t before = len(self.warm)
+        while steps > 0 and len(self.warm) > self.warm_max >= 0:
+            self.cool(self.warm.popleft())
+            steps -= 1
+        return before > len(self.warm) > self.warm_max
+
+    cdef object warmed(self, object key, object packed):
+        """Unpack the value at `key`. A collection then stays unpacked."""
+        cdef PyObject* found
+        kept = packed  # keeps its address from being reused
+        value = thawed(kept)
+        if type(value) is str or type(value) is bytes:
+            return value
+        found = PyDict_GetItemWithError(self, key)
+        if found is not <PyObject*> kept:  # another thread was here
+            return value if found is NULL else self.live(key)
+        if PyUnicode_Check(key) and type(key) is not str:
+            key = str.__str__(key)  # a str subclass could make the dict rebuild its table
+        self.put(key, value)
+        self.came(key)
+        return value
+
+    cdef inline object held(self, object key, PyObject* found):
+        """The value `found` at `key`, unpacked if necessary."""
+        return self.warmed(key, <object> found) if is_packed(found) else <object> found
+
+    cpdef object live(self, object key):
+        """The value at `key`, or None, without tracking."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        return None if found is NULL else self.held(key, found)
+
+    cpdef object get_unpacked(self, object key):
+        """Like `live`, for reading only: the result may be a copy."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            return None
+        return thawed(<object> found) if is_packed(found) else <object> found
+
+    def peek(self, key, stored, words, /):
+        """Like `live`, but may return a view for a read with these words.
+
+        `stored` is what a plain lookup has found at `key`.
+        """
+        if not is_packed(<PyObject*> stored):
+            return stored
+        view = open_view(self, key, stored, (<packed_value*> stored).code, words, False)
+        return self.warmed(key, stored) if view is None else view
+
+    def edit(self, key, words, new_kind, bint is_digested, /):
+        """Like `get_for_update`, but may return a view for a write with these words.
+
+        If the key is missing, that is an empty view of `new_kind`, unless `new_kind` is None. Its
+        first change creates the key.
+        """
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            if new_kind is None or self.warm_max < 0 or self.tracker.needs_value(key):
+                return None
+            return open_view(self, key, None, _codes[new_kind], words, True)
+        stored = <object> found
+        if is_packed(found) and not self.tracker.needs_value(key):
+            view = open_view(self, key, stored, (<packed_value*> found).code, words, True)
+            if view is not None:
+                return self.lent(key, view, is_digested)
+        return self.lent(key, self.held(key, found), is_digested)
+
+    def pairs(self, /):
+        """All keys and values, for reading only."""
+        return [
+            (key, thawed(value) if is_packed(<PyObject*> value) else value)
+            for key, value in dict.items(self)
+        ]
+
+    def kind(self, key, /):
+        """The type of the value at `key`, or None if there is none. Unpacks and tracks nothing."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        return None if found is NULL or found is <PyObject*> None else type_of(found)
+
+    def view(self, key, /):
+        """The bytes of the value at `key` if it is exactly a str or bytes, otherwise None."""
+        return view_of(self, key)
+
+    def patch(self, key, Py_ssize_t offset, bytes patch not None, bint as_text, /):
+        """Overwrite part of a long string in place, leaving a str if `as_text`, otherwise bytes.
+
+        The deadline stays. Returns False, and does nothing, if the value is not a long string.
+        """
+        if not 0 <= offset <= STRING_BYTES_MAX - len(patch):
+            raise ValueError("offset is out of range")
+        if self.tracker.refusing():
+            refuse(key)
+        if not pack_unshared(self, key):
+            return False
+        patch_packed(self, key, offset, patch, as_text)
+        if self.tracker.noting():
+            self.tracker.write(key)
+        return True
+
+    # The dict interface
+
+    def __iter__(self):
+        """Iterate over the keys. Overriding this makes `dict(keyspace)` use `__getitem__`."""
+        return dict.__iter__(self)
+
+    def __eq__(self, other, /):
+        if isinstance(other, Keyspace):
+            other = dict((<Keyspace> other).pairs())
+        return dict(self.pairs()) == other
+
+    def __ne__(self, other, /):
+        return not self == other
+
+    def __repr__(self):
+        return repr(dict(self.pairs()))
+
+    def keep(self, key, value, /):
+        """Set a key and keep its deadline."""
+        if self.tracker.refusing():
+            refuse(key)
+        self.place(key, value)
+        if self.tracker.noting():
+            self.tracker.write(key)
+
+    def __getitem__(self, key, /):
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            raise KeyError(key)
+        if is_narrow(found):  # immutable
+            return <object> found
+        value = self.held(key, found)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value)
+        return value
+
+    def get(self, key, default=None, /):
+        """As `dict.get`."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            return default
+        if is_narrow(found):  # immutable
+            return <object> found
+        value = self.held(key, found)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value)
+        return value
+
+    def get_for_update(self, key, bint is_digested, /):
+        """Like `get`, for built-in handlers that may change a container in place.
+
+        mypyc compiles `get` to a plain dict lookup, which would bypass the tracking.
+        """
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
+
+    cdef object lent(self, object key, object value, bint is_digested):
+        cdef bint on = self.tracker.on
+        if self.tracker.noting():
+            self.tracker.on = on and is_digested
+            self.tracker.fetch(key, value)
+            self.tracker.on = on
+        return value
+
+    def __setitem__(self, key, value, /):
+        cdef KeyTracker tracker = self.tracker
+        cdef PyObject* found
+        if tracker.refusing():
+            refuse(key)
+        if not tracker.noting():
+            if is_narrow(<PyObject*> value):
+                self.put(key, value)
+            else:
+                self.place(key, value)
+            return
+        if tracker.keeps:
+            if is_common(<PyObject*> value) and is_common(<PyObject*> key) and tracker.is_alone():
+                self.clear_deadline(key)
+                self.put(key, value)
+                if tracker.touched_keys is not None:
+                    tracker.touched_keys[key] = True
+                return
+            value = tracker.stored.put(self, key, value)
+        found = PyDict_GetItemWithError(self, key)
+        same = value if found == <PyObject*> value else _nothing
+        if tracker.keeps and (same is _nothing or is_fixed(found)):
+            self.clear_deadline(key)  # unless it is the same container, changed in place
+        self.place(key, value)
+        tracker.write(key, same)
+        if tracker.touched_keys is not None and (
+            is_fixed(<PyObject*> value) or (same is _nothing and value is not tracker.stored.taken)
+        ):
+            tracker.touched_keys[key] = True
+
+    def __delitem__(self, key, /):
+        if self.tracker.refusing():
+            refuse(key)
+        self.drop(key)
+        if self.tracker.keeping():
+            self.clear_deadline(key)
+        if self.tracker.noting():
+            self.tracker.write(key)
+
+    def pop(self, key, default=_nothing, /):
+        """As `dict.pop`."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            if default is _nothing:
+                raise KeyError(key)
+            return default
+        if self.tracker.refusing():
+            refuse(key)
+        value = thawed(<object> found) if is_packed(found) else <object> found
+        if self.tracker.keeping():
+            self.tracker.stored.take(key, value)
+            self.clear_deadline(key)
+        self.drop(key)
+        if self.tracker.noting():
+            self.tracker.write(key)
+        return value
+
+    def popitem(self, /):
+        """As `dict.popitem`."""
+        if self.tracker.refusing():
+            refuse("popitem")
+        self.stay()  # the entry's position may be reused
+        item = dict.popitem(self)
+        if is_packed(<PyObject*> item[1]):
+            item = item[0], thawed(item[1])
+        if self.tracker.keeping():
+            self.clear_deadline(item[0])
+        if self.tracker.noting():
+            self.tracker.write(item[0])
+        return item
+
+    def setdefault(self, key, default=None, /):
+        """As `dict.setdefault`."""
+        cdef PyObject* found = PyDict_GetItemWithError(self, key)
+        if found is NULL:
+            self[key] = default
+            return default
+        value = self.held(key, found)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value)
+        return value
+
+    def update(self, *args, **kwargs):
+        """As `dict.update`."""
+        cdef PyObject* key
+        cdef PyObject* value
+        cdef Py_ssize_t at = 0
+        items = args[0] if len(args) == 1 and type(args[0]) is dict else dict(*args)
+        if kwargs:
+            items = {**items, **kwargs}
+        if self.tracker.noting() or self.tracker.refusing():
+            for name, item in items.items():
+                self[name] = item
+        else:
+            while PyDict_Next(items, &at, &key, &value):
+                self.place(<object> key, <object> value)
+
+    def __ior__(self, other, /):
+        self.update(other)
+        return self
+
+    def clear(self, /):
+        """As `dict.clear`."""
+        if self.tracker.refusing():
+            refuse("clear")
+        if self.tracker.noting():
+            self.tracker.clearing(self)
+        self.stay()
+        dict.clear(self)
+        self.warm.clear()
+        if self.tracker.keeping() and self.deadlines is not None:
+            self.deadlines.clear()
+        if self.tracker.noting():
+            self.tracker.clear()
+
+    def exchange(self, Keyspace other not None, /):
+        """Swap contents with another keyspace, in constant time."""
+        if self.tracker.refusing() or other.tracker.refusing():
+            refuse("exchange")
+        self.tracker.exchange(self, other)
+        other.tracker.exchange(other, self)
+        self.swap(other)
+        self.warm, other.warm = other.warm, self.warm
+
+    def values(self, /):
+        """As `dict.values`."""
+        if self.tracker.noting():
+            self.tracker.fetch_all(self)
+        return dict.values(self) if self.warm_max < 0 else LiveValues(self)
+
+    def items(self, /):
+        """As `dict.items`."""
+        if self.tracker.noting():
+            self.tracker.fetch_all(self)
+        return dict.items(self) if self.warm_max < 0 else LiveItems(self)
+
+    def copy(self, /):
+        """A plain dict with the same items."""
+        return dict(self.items())
+
+    def __reduce__(self, /):
+        return dict, (dict(self),)
+
+
+(<PyTypeObject*> Keyspace).tp_traverse = traverse
+
+
+cpdef object lying(data, key):
+    """The value at `key` in a keyspace, or None, without tracking."""
+    return (<Keyspace?> data).live(key)
+
+
+cpdef bint asked(tracker) except -1:
+    """Whether any client is blocked on a key."""
+    cdef dict asked = (<KeyTracker?> tracker).asked
+    return asked is not None and PyDict_Size(asked) > 0
+
+
+@cython.final
+cdef class DigestedRow:
+    """Wraps a row of the handler table, to digest its runs while the log is applied."""
+
+    cdef readonly str name
+    cdef readonly object failure
+    cdef readonly object stats
+    cdef readonly bint is_built_in
+    cdef object run
+    cdef KeyTracker tracker
+    cdef Keyspace data
+    cdef Keyspace deadlines
+
+    def __init__(self, row, KeyTracker tracker, Keyspace data, Keyspace deadlines, /):
+        self.name = row.name
+        self.failure = row.failure
+        self.stats = row.stats
+        self.is_built_in = row.is_built_in
+        self.run = row.function
+        self.tracker = tracker
+        self.data = data
+        self.deadlines = deadlines
+
+    def function(self, node, words, /):
+        """Run the handler. Its changes are digested even if it raises."""
+        self.tracker.begin()
+        try:
+            return self.run(node, words)
+        finally:
+            digest = self.tracker.end(self.name, self.data, self.deadlines)
+            self.tracker.log.append(self.name)
+            self.tracker.log.append(digest)
+
+
+@cython.final
+cdef class ReadHandler:
+    """Wraps a read handler, and keeps it from changing data.
+
+    Setting or removing a key is refused. In-place changes to a fetched list or dict are detected
+    afterwards, in the first run and then in every 16th.
+    """
+
+    cdef object run
+    cdef KeyTracker tracker
+    cdef Keyspace data
+    cdef unsigned long long runs
+
+    def __init__(self, run, KeyTracker tracker, Keyspace data, /):
+        self.run = run
+        self.tracker = tracker
+        self.data = data
+        self.runs = 0
+
+    def __call__(self, node, words, /):
+        """Run the handler. Raises RuntimeError if it changed anything."""
+        cdef KeyTracker tracker = self.tracker
+        if tracker.on or tracker.shut:  # inside another handler
+            return self.run(node, words)
+        tracker.lock(self.runs % CHECK_EVERY == 0)
+        self.runs += 1
+        try:
+            return self.run(node, words)
+        finally:
+            key = tracker.unlock(self.data)
+            if key is not _nothing:
+                raise RuntimeError(
+                    f"it reads (flag 'r') and changed {shown(key)}, on this node alone"
+                )

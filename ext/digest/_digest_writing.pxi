@@ -1,0 +1,269 @@
+# Validates what a program's write handlers store. Included by _digest.pyx.
+#
+# A value must survive a snapshot unchanged, or a node would have different data after a restart. So
+# a list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
+# Assignments are checked as they happen. In-place changes are checked when the handler ends.
+#
+# This is the fast path for valid values. `_commands.state.value_check` explains errors, restores
+# old values and makes copies.
+
+cdef enum:
+    FEW = 8  # entries
+    SMALL = 64
+    NESTED_MAX = 100  # the depth of nesting that `_commands.state.codes` can write
+    PLACES_MAX = 1 << 17  # shared containers visited before we assume a cycle
+
+
+cdef inline bint has_lifetimes(object value) except -1:
+    """Whether it is a hash whose fields expire. They do so only while it stays at its key."""
+    return Py_TYPE(value) != &PyDict_Type and PyDict_Check(value) and hasattr(value, "timetables")
+
+
+@cython.final
+cdef class StoredContainers:
+    """The containers that one command of a program has stored or fetched.
+
+    A fetched container may be large and have changed in one spot. So if it has more than FEW
+    entries, we descend only into the newest one and those that the command's words name.
+    """
+
+    cdef dict placed  # key -> whether its container is new, and needs a full check
+    cdef dict fetched  # key -> the old contents of its container; see `kept`
+    cdef object taken  # the last container that was popped
+    cdef readonly object words
+    cdef object checker
+    cdef Py_ssize_t places  # shared containers visited so far
+    cdef bint is_shared  # a container appears to be shared
+
+    def __cinit__(self):
+        self.placed, self.fetched = {}, {}
+
+    cdef object put(self, Keyspace data, object key, object value):
+        """Return what to store for an assignment of `value`, or raise TypeError."""
+        cdef int kind = PLAIN if is_common(<PyObject*> value) else nature(value)
+        if kind == PLAIN and (is_common(<PyObject*> key) or is_name(key)):
+            return value
+        if kind == HOLDER and is_name(key):
+            if PyDict_GetItemWithError(data, key) == <PyObject*> value:
+                self.fetch(key, value)
+                return value
+            if has_lifetimes(value):
+                value = dict(value)
+            is_new = value is not self.taken
+            if not is_new or self.fits(value, 0, True):
+                self.placed[key] = is_new
+                return value
+        return self.checker.settle(key, value)
+
+    cdef int take(self, object key, object value) except -1:
+        """Record a popped value, which may be stored again under another key."""
+        self.fetch(key, value)
+        self.taken = value
+        return 0
+
+    cdef int fetch(self, object key, object value) except -1:
+        """Back up the contents of a mutable value that is being handed out."""
+        if is_fixed(<PyObject*> value) or key in self.fetched or key in self.placed:
+            return 0
+        if nature(value) == HOLDER:  # older releases may have stored other values
+            self.fetched[key] = self.kept(inside(value))
+        return 0
+
+    cdef object kept(self, object held):
+        """A backup copy of a container. For a large dict it is partial, and wrapped in a tuple."""
+        cdef Py_ssize_t left = SMALL
+        cdef bint is_small = len(held) <= SMALL
+        if PyDict_Check(held):
+            copy = PyDict_Copy(held) if is_small else {}
+        elif is_small:
+            copy = list(held)
+        else:
+            return None
+        if not is_small or has_holder(held):
+            other = self.checker.copy
+            for name in self.chosen(held):
+                copy[name] = copy_of(held[name], &left, other)
+        return copy if is_small else (copy,)
+
+    cpdef object chosen(self, object held):
+        """The keys or indexes of the entries to descend into."""
+        cdef Py_ssize_t size = len(held)
+        if size <= FEW:
+            return places(held)
+        if not PyDict_Check(held):
+            return (0, 1, size - 2, size - 1)
+        return [next(_dict_reversed(held)), *self.named(held)]
+
+    cpdef list named(self, object held):
+        """The keys of a dict that the words name."""
+        cdef list names = []
+        for word in self.words:
+            if not is_fixed(<PyObject*> word):
+                continue
+            if PyDict_GetItemWithError(held, word) != NULL:
+                names.append(word)
+            elif type(word) is str and is_number(word) and int(word) in held:
+                names.append(int(word))
+        return names
+
+    cdef bint fits(self, object value, int depth, bint whole) except -1:
+        """Whether a container's contents can be stored: all if `whole`, or else the chosen."""
+        cdef object held = inside(value)
+        cdef Py_ssize_t holders = 2 + (held is not value)  # its place, `one`, and perhaps `held`
+        cdef bint is_large = not whole and len(held) > SMALL
+        cdef int kind
+        if held is value and not is_large and _forms.get(type(value)) == FORM_BLOCKS:
+            held = list(value)
+        if depth >= NESTED_MAX or self.places > PLACES_MAX:
+            return False
+        if not is_large:
+            kind = self.nature_in(held)
+            if kind != HOLDER:
+                return kind == PLAIN
+        for name in places(held) if whole else self.chosen(held):
+            one = held[name]
+            kind = nature(one)
+            if kind == WRONG or (is_large and PyDict_Check(held) and not is_key(name)):
+                return False
+            if kind == PLAIN:
+                continue
+            if refs_of(<PyObject*> one) > holders or has_lifetimes(one):
+                self.places += 1
+                self.is_shared |= type(one) is not tuple or has_holder(one)
+            if not self.fits(one, depth + 1, whole):
+                return False
+        return True
+
+    cdef int nature_in(self, object held) except -1:
+        """WRONG if any element is, otherwise HOLDER if any is a container, otherwise PLAIN."""
+        cdef PyObject* key
+        cdef PyObject* item
+        cdef Py_ssize_t at = 0
+        cdef int found = PLAIN, kind
+        if PyDict_Check(held):
+            while PyDict_Next(held, &at, &key, &item):
+                if is_common(key) and is_common(item):
+                    continue
+                name, one = <object> key, <object> item  # hold them: checking may run any code
+                kind = nature(one)
+                if kind == WRONG or not is_key(name):
+                    return WRONG
+                found = max(found, kind)
+            return found
+        while at < PySequence_Fast_GET_SIZE(held):
+            item = <PyObject*> PySequence_Fast_GET_ITEM(held, at)
+            at += 1
+            if is_common(item):
+                continue
+            kind = nature(<object> item)
+            if kind == WRONG:
+                return WRONG
+            found = max(found, kind)
+        return found
+
+    cdef int end(self, Keyspace data, object result, object error) except -1:
+        """Check the stored and fetched containers after the handler has returned or raised.
+
+        If one cannot be stored, restore the old value and raise TypeError.
+        """
+        cdef list wrong = None, shared = None
+        cdef int found
+        self.taken = None
+        for key, is_new in self.placed.items():
+            found = self.classify(data, key, True, is_new)
+            if found == WRONG:
+                wrong = [key] if wrong is None else [*wrong, key]
+            elif found == HOLDER:
+                shared = [key] if shared is None else [*shared, key]
+        for key in self.fetched:
+            found = PLAIN if key in self.placed else self.classify(data, key, False, False)
+            if found == WRONG:
+                wrong = [key] if wrong is None else [*wrong, key]
+            elif found == HOLDER:
+                shared = [key] if shared is None else [*shared, key]
+        if wrong is not None:
+            self.checker.mend(data, wrong, self.fetched, self)
+        if shared is not None:
+            PyDict_Clear(self.fetched)  # its references would distort the counts
+            self.checker.separate(data, shared, self.placed, self, <size_t> <void*> result, error)
+        return 0
+
+    cdef int classify(self, Keyspace data, object key, bint is_placed, bint is_new) except -1:
+        """WRONG if the value at `key` cannot be stored, or HOLDER if part of it is shared."""
+        cdef PyObject* found = PyDict_GetItemWithError(data, key)
+        if found == NULL or is_fixed(found) or is_packed(found):
+            return PLAIN
+        self.places = 0
+        self.is_shared = is_placed and refs_of(found) > 1
+        if not self.fits(<object> found, 0, is_new):
+            return WRONG
+        return HOLDER if self.is_shared else PLAIN
+
+
+@cython.final
+cdef class WriteHandler:
+    """Wraps a program's write handler.
+
+    `call` replaces its function, because Python calls a bound method faster than an object.
+    """
+
+    cdef object run
+    cdef object store
+    cdef object checker
+    cdef KeyTracker tracker
+    cdef Outcome outcome
+    cdef Keyspace data
+    cdef Keyspace deadlines
+
+    def __init__(self, run, store, checker, /):
+        self.run, self.store, self.checker, self.tracker = run, store, checker, store.tracker
+        self.outcome, self.data, self.deadlines = store.outcome, store.data, store.deadlines
+
+    def call(self, node, words, /):
+        """Run the handler. Raises TypeError if it left a value that cannot be stored."""
+        cdef KeyTracker tracker = self.tracker
+        cdef StoredContainers stored = tracker.stored
+        if tracker.keeps:  # inside another handler
+            return self.run(node, words)
+        if tracker.is_behind:
+            self.store.catch_up()
+        stored.words, stored.checker = words, self.checker
+        tracker.thread = PyThread_get_thread_ident()
+        tracker.keeps = True
+        if self.outcome.is_open:
+            tracker.touched_keys = {}
+        try:
+            result = self.run(node, words)
+        except BaseException as error:
+            tracker.keeps = False
+            self.end(None, error)
+            raise
+        tracker.keeps = False
+        self.end(result, None)
+        return result
+
+    cdef inline int end(self, object result, object error) except -1:
+        cdef StoredContainers stored = self.tracker.stored
+        cdef dict touched = self.tracker.touched_keys
+        self.tracker.touched_keys = None
+        try:
+            if PyDict_Size(stored.placed) or PyDict_Size(stored.fetched):
+                stored.end(self.data, result, error)
+        finally:
+            PyDict_Clear(stored.placed)
+            PyDict_Clear(stored.fetched)
+            if touched:
+                self.outcome.word += changed_keys(touched, stored, self.data, self.deadlines)
+            stored.words = None
+        return 0
+
+
+cpdef bint storable(value) except -1:
+    """Whether a value can be stored, with all that it holds."""
+    cdef int kind = nature(value)
+    return kind == PLAIN or (kind == HOLDER and StoredContainers().fits(value, 0, True))
+
+
+def storable_key(key, is_inner=True, /):
+    """Whether `key` is valid in a stored dict or, unless `is_inner`, as a top-level key."""
+    return is_key(key) if is_inner else is_name(key)

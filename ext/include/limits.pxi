@@ -1,0 +1,13 @@
+# The bounds of pyraft_fast/_limits.py that C code needs; a test compares both.
+cdef enum:
+    BULK_BYTES_MAX = 67108864
+    ARGC_MAX = 1048576
+    INLINE_BYTES_MAX = 65536
+    COMMAND_BYTES_MAX = 67108864
+    NESTING_MAX = 32
+    REPLY_BYTES_MAX = 266338304
+    BATCH_COMMANDS_MAX = 16384
+    RECORD_BYTES_MAX = 83886080
+    MEMBERS_MAX = 32
+    PEER_FRAME_BYTES_MAX = 100663296
+    APPEND_BYTES_MAX = 1048576

@@ -1,0 +1,235 @@
+# cython: language_level=3, auto_pickle=False, autotestdict=False
+"""One batch in shared memory, which grows until the other process takes it.
+
+A batch sent through a pipe is final, however long the receiver stays busy. A batch in the mailbox
+keeps absorbing new commands, so the consumer gets everything at once and no command waits for the
+next batch. A consumer that finds the mailbox empty is woken when it fills.
+
+The mailbox manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
+values are read once and checked, so a faulty process causes an InvariantError rather than a wild
+read. The kernel frees the memory when both processes have exited.
+"""
+
+cimport cython
+import fcntl
+import os
+
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memcpy
+from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
+from posix.unistd cimport close as close_fd
+
+from pyraft_fast.errors import InvariantError
+from pyraft_fast._limits import MAILBOX_BYTES as _SLOT_BYTES
+
+include "limits.pxi"
+
+cdef extern from "mailbox_atomics.h" nogil:
+    const uint32_t SLOT_EMPTY, SLOT_FULL, SLOT_ADDING, SLOT_TAKING
+    ctypedef struct mailbox_control:
+        uint64_t magic
+        uint64_t size
+        uint64_t start
+        uint64_t number
+        uint64_t count
+        uint64_t length
+    uint64_t mailbox_load_once(const uint64_t* word)
+    uint32_t mailbox_state(const mailbox_control* control)
+    int mailbox_claim(mailbox_control* control, uint32_t claimed)
+    void mailbox_leave(mailbox_control* control, uint32_t state)
+    void mailbox_ask(mailbox_control* control)
+    int mailbox_take_asked(mailbox_control* control)
+
+cdef uint64_t MAGIC = 0x746F6C7374666172  # "raftslot" in memory
+
+NOT_ADDED = 0
+ADDED = 1
+ADDED_WAKE = 2
+
+
+include "_shared_memory.pxi"
+
+
+@cython.final
+cdef class Mailbox:
+    """One side of a mailbox, used either for producing or for consuming. Not thread-safe."""
+
+    cdef _Mapping _mapping
+    cdef mailbox_control* _control
+    cdef unsigned char* _data
+    cdef uint64_t _size
+    cdef int _fd
+    # The producer's own copy of the batch size; it never reads the shared one.
+    cdef uint64_t _count
+    cdef uint64_t _length
+
+    def __cinit__(self):
+        self._control = NULL
+        self._fd = -1
+
+    def __init__(self):
+        raise TypeError("use Slot.create() or Slot.attach()")
+
+    def __dealloc__(self):
+        self._control = NULL
+        if self._fd >= 0:
+            close_fd(self._fd)  # the module `os` may be gone when the interpreter ends
+
+    @staticmethod
+    def create(size=_SLOT_BYTES):
+        """A new, empty mailbox for batches of up to `size` bytes.
+
+        Raises InvariantError for a size that is not positive and OSError without memory.
+        """
+        if size <= 0:
+            raise InvariantError(f"a slot cannot have {size} bytes")
+        fd = make_memory("slot", CONTROL_BYTES + size)
+        try:
+            mailbox = _mailbox_over(fd, _Mapping(fd, CONTROL_BYTES + size))
+        except BaseException:
+            os.close(fd)
+            raise
+        mailbox._control.size = size
+        mailbox._control.magic = MAGIC
+        mailbox_ask(mailbox._control)  # the first batch must wake the consumer
+        return mailbox
+
+    @staticmethod
+    def attach(fd, /):
+        """Open the other side of the mailbox in `fd`.
+
+        The caller keeps `fd`, which is duplicated. Raises InvariantError if it is not a mailbox or
+        is not sealed against shrinking.
+        """
+        own = fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 3)
+        try:
+            mapping = map_memory("slot", fd, own, 1)
+            _check_mailbox(mapping)
+        except BaseException:
+            os.close(own)
+            raise
+        return _mailbox_over(own, mapping)
+
+    @property
+    def fd(self):
+        """The descriptor of the shared memory, for the process that is to attach; -1 if closed."""
+        return self._fd
+
+    @property
+    def size(self):
+        """Bytes that a batch may have."""
+        return self._size
+
+    def close(self):
+        """Close the descriptor and unmap the memory."""
+        self._control = NULL
+        self._data = NULL
+        self._mapping = None
+        fd, self._fd = self._fd, -1
+        if fd >= 0:
+            os.close(fd)
+
+    cdef int _alive(self) except -1:
+        if self._control == NULL:
+            raise InvariantError("the slot is closed")
+        return 0
+
+    # The producer
+
+    def put(self, uint64_t start, uint64_t number, uint64_t count, payload, /):
+        """Store a new batch.
+
+        Returns NOT_ADDED if the previous one is still there or this one is too large, and
+        ADDED_WAKE if the consumer must be woken.
+        """
+        self._alive()
+        cdef Py_buffer view
+        PyObject_GetBuffer(payload, &view, PyBUF_SIMPLE)
+        try:
+            if mailbox_state(self._control) != SLOT_EMPTY or <uint64_t> view.len > self._size:
+                return NOT_ADDED
+            self._control.start = start
+            self._control.number = number
+            self._count = self._length = 0
+            return self._append(count, &view)
+        finally:
+            PyBuffer_Release(&view)
+
+    def add(self, uint64_t count, payload, /):
+        """Add commands to the current batch.
+
+        Returns NOT_ADDED if it was taken or is full, and ADDED_WAKE if the consumer tried to take
+        it meanwhile and must be woken.
+        """
+        self._alive()
+        cdef Py_buffer view
+        PyObject_GetBuffer(payload, &view, PyBUF_SIMPLE)
+        try:
+            if self._count + count > BATCH_COMMANDS_MAX:
+                return NOT_ADDED
+            if <uint64_t> view.len > self._size - self._length:
+                return NOT_ADDED
+            if not mailbox_claim(self._control, SLOT_ADDING):
+                return NOT_ADDED
+            return self._append(count, &view)
+        finally:
+            PyBuffer_Release(&view)
+
+    cdef int _append(self, uint64_t count, Py_buffer* view) except -1:
+        """Append commands, and release the mailbox."""
+        memcpy(self._data + self._length, view.buf, view.len)
+        self._length += view.len
+        self._count += count
+        self._control.count = self._count
+        self._control.length = self._length
+        mailbox_leave(self._control, SLOT_FULL)
+        return ADDED_WAKE if mailbox_take_asked(self._control) else ADDED
+
+    # The consumer
+
+    def take(self):
+        """Remove the batch, and return (start, number, count, payload).
+
+        Returns None if the mailbox is empty or being added to; the producer then wakes this side.
+        Raises InvariantError if the mailbox is corrupt.
+        """
+        self._alive()
+        cdef mailbox_control* control = self._control
+        cdef uint64_t length, count
+        if not mailbox_claim(control, SLOT_TAKING):
+            mailbox_ask(control)
+            if not mailbox_claim(control, SLOT_TAKING):
+                return None
+            mailbox_take_asked(control)
+        count = mailbox_load_once(&control.count)
+        length = mailbox_load_once(&control.length)
+        if length > self._size or count > BATCH_COMMANDS_MAX:
+            raise InvariantError(
+                f"{count} commands of {length} bytes in a slot of {self._size} bytes"
+            )
+        batch = (
+            control.start, control.number, count,
+            PyBytes_FromStringAndSize(<char*> self._data, <Py_ssize_t> length),
+        )
+        mailbox_leave(control, SLOT_EMPTY)
+        return batch
+
+
+cdef int _check_mailbox(_Mapping mapping) except -1:
+    cdef mailbox_control* control = <mailbox_control*> mapping.base
+    if control.magic != MAGIC or control.size + CONTROL_BYTES != mapping.length:
+        raise InvariantError(f"no slot: magic {control.magic:#x}, size {control.size}")
+    return 0
+
+
+cdef Mailbox _mailbox_over(int fd, _Mapping mapping):
+    """A Mailbox over a mapping whose control page is good or about to be; owns `fd`."""
+    cdef Mailbox mailbox = Mailbox.__new__(Mailbox)
+    mailbox._mapping = mapping
+    mailbox._control = <mailbox_control*> mapping.base
+    mailbox._data = mapping.base + CONTROL_BYTES
+    mailbox._size = mapping.length - CONTROL_BYTES
+    mailbox._fd = fd
+    return mailbox

@@ -1,0 +1,56 @@
+"""A fast permission check for the most common commands: those with keys at fixed positions.
+
+A plan can only allow a command. Otherwise the full rules decide, and supply the reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.spec import BOTH, CommandSpec
+
+PLANS_MAX: Final = 1024  # per user; each spelling of a name counts
+
+
+class Plan:
+    """Checks the keys of a command that a user may run. `least` and `most` count words."""
+
+    __slots__ = ("first", "fits", "last", "least", "most", "step")
+
+    def __init__(self, spec: CommandSpec, fits: list[Callable[[str], bool]] | None) -> None:
+        keys = spec.data_keys
+        self.first, self.last = keys.first, keys.last
+        self.step = keys.step if fits is not None else 0
+        self.fits = fits or []
+        self.least = self.most = 0
+
+    def allows(self, words: list[str]) -> bool:
+        """Whether this call is certainly allowed."""
+        count = len(words)
+        if not self.least <= count <= self.most:
+            return False
+        if not self.step:
+            return True
+        last = self.last if self.last >= 0 else count + self.last
+        for key in words[self.first : last + 1 : self.step]:
+            for fits in self.fits:
+                if fits(key):
+                    break
+            else:
+                return False
+        return True
+
+
+def plan_of(user: User, spec: CommandSpec, least: int, most: int) -> Plan | None:
+    """Return a plan for a command, or None if it needs the full rules."""
+    if spec.subcommands or spec.machine or spec.has_any_key or spec.find_keys or spec.channels:
+        return None
+    if spec.keys.count_at or spec.keys.behind or spec.name == ONCE or not user.own.may_run(spec):
+        return None
+    is_clear = len(spec.accesses) == 1 and spec.access_for is None
+    plan = Plan(spec, user.own.fits_for(spec.accesses[0] if is_clear else BOTH))
+    plan.least, plan.most = least, most
+    return plan

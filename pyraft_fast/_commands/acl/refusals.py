@@ -1,0 +1,58 @@
+"""Permission errors, worded as in Redis 7."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._commands.acl.user import CHANNEL, COMMAND, KEY, OPTION, Denial
+from pyraft_fast.errors import CommandError, NoPerm, RaftException
+
+_REFUSED: Final = {
+    COMMAND: "this user has no permissions to run the '{}' command",
+    KEY: "this user has no permissions to access one of the keys used as arguments",
+    CHANNEL: "this user has no permissions to access one of the channels used as arguments",
+}
+_TRIED: Final = {
+    COMMAND: "This user has no permissions to run the '{}' command",
+    KEY: "This user has no permissions to access the '{}' key",
+    CHANNEL: "This user has no permissions to access the '{}' channel",
+}
+_IN_SCRIPT: Final = {
+    COMMAND: "can't run this command or subcommand",
+    KEY: "can't access at least one of the keys mentioned in the command arguments",
+    CHANNEL: "can't publish to the channel mentioned in the command",
+}
+_AT_EXEC: Final = {
+    COMMAND: "no permission to execute the command or subcommand",
+    KEY: "no permission to touch the specified keys",
+    CHANNEL: "no permission to access one of the channels used as arguments",
+}
+
+
+def refused(denial: Denial) -> RaftException:
+    """The error for a command."""
+    if denial.about == OPTION:
+        return CommandError(
+            f"{denial.name} option of SORT denied due to insufficient ACL permissions."
+        )
+    return NoPerm(_REFUSED[denial.about].replace("{}", denial.name))
+
+
+def tried(denial: Denial) -> str:
+    """The answer of ACL DRYRUN."""
+    return _TRIED[denial.about].replace("{}", denial.name)
+
+
+def refused_in_script(denial: Denial) -> RaftException:
+    """The error for a command of a script."""
+    return CommandError(f"The user executing the script {_IN_SCRIPT[denial.about]}")
+
+
+def refused_at_exec(denial: Denial) -> RaftException:
+    """The error for a command that was allowed when it was queued."""
+    if denial.about == OPTION:
+        return refused(denial)
+    return NoPerm(
+        "ACLs rules changed between the moment the transaction was accumulated and the EXEC call. "
+        f"This command is no longer allowed for the following reason: {_AT_EXEC[denial.about]}"
+    )

@@ -1,0 +1,88 @@
+"""RAFT.AS runs a script with the permissions of a user.
+
+What a script calls is known only once it runs, and it runs on every node. So a restricted user's
+EVAL is wrapped in RAFT.AS, which puts the user's name into the log. Each node applies the rules in
+force at that entry, and all reach the same verdict.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.acl.refusals import refused, refused_in_script
+from pyraft_fast._commands.acl.user import OPTION, Denial, User
+from pyraft_fast._commands.acl.users import Users
+from pyraft_fast._commands.growth import of_wrapped
+from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast.errors import CommandError, NoPerm, RaftException
+
+COMMANDS: Final = Commands("scripting")
+AS, AS_READER = "raft.as", "raft.as_ro"
+WRAPPED_AT: Final = 2  # the position of the wrapped command
+
+
+def wrapper_of(name: str) -> str:
+    """The command that wraps a restricted user's script, or "" if `name` runs none."""
+    spec = SPECS.get(name)
+    if spec is None or not spec.runs_script or name in (AS, AS_READER):
+        return ""
+    return AS if spec.logged else AS_READER
+
+
+def denial_in_script(users: Users, user: User, words: Words) -> RaftException | None:
+    """Return the error for a command that the user of the running script may not call."""
+    spec = built_in(words)
+    denial = user.denial(spec, words)
+    if denial is not None:
+        users.on_denied(user, denial)
+        return refused_in_script(denial)
+    option = spec.pattern_option and spec.pattern_option(words)
+    if option and not user.may_read_all(spec, words):
+        return refused(Denial(OPTION, 0, option))
+    return None
+
+
+def may_call(user: User | None, words: Words) -> bool:
+    """Whether a user (None: unrestricted) may run a command. Raises ValueError if it is invalid."""
+    command = SPECS.get(words[0].lower())
+    if command is None:
+        raise ValueError("Invalid command passed to redis.acl_check_cmd()")
+    if len(words) <= command.least:
+        raise ValueError("Wrong number of args for redis.acl_check_cmd()")
+    return user is None or user.denial(built_in(words), words) is None
+
+
+def _run(context: Context, words: Words, wrapper: str) -> Any:
+    name, wrapped = str(words[1]), words[WRAPPED_AT:]
+    script = str(wrapped[0]).lower()
+    if wrapper_of(script) != wrapper:
+        raise CommandError(f"{wrapper.upper()} carries no '{script[:128]}'")
+    command = SPECS[script]
+    if not command.fits(len(wrapped) - 1):
+        raise arity_error(script)
+    user = context.store.databases.users.find(name)
+    if user is None:
+        raise NoPerm(f"user '{name[:128]}' no longer exists")
+    denial = user.denial(command, wrapped)
+    if denial is not None:
+        raise refused(denial)
+    return command.function(context, wrapped, user)
+
+
+@COMMANDS.write(
+    "RAFT.AS user command script numkeys [key ...] [arg ...]", "0.2.0",
+    "Runs a script with the permissions of a user.", level=2, grows=of_wrapped(WRAPPED_AT),
+    access="RW", acl=ADMIN, runs_script=True,
+)  # fmt: skip
+def do_as(context: Context, words: Words) -> Any:
+    return _run(context, words, AS)
+
+
+@COMMANDS.read(
+    "RAFT.AS_RO user command script numkeys [key ...] [arg ...]", "0.2.0",
+    "Runs a script that only reads with the permissions of a user.", acl=ADMIN, runs_script=True,
+)  # fmt: skip
+def do_as_ro(context: Context, words: Words) -> Any:
+    return _run(context, words, AS_READER)

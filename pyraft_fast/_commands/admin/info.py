@@ -1,0 +1,458 @@
+"""INFO, ROLE and MODULE: the state of the node, in the format that Redis tools read.
+
+`node.info_fields()` supplies one dict. A missing field is shown with a neutral value. The fields
+are:
+
+- Identity: version, nid, addr ("host:port"), run_id (40 hex digits), cluster (int).
+- Counters: uptime_seconds, connected_clients, waiting_clients, clients_max, connections_total,
+  connections_rejected, commands_total, commands_per_second, input_bytes, output_bytes,
+  callbacks_failed, handlers_failed.
+- Memory, under INFO's own names: used_memory and its variants, mem_fragmentation_ratio and _bytes,
+  maxmemory, maxmemory_policy, evicted_keys, expired_keys.
+- Modes: loading and password (bool), fsync and reads (str).
+- unready: why the node is not ready, or "". Other members have `ready` once they have reported.
+- Snapshots: last_save_seconds (epoch), last_save_duration_seconds, saving, last_save_ok, forks,
+  last_fork_us, snapshot_index, log_commands (since the last snapshot).
+- Raft: role (leader, follower, candidate, learner, observer, joining or removed), state (one
+  letter), term, index (last applied), commit_index, last_index, leader_nid, leader_addr.
+- Security: tls_port, links (how nodes authenticate: "secret", "tls", both or "open"),
+  links_unproven (ids of nodes admitted without proof).
+- Lists of ids: voters, learners (all non-voters), observers (learners that are never promoted).
+- members: dicts with nid, addr, role, up and contact_ms. A leader adds match, lag (once known),
+  state, inflight_bytes (sent but not acknowledged) and queued_bytes (waiting on the link).
+- Reads served per level: reads_linearizable, reads_lease, reads_max-age, reads_local. A max-age
+  read that needed a round counts as linearizable.
+- Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
+  to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
+- Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
+  and versions_needed; see `_server.upgrades.versions`.
+- machines: dicts with the name, version and items of each typed machine.
+- clock_off_ms: how far this machine's clock is ahead of the cluster's.
+- wal: a dict of plain values, shown as wal_<name>.
+- command_stats: call statistics by command. other_stats covers calls that reached no handler; see
+  `_server.replica.command_stats`.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import resource
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
+from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._commands.words import Words, arity_error, subcommand_error
+from pyraft_fast.errors import CommandError, printable
+from pyraft_fast.protocol.replies import Status, Verbatim
+
+COMMANDS: Final = Commands("server")
+
+# Lines of the raft section, and the field that each shows.
+_RAFT_LINES: Final = {
+    "node_id": "nid",
+    "node_addr": "addr",
+    "role": "role",
+    "state": "state",
+    "term": "term",
+    "leader_id": "leader_nid",
+    "leader_addr": "leader_addr",
+    "commit_index": "commit_index",
+    "applied_index": "index",
+    "last_index": "last_index",
+    "snapshot_index": "snapshot_index",
+    "cluster_id": "cluster",
+    "links": "links",
+    "fsync": "fsync",
+    "reads": "reads",
+    "reads_linearizable": "reads_linearizable",
+    "reads_lease": "reads_lease",
+    "reads_max_age": "reads_max-age",
+    "reads_local": "reads_local",
+    "pending_batches": "pending_batches",
+    "consensus_pid": "consensus_pid",
+    "consensus_restarts": "consensus_restarts",
+    "level": "level",
+    "level_known": "level_known",
+    "clock_off_ms": "clock_off_ms",
+    "digests": "digests",
+    "digests_count": "digests_count",
+    "digests_agreed": "digests_agreed",
+    "digests_agreed_by_all": "digests_agreed_by_all",
+}
+REDIS_VERSION: Final = "7.4.0"  # clients decide by it which commands they send
+SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
+NodeInfo = Mapping[str, Any]
+
+
+@COMMANDS.local(
+    "INFO [section ...]", "1.0.0", "Returns this node's state and statistics.", acl="dangerous",
+    harmless=True, inline=True,
+)  # fmt: skip
+def do_info(node: AdminHost, words: Words) -> Verbatim:
+    wanted = {str(word).lower() for word in words[1:]} or {"default"}
+    if {"all", "everything"} & wanted:
+        wanted |= SECTIONS.keys()
+    elif "default" in wanted:
+        wanted |= SECTIONS.keys() - ON_DEMAND
+    info = node.info_fields()
+    parts = [
+        f"# {_title(name)}\r\n" + "".join(_line(*one) for one in build(node, info))
+        for name, build in SECTIONS.items()
+        if name in wanted
+    ]
+    return Verbatim("\r\n".join(parts))
+
+
+def _line(name: str, value: Any) -> str:
+    """Format a field. A program, or even its clients, may choose names and error codes."""
+    return printable(f"{name.replace(':', '_')}:{value}") + "\r\n"
+
+
+def _title(section: str) -> str:
+    return "CPU" if section == "cpu" else section.capitalize()
+
+
+def split_addr(addr: str) -> tuple[str, int]:
+    """("host", port) of "host:port"; ("", 0) for an empty text."""
+    host, _, port = str(addr).rpartition(":")
+    return host.strip("[]"), int(port) if port.isdigit() else 0
+
+
+def is_leader(info: NodeInfo) -> bool:
+    """Whether the node leads, as far as its serving side knows."""
+    return info.get("role") == "leader"
+
+
+def is_removed(info: NodeInfo) -> bool:
+    """Whether the node is out of the cluster for good."""
+    return info.get("role") == "removed"
+
+
+def is_down(info: NodeInfo, member: Mapping[str, Any]) -> bool:
+    """Whether this node has lost its link to a member, or has not heard from it for too long."""
+    if member["nid"] == info.get("nid"):
+        return False
+    return not member.get("up", True) or not 0 <= int(member.get("contact_ms", 0)) <= DOWN_MS
+
+
+def _connected(info: NodeInfo) -> list[dict[str, Any]]:
+    """The other members that are up."""
+    members = info.get("members", [])
+    return [one for one in members if one["nid"] != info.get("nid") and not is_down(info, one)]
+
+
+def _server(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    uptime = int(info.get("uptime_seconds", 0))
+    return [
+        ("redis_version", REDIS_VERSION),
+        ("pyraft_fast_version", info.get("version", "")),
+        ("redis_mode", node.store.databases.gate.mode),
+        ("os", f"{platform.system()} {platform.release()} {platform.machine()}"),
+        ("arch_bits", 64),
+        ("multiplexing_api", "epoll"),
+        ("process_id", info.get("process_id", 0)),
+        ("run_id", info.get("run_id", "0" * 40)),
+        ("tcp_port", split_addr(info.get("addr", ""))[1]),
+        ("tls_port", info.get("tls_port", 0)),
+        ("python_version", platform.python_version()),
+        ("server_time_usec", time.time_ns() // 1000),
+        ("uptime_in_seconds", uptime),
+        ("uptime_in_days", uptime // 86400),
+        ("executable", sys.executable),
+        ("config_file", info.get("config_file", "")),
+    ]
+
+
+def _clients(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    return [
+        ("connected_clients", info.get("connected_clients", 0)),
+        ("maxclients", info.get("clients_max", 0)),
+        ("blocked_clients", info.get("waiting_clients", 0)),
+        ("tracking_clients", info.get("tracking_clients", 0)),
+        ("pubsub_clients", len(node.store.channels.clients)),
+    ]
+
+
+def _human(size: int) -> str:
+    for unit, letter in ((1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")):
+        if size >= unit:
+            return f"{size / unit:.2f}{letter}"
+    return f"{size}B"
+
+
+def _memory(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    """Report on the serving process. Free space in its heap counts as resident, but not as used."""
+    held = int(info.get("used_memory_rss", 0))
+    sizes = {
+        "used_memory": int(info.get("used_memory", 0)),
+        "used_memory_rss": held,
+        "used_memory_peak": int(info.get("used_memory_peak", held)),
+        "used_memory_startup": int(info.get("used_memory_startup", 0)),
+        "used_memory_scripts": node.store.scripts.chars + node.store.libraries.chars,
+        "total_system_memory": SYSTEM_BYTES,
+        "maxmemory": int(info.get("maxmemory", 0)),
+    }
+    lines: list[tuple[str, Any]] = []
+    for name, size in sizes.items():
+        lines += [(name, size), (f"{name}_human", _human(size))]
+    return [
+        *lines,
+        ("maxmemory_policy", info.get("maxmemory_policy", "noeviction")),
+        ("used_memory_overhead", info.get("used_memory_overhead", 0)),
+        ("used_memory_dataset", info.get("used_memory_dataset", 0)),
+        ("mem_fragmentation_ratio", f"{info.get('mem_fragmentation_ratio', 1):.2f}"),
+        ("mem_fragmentation_bytes", info.get("mem_fragmentation_bytes", 0)),
+        ("number_of_cached_scripts", len(node.store.scripts)),
+        ("number_of_functions", node.store.libraries.function_count),
+        ("number_of_libraries", len(node.store.libraries.known)),
+    ]
+
+
+def _persistence(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    saving = int(bool(info.get("saving", False)))
+    status = "ok" if info.get("last_save_ok", True) else "err"
+    seconds = info.get("last_save_duration_seconds", -1)
+    lines = [
+        ("loading", int(bool(info.get("loading", False)))),
+        ("rdb_changes_since_last_save", info.get("log_commands", 0)),
+        ("rdb_bgsave_in_progress", saving),
+        ("rdb_last_save_time", info.get("last_save_seconds", 0)),
+        ("rdb_last_bgsave_status", status),
+        ("rdb_last_bgsave_time_sec", seconds),
+        ("rdb_saves", info.get("forks", 0)),
+        ("aof_enabled", 1),  # the log; a write error would end the node
+        ("aof_rewrite_in_progress", saving),  # a snapshot is what shortens the log
+        ("aof_last_rewrite_time_sec", seconds),
+        ("aof_last_bgrewrite_status", status),
+        ("aof_rewrite_scheduled", 0),
+        ("aof_last_write_status", "ok"),
+        ("fsync", info.get("fsync", "always")),
+        ("snapshot_index", info.get("snapshot_index", 0)),
+    ]
+    return lines + [(f"wal_{name}", value) for name, value in info.get("wal", {}).items()]
+
+
+def _stats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    listeners = node.store.channels.of
+    return [
+        ("total_connections_received", info.get("connections_total", 0)),
+        ("total_commands_processed", info.get("commands_total", 0)),
+        ("instantaneous_ops_per_sec", info.get("commands_per_second", 0)),
+        ("total_net_input_bytes", info.get("input_bytes", 0)),
+        ("total_net_output_bytes", info.get("output_bytes", 0)),
+        ("rejected_connections", info.get("connections_rejected", 0)),
+        ("evicted_clients", info.get("evicted_clients", 0)),
+        ("expired_keys", info.get("expired_keys", 0)),
+        ("evicted_keys", info.get("evicted_keys", 0)),
+        *_hits(info),
+        ("pubsub_channels", len(listeners[NAMED])),
+        ("pubsub_patterns", len(listeners[PATTERN])),
+        ("pubsubshard_channels", len(listeners[SHARDED])),
+        ("latest_fork_usec", info.get("last_fork_us", 0)),
+        ("total_forks", info.get("forks", 0)),
+        ("total_error_replies", sum(_errors_of(info).values())),
+        ("handlers_failed", info.get("handlers_failed", 0)),
+        ("callbacks_failed", info.get("callbacks_failed", 0)),
+    ]
+
+
+def _hits(info: NodeInfo) -> list[tuple[str, int]]:
+    """Count GET only, because nil does not mean a miss for every command."""
+    get = info.get("command_stats", {}).get("get")
+    missed = 0 if get is None else get.missed
+    return [
+        ("keyspace_hits", 0 if get is None else max(0, get.calls - missed - get.failed)),
+        ("keyspace_misses", missed),
+    ]
+
+
+def _errors_of(info: NodeInfo) -> dict[str, int]:
+    """Count the errors sent to clients, by code."""
+    found: dict[str, int] = {}
+    for stats in (*info.get("command_stats", {}).values(), *info.get("other_stats", ())):
+        for code, count in stats.errors.items():
+            found[code] = found.get(code, 0) + count
+    return found
+
+
+def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
+    command_stats = info.get("command_stats", {})
+    return (
+        (name, command_stats[name]) for name in sorted(command_stats) if command_stats[name].calls
+    )
+
+
+def _cpu(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    own = resource.getrusage(resource.RUSAGE_SELF)
+    ended = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return [
+        ("used_cpu_sys", f"{own.ru_stime:.6f}"),
+        ("used_cpu_user", f"{own.ru_utime:.6f}"),
+        ("used_cpu_sys_children", f"{ended.ru_stime:.6f}"),
+        ("used_cpu_user_children", f"{ended.ru_utime:.6f}"),
+    ]
+
+
+def _commandstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    """Call counts are exact; times come from a sample."""
+    lines = []
+    for name, stats in _called(info):
+        each_us = stats.times.sum_ns / max(stats.times.count, 1) / 1000
+        lines.append(
+            (
+                f"cmdstat_{name}",
+                f"calls={stats.calls},usec={round(each_us * stats.calls)},"
+                f"usec_per_call={each_us:.2f},rejected_calls={stats.refused},"
+                f"failed_calls={stats.failed}",
+            )
+        )
+    return lines
+
+
+def _errorstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    return [(f"errorstat_{code}", f"count={n}") for code, n in sorted(_errors_of(info).items())]
+
+
+def _latencystats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    lines = []
+    for name, stats in _called(info):
+        if stats.times.count:
+            shares = ((50, 0.5), (99, 0.99), (99.9, 0.999))
+            shown = [f"p{of}={stats.times.share_ns(share) / 1000:.3f}" for of, share in shares]
+            lines.append((f"latency_percentiles_usec_{name}", ",".join(shown)))
+    return lines
+
+
+def _replication(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    others = _connected(info)
+    index = info.get("index", 0)
+    if is_leader(info):
+        lines: list[tuple[str, Any]] = [("role", "master"), ("connected_slaves", len(others))]
+        for at, member in enumerate(others):
+            host, port = split_addr(member["addr"])
+            lag = max(0, int(member.get("contact_ms", 0))) // 1000
+            offset = member.get("match", 0)
+            state = "send_bulk" if member.get("state") == "snapshot" else "online"
+            line = f"ip={host},port={port},state={state},offset={offset},lag={lag}"
+            lines.append((f"slave{at}", line))
+    else:
+        host, port = split_addr(info.get("leader_addr", ""))
+        lines = [
+            ("role", "slave"),
+            ("master_host", host),
+            ("master_port", port),
+            ("master_link_status", "up" if info.get("leader_nid") else "down"),
+            *_last_contact(info),
+            ("master_sync_in_progress", int(bool(info.get("loading", False)))),
+            ("slave_repl_offset", index),
+            ("slave_read_only", 0),
+            ("connected_slaves", 0),
+        ]
+    return [
+        *lines,
+        ("master_replid", f"{info.get('cluster', 0):040x}"),
+        ("master_repl_offset", info.get("commit_index", index)),
+    ]
+
+
+def _last_contact(info: NodeInfo) -> list[tuple[str, int]]:
+    """Report the time since the leader's last message, if there was one."""
+    leader = info.get("leader_nid")
+    members = info.get("members", [])
+    silent = [one.get("contact_ms", -1) for one in members if one["nid"] == leader]
+    return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
+
+
+def _raft(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    lines = [(f"raft_{shown}", info.get(name, "")) for shown, name in _RAFT_LINES.items()]
+    lines.append(("raft_ready", int(info.get("unready") == "")))
+    for name in (
+        "voters", "learners", "observers", "links_unproven", "digests_differing",
+        "commands_refused", "versions_needed",
+    ):  # fmt: skip
+        lines.append((f"raft_{name}", ",".join(info.get(name, []))))
+    others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]
+    for title, listed in (("peer", others), ("machine", info.get("machines", []))):
+        for at, one in enumerate(listed):
+            shown = ",".join(f"{name}={value}" for name, value in one.items())
+            lines.append((f"raft_{title}{at}", shown))
+    return lines
+
+
+def _keyspace(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    lines = []
+    for store in node.store.databases.selectable():
+        count, expires = store.live_count(), len(store.deadlines)
+        if count:
+            lines.append((f"db{store.number}", f"keys={count},expires={expires},avg_ttl=0"))
+    return lines
+
+
+def _cluster(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+    return [("cluster_enabled", int(node.store.databases.gate.router is not None))]
+
+
+ON_DEMAND: Final = {"commandstats", "latencystats"}  # shown only by name or with ALL
+SECTIONS: Final = {
+    "server": _server,
+    "clients": _clients,
+    "memory": _memory,
+    "persistence": _persistence,
+    "stats": _stats,
+    "replication": _replication,
+    "cpu": _cpu,
+    "modules": lambda node, info: [],
+    "commandstats": _commandstats,
+    "errorstats": _errorstats,
+    "latencystats": _latencystats,
+    "raft": _raft,
+    "cluster": _cluster,
+    "keyspace": _keyspace,
+}
+
+
+@COMMANDS.local(
+    "ROLE", "2.8.12", "Returns this node's role.", fast=True, acl=ADMIN, harmless=True, inline=True
+)
+def do_role(node: AdminHost, words: Words) -> list[Any]:
+    info = node.info_fields()
+    index = int(info.get("index", 0))
+    if not is_leader(info):
+        host, port = split_addr(info.get("leader_addr", ""))
+        link = "connected" if info.get("leader_nid") else "connect"
+        return ["slave", host, port, "removed" if is_removed(info) else link, index]
+    replicas = []
+    for member in _connected(info):
+        host, port = split_addr(member["addr"])
+        replicas.append([host, str(port), str(member.get("match", 0))])
+    return ["master", index, replicas]
+
+
+MODULE: Final = (
+    sub("LIST", "Returns an empty list.", acl=ADMIN),
+    sub("LOAD path [argument ...]", "Refused; there are no modules.", acl=ADMIN),
+    sub("LOADEX path [argument ...]", "Refused; there are no modules.", acl=ADMIN),
+    sub("UNLOAD name", "Refused; there are no modules.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "MODULE subcommand [argument ...]", "4.0.0", "Lists modules; there are none.", acl="",
+    inline=True, subcommands=MODULE,
+)  # fmt: skip
+def do_module(node: AdminHost, words: Words) -> list[Status]:
+    name = str(words[1]).lower()
+    if name in ("load", "loadex", "unload"):
+        raise CommandError("Redis modules are not supported; add commands in Python instead")
+    if name not in ("list", "help"):
+        raise subcommand_error("module", words[1])
+    if len(words) > 2:
+        raise arity_error(f"module|{name}")
+    return [Status("MODULE LIST")] if name == "help" else []

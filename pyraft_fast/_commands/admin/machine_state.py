@@ -1,0 +1,143 @@
+"""RAFT.STATE: shows the state of a typed machine as JSON, for people to look at.
+
+It bypasses the machine's own reads, so it counts as an admin command, and needs read access to the
+machine's name as a key.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from itertools import islice
+from typing import Any, Final
+
+import msgspec
+
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.spec import ADMIN, Commands
+from pyraft_fast._commands.words import Words, option, positive, syntax_error
+from pyraft_fast._limits import KIB
+from pyraft_fast.errors import CommandError
+
+COMMANDS: Final = Commands("cluster")
+
+OVERVIEW_ITEMS: Final = 10  # of each dict, when all fields are shown
+PAGE_ITEMS: Final = 100
+PAGE_BYTES: Final = 256 * KIB  # a page ends early after this much
+VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
+GIVEN: Final = "@given"  # in a pydantic model, the codec's note of which fields were set
+
+
+def summaries(node: object) -> list[dict[str, Any]]:
+    """The name, version and number of dict items of each of a node's machines."""
+    machines = getattr(node, "machines", None)
+    lineages = {} if machines is None else machines.versions.lineages
+    return [
+        {
+            "name": name,
+            "version": lineage.active,
+            "items": sum(len(table.data) for table in lineage.newest.tables.values()),
+        }
+        for name, lineage in sorted(lineages.items())
+    ]
+
+
+@COMMANDS.read(
+    "RAFT.STATE key [field] [FROM offset|ITEM name]", "0.4.0",
+    "Shows the state of a typed machine as JSON.", most=4, pages=True, acl=ADMIN, has_slot=False,
+)  # fmt: skip
+def do_state(node: AdminHost, words: Words) -> str:
+    """Return `{"machine", "version", "fields"}`. Each field has its `type`, and its `value` if set.
+
+    A dict has `count`, `items` as pairs of key and value, and `next`, the offset of its next page
+    or 0. A page is as current as any read, so items that are removed between two pages shift the
+    rest.
+    """
+    lineages = node.machines.versions.lineages
+    name = str(words[1])
+    if name not in lineages:
+        known = ", ".join(sorted(lineages)) or "none"
+        raise CommandError(f"this node has no machine {name!r:.100}; it has {known}")
+    shape = lineages[name].newest.shape
+    forms = {**shape.fields, **shape.implicit}
+    fields = [field for field in (*forms, *shape.tables) if not field.startswith("@")]
+    offset, item, most = 0, None, OVERVIEW_ITEMS
+    if len(words) > 2:
+        if words[2] not in fields:
+            known = ", ".join(fields) or "none"
+            raise CommandError(f"{name} has no field {words[2]!r:.100}; it has {known}")
+        fields, most = [str(words[2])], PAGE_ITEMS
+    if len(words) > 3:
+        if len(words) != 5 or option(words[3]) not in ("FROM", "ITEM"):
+            raise syntax_error()
+        if fields[0] not in shape.tables:
+            raise CommandError(f"{name}.{fields[0]} is not a dict")
+        if option(words[3]) == "FROM":
+            offset = positive(words[4])
+        else:
+            item = words[4]
+
+    def state(machine: Any) -> dict[str, Any]:
+        return {
+            field: _table(vars(machine)[field], offset, most, item)
+            if field in shape.tables
+            else _field(machine, field, forms[field])
+            for field in fields
+        }
+
+    shown = node.machines.reading(shape.kind, state)()
+    return json.dumps({"machine": name, "version": shape.version, "fields": shown})
+
+
+def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:
+    try:
+        value = getattr(machine, name)
+    except AttributeError:  # it was never set, and has no default
+        return {"type": form.title}
+    return {"type": form.title, "value": _decoded(_encoded(form, value))}
+
+
+def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
+    count = len(table)
+    keys: Iterable[Any]
+    if item is None:
+        keys = map(table.key_of, islice(table.in_order(), min(offset, count), None))
+    else:
+        try:
+            key = table.names.read(item)
+        except (msgspec.DecodeError, ValueError):
+            raise CommandError(f"the keys of {table.title} are {table.names.title}") from None
+        keys = [key] if key in table else []
+    items, size_bytes = [], 0
+    for key in islice(keys, most):
+        pair = _encoded(table.names, key), _encoded(table.form, table[key])
+        items.append([_decoded(data) for data in pair])
+        size_bytes += sum(map(len, pair))
+        if size_bytes > PAGE_BYTES:
+            break
+    end = offset + len(items)
+    return {
+        "type": f"dict[{table.names.title}, {table.form.title}]",
+        "count": count,
+        "items": items,
+        "next": end if item is None and end < count else 0,
+    }
+
+
+def _encoded(form: Any, value: Any) -> bytes:
+    """A value as JSON. What JSON cannot hold, such as a dict with tuples as keys, becomes text."""
+    if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
+        return _cut(repr(value[:VALUE_BYTES_MAX]))
+    try:
+        data = msgspec.json.encode(form.plain(value))
+    except (TypeError, ValueError, OverflowError):
+        data = json.dumps(repr(value)).encode()
+    return data if len(data) <= VALUE_BYTES_MAX else _cut(data.decode())
+
+
+def _decoded(data: bytes) -> Any:
+    return json.loads(data, object_hook=lambda one: {k: v for k, v in one.items() if k != GIVEN})
+
+
+def _cut(text: str) -> bytes:
+    return json.dumps(f"{text[:VALUE_BYTES_MAX]} ... (cut)").encode()

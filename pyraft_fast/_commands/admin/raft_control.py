@@ -1,0 +1,285 @@
+"""RAFT and pyraft's control commands: membership, snapshots, the log and shutdown.
+
+Most run on the node that receives them, outside the log. For slow operations the node returns a
+future, which serving awaits. These methods of the node do the work:
+
+- `request_change(op, nid, addr)`: op is add, observe, remove, promote, demote or address.
+- `request_transfer(nid)` transfers leadership; with "" the node picks a successor.
+- `request_snapshot()` writes a snapshot; the result is True.
+- `request_backup()` and `request_backup_piece(name, offset)`: see RAFT.BACKUP.
+- `read_log(start, end)` returns log entries as JSON-ready dicts, or a future of them. None leaves
+  an end open.
+- `request_async(*words)` runs a command through the log.
+- `shutdown()` begins to stop this node and returns at once.
+- `shutdown_from_log(time_ms)` does the same, unless the entry predates this start.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from typing import Any, Final
+
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
+from pyraft_fast._commands.spec import (
+    ADMIN,
+    ALL_KEYS,
+    INDIRECT,
+    ITERATION,
+    Commands,
+    not_in_groups,
+    sub,
+)
+from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._commands.state.codes import freeze
+from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.words import (
+    Words,
+    alone,
+    arity_error,
+    integer,
+    option,
+    positive,
+    subcommand_error,
+    syntax_error,
+)
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status
+
+COMMANDS: Final = Commands("server")
+
+_PAGE_KEYS: Final = 100
+_PAGE_KEYS_MAX: Final = 10_000
+
+HELP: Final = (
+    "RAFT INFO: state of this node as JSON",
+    "RAFT LOG [start [end]]: entries of this node's log",
+    "RAFT NODE ADD <nid> <host:port> [OBSERVER]: add a member (it learns first, then votes; an "
+    "observer never does)",
+    "RAFT NODE DEMOTE <nid>: take a member's vote",
+    "RAFT NODE PROMOTE <nid>: give it a vote",
+    "RAFT NODE REMOVE <nid> [ALL]: remove a member; with ALL, from every group on this machine",
+    "RAFT SNAPSHOT: write a snapshot here",
+    "RAFT TRANSFER [nid]: hand leadership over",
+    "RAFT SHUTDOWN: stop this node, if the other ready nodes form a majority",
+    "RAFT SHUTDOWN ALL: stop every node",
+)
+
+
+@COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.", acl=ADMIN)
+def do_add_node(node: AdminHost, words: Words) -> Any:
+    return node.request_change("add", str(words[1]), str(words[2]))
+
+
+@COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.", acl=ADMIN)
+def do_del_node(node: AdminHost, words: Words) -> Any:
+    return _remove(node, str(words[1]))
+
+
+def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> Any:
+    if (siblings := siblings_of(node)) is not None:
+        if is_everywhere:
+            return siblings.remove(nid)
+        if groups := siblings.groups_with(nid):
+            node.log_warn(f"node {nid} stays in the groups {groups}; see RAFT NODE REMOVE id ALL")
+    return node.request_change("remove", nid, "")
+
+
+@COMMANDS.local(
+    "SAVE", "1.0.0", "Writes a snapshot and waits for it.", acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+@COMMANDS.local(
+    "CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.", most=ANY, acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+def do_checkpoint(node: AdminHost, words: Words) -> Any:
+    if len(words) > 1:
+        raise CommandError(
+            "a client cannot name the snapshot's file; CHECKPOINT takes no arguments"
+        )
+    return node.request_snapshot()
+
+
+@COMMANDS.local(
+    "BGSAVE [SCHEDULE]", "1.0.0", "Starts to write a snapshot.", most=1, acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+def do_bgsave(node: AdminHost, words: Words) -> Status:
+    if len(words) > 1 and option(words[1]) != "SCHEDULE":
+        raise CommandError("syntax error")
+    node.request_snapshot()
+    return Status("Background saving started")
+
+
+@COMMANDS.local(
+    "BGREWRITEAOF", "1.0.0", "Starts to write a snapshot, which shortens the log.", acl=ADMIN,
+    complexity=ALL_KEYS,
+)  # fmt: skip
+def do_bgrewriteaof(node: AdminHost, words: Words) -> Status:
+    node.request_snapshot()
+    return Status("Background append only file rewriting started")
+
+
+@COMMANDS.write(
+    "RAFT.UPGRADE", "0.3.0", "Switches an upgraded cluster to the rules of this release.",
+    group="cluster", level=3, grows=False, acl=ADMIN, level_for=lambda words: LEVEL,
+)  # fmt: skip
+def do_upgrade(node: AdminHost, words: Words) -> int:
+    """Return the level in force. Admitting the command has already raised it."""
+    alone(words)
+    return int(node.store.level)
+
+
+@COMMANDS.local(
+    "RAFT.VERSIONS", "0.3.0", "The versions that the cluster and its nodes have.", group="cluster",
+    acl=ADMIN,
+)  # fmt: skip
+def do_versions(node: AdminHost, words: Words) -> Any:
+    return node.machines.versions.report()
+
+
+@COMMANDS.local(
+    "RAFT.BACKUP [name offset]", "0.2.0", "Starts a backup, or returns a piece of one.", most=2,
+    group="cluster", acl=ADMIN, has_any_key=True, complexity=ALL_KEYS,
+)  # fmt: skip
+def do_backup(node: AdminHost, words: Words) -> Any:
+    """Without arguments, start a backup and return its name.
+
+    With a name and an offset, return the file's length (-1 while it is being written) and the bytes
+    at that offset. Reading past the end returns no bytes and releases the backup.
+    """
+    if len(words) == 1:
+        return node.request_backup()
+    if len(words) != 3:
+        raise arity_error("raft.backup")
+    return node.request_backup_piece(str(words[1]), positive(words[2]))
+
+
+@COMMANDS.local(
+    "LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.", fast=True,
+    acl=ADMIN, inline=True,
+)  # fmt: skip
+def do_lastsave(node: AdminHost, words: Words) -> int:
+    info = node.info_fields()
+    return int(info.get("last_save_seconds", 0) or time.time() - info.get("uptime_seconds", 0))
+
+
+@COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.", acl=ADMIN, leaderless=True)
+def do_shutdown(node: AdminHost, words: Words) -> Any:
+    for word in words[1:]:
+        if option(word) not in ("NOSAVE", "SAVE", "NOW", "FORCE"):
+            raise CommandError("syntax error")
+    node.shutdown()
+    return {"quit": True}
+
+
+@COMMANDS.write(
+    "raft.shutdown", "0.1.0", "Stops every node; see RAFT SHUTDOWN ALL.", grows=False, acl=ADMIN
+)
+def do_shutdown_all(node: AdminHost, words: Words) -> bool:
+    """Stop this node, unless the entry is an old one."""
+    node.shutdown_from_log(node.store.wall_ms)
+    return True
+
+
+@COMMANDS.local(
+    "GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2, acl=ADMIN,
+    leaderless=True,
+)  # fmt: skip
+def do_getlog(node: AdminHost, words: Words) -> Any:
+    return _log(node, words[1:])
+
+
+def _log(node: AdminHost, limits: Words) -> Any:
+    start, end = ([positive(word) for word in limits] + [None, None])[:2]
+    return node.read_log(start, end)
+
+
+@COMMANDS.read(
+    "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2,
+    acl="read admin dangerous", has_any_key=True, complexity=ITERATION, group_refusal=not_in_groups,
+)  # fmt: skip
+def do_getdump(node: AdminHost, words: Words) -> list[Any]:
+    """Return the next cursor ("0" at the end) and a JSON object."""
+    cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
+    count = integer(words[2]) if len(words) > 2 else _PAGE_KEYS
+    if not 1 <= count <= _PAGE_KEYS_MAX:
+        raise CommandError(f"count must be 1 to {_PAGE_KEYS_MAX}")
+    store = node.store
+    after, keys = store.scans.keys(cursor, count)
+    page = {}
+    for key in keys:
+        value = store.find(key)
+        if value is not None:
+            page[str(key)] = freeze(value)[1]
+    return [str(after), json.dumps(page, default=repr)]
+
+
+def raft_info(node: AdminHost) -> str:
+    """RAFT INFO: pyraft's INFO keys and ours, as one JSON object."""
+    info = node.info_fields()
+    names = "nid addr role state term index commit_index last_index leader_nid leader_addr cluster"
+    shown = {name: info.get(name) for name in names.split()}
+    shown["last_checkpoint"] = info.get("snapshot_index", 0)
+    shown["peers"] = {
+        member["nid"]: {name: value for name, value in member.items() if name != "nid"}
+        for member in info.get("members", [])
+        if member["nid"] != info.get("nid")
+    }
+    shown["wal"] = info.get("wal", {})
+    return json.dumps(shown, default=str)
+
+
+def _raft_node(node: AdminHost, words: Words) -> Any:
+    name = option(words[2]) if len(words) > 2 else ""
+    if name == "ADD" and len(words) == 5:
+        return node.request_change("add", str(words[3]), str(words[4]))
+    if name == "ADD" and len(words) == 6:
+        if option(words[5]) != "OBSERVER":
+            raise syntax_error()
+        return node.request_change("observe", str(words[3]), str(words[4]))
+    if name == "REMOVE" and len(words) > 3 and list(map(option, words[4:])) in ([], ["ALL"]):
+        return _remove(node, str(words[3]), is_everywhere=len(words) == 5)
+    if name in ("PROMOTE", "DEMOTE") and len(words) == 4:
+        return node.request_change(name.lower(), str(words[3]), "")
+    raise arity_error("raft|node")
+
+
+SUBCOMMANDS: Final = (
+    sub("INFO", "Returns the state of consensus as JSON.", harmless=True),
+    sub("LOG [start] [end]", "Returns log entries.", leaderless=True),
+    sub("NODE <ADD|REMOVE|PROMOTE|DEMOTE> nid [argument ...]", "Changes the members."),
+    sub("SNAPSHOT", "Writes a snapshot and waits for it."),
+    sub("TRANSFER [nid]", "Makes another node the leader."),
+    sub("SHUTDOWN [ALL]", "Stops this node, or all nodes."),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.", acl=ADMIN,
+    complexity=INDIRECT, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_raft(node: AdminHost, words: Words) -> Any:
+    name, size = option(words[1]), len(words)
+    if name == "INFO" and size == 2:
+        return raft_info(node)
+    if name == "LOG" and size <= 4:
+        return _log(node, words[2:])
+    if name == "NODE":
+        return _raft_node(node, words)
+    if name == "SNAPSHOT" and size == 2:
+        return node.request_snapshot()
+    if name == "TRANSFER" and size <= 3:
+        return node.request_transfer(str(words[2]) if size == 3 else "")
+    if name == "SHUTDOWN" and size == 2:
+        return shut_down_safely(node)
+    if name == "SHUTDOWN" and size == 3 and option(words[2]) == "ALL":
+        return node.request_async("raft.shutdown")
+    if name == "HELP" and size == 2:
+        return [Status(line) for line in HELP]
+    if name in ("INFO", "LOG", "SNAPSHOT", "TRANSFER", "SHUTDOWN", "HELP"):
+        raise arity_error(f"raft|{name.lower()}")
+    raise subcommand_error("raft", words[1])

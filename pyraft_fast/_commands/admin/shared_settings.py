@@ -1,0 +1,38 @@
+"""Settings that CONFIG SET changes for the whole cluster. They are replicated state.
+
+An application sets them through any one connection of its pool, and relies on them on all others.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._config.settings import SETTINGS
+from pyraft_fast.errors import TryAgain
+
+LEVEL: Final = 3
+SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
+STORE: Final = "config:shared"  # no machine has such a name
+SHARE: Final = "config set"  # the name of the entry
+
+
+def do_share(node: AdminHost, words: list[Any]) -> bool:
+    """Entry `SHARE {field: text}`."""
+    if node.store.level < LEVEL:
+        raise TryAgain("the setting came into the log before all nodes could share it; try again")
+
+    def put(store: Any) -> None:
+        for name, text in words[1].items():
+            store.put(name, text)
+
+    node.store.databases.change(STORE, SHARE, put)
+    adopt(node)
+    return True
+
+
+def adopt(node: Any) -> None:
+    """Let the cluster's values replace this node's own."""
+    for name, text in node.store.databases.enter(STORE).data.pairs():
+        setattr(node.settings, name, SETTINGS[name].read(text))
+        node.store.changes.choose_events(node.settings.notify_events)

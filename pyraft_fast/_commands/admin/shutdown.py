@@ -1,0 +1,56 @@
+"""RAFT SHUTDOWN: stops this node, but only if the cluster keeps serving without it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+
+
+def shut_down_safely(node: AdminHost) -> Future:
+    """Return a future of True once the node is stopping, or of the reason why it stays."""
+    answer = Future(("raft", "shutdown"))
+
+    def decide(asked: Future) -> None:
+        status = asked.value
+        error = objection(node.nid, status) if isinstance(status, dict) else status
+        answer.set(True if error is None else error)
+        if error is None:
+            node.shutdown()
+
+    def check_own(checked: Future) -> None:
+        if checked.value is None:
+            node.request_status().add_done_callback(decide)
+        else:
+            answer.set(checked.value)
+
+    if (siblings := siblings_of(node)) is None:
+        node.request_status().add_done_callback(decide)
+    else:
+        siblings.check_stop().add_done_callback(check_own)
+    return answer
+
+
+def siblings_of(node: AdminHost) -> Any:
+    """The other groups that stop with this node (`_server.sharding.siblings`), or None."""
+    router: Any = node.store.databases.gate.router
+    return None if router is None else router.siblings
+
+
+def objection(nid: str, status: dict[str, Any]) -> RaftException | None:
+    """Return why node `nid` must not stop, given the status of its consensus process."""
+    voters = status.get("voters", [])
+    if nid not in voters:
+        return None
+    others, majority = set(voters) - {nid}, len(voters) // 2 + 1
+    if len(others) < majority:
+        return CommandError("the cluster has no majority without this node; SHUTDOWN stops it")
+    ready = others & {peer["nid"] for peer in status["peers"] if peer.get("ready")}
+    if len(ready) >= majority:
+        return None
+    return TryAgain(
+        f"the cluster needs this node while others are not ready: "
+        f"{', '.join(sorted(others - ready))}; SHUTDOWN stops it anyway"
+    )

@@ -1,0 +1,331 @@
+"""Bitmap commands: single bits, counts, bitwise operations, and integers of any width.
+
+Bit 0 is the highest bit of the first byte. These commands store `bytes`, because decoding and
+re-encoding a bitmap would cost far more than changing a bit.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
+from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.spec import LINEAR, Commands
+from pyraft_fast._commands.state.store import Context, Key, Store
+from pyraft_fast._commands.syntax import Keys
+from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
+from pyraft_fast._limits import BULK_BYTES_MAX
+from pyraft_fast._native._digest import StringView
+from pyraft_fast.errors import CommandError
+
+COMMANDS: Final = Commands("bitmap")
+
+_NOT_OFFSET: Final = "bit offset is not an integer or out of range"
+_NOT_BIT: Final = "bit is not an integer or out of range"
+_NOT_TYPE: Final = (
+    "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
+)
+_COUNTED_AT: Final = 2  # the index of the first word of BITCOUNT's range
+_FIELD_BYTES_MAX: Final = 9  # an unaligned 64-bit field spans this many
+_SEARCH_BITS: Final = 1 << 15  # BITPOS looks at this many at a time
+_INVERTED: Final = bytes(255 - byte for byte in range(256))
+
+
+def bytes_of(value: Any) -> bytes:
+    """A stored string as bytes, b"" for a missing key. Raises WrongType."""
+    if type(value) is bytes:
+        return value
+    return b"" if value is None else raw(shown(value))
+
+
+def _bit_offset(word: Any, width: int = 0) -> int:
+    """Parse a bit offset. Given a `width`, `#3` means the fourth integer of that many bits."""
+    is_place = width > 0 and str(word).startswith("#")
+    offset = integer(word[1:] if is_place else word, _NOT_OFFSET)
+    offset *= width if is_place else 1
+    if offset < 0 or offset >> 3 >= BULK_BYTES_MAX:
+        raise CommandError(_NOT_OFFSET)
+    return offset
+
+
+@COMMANDS.write(
+    "SETBIT key offset value", "2.2.0", "Sets a bit and returns the old one.", level=2, access="RW",
+    pads=True, repeatable=True, events=events.set_bit,
+)  # fmt: skip
+def do_setbit(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    offset = _bit_offset(words[2])
+    bit = integer(words[3], _NOT_BIT)
+    if bit not in (0, 1):
+        raise CommandError(_NOT_BIT)
+    size = size_for_write(store, key)
+    place, mask = offset >> 3, 0x80 >> (offset & 7)
+    before = _byte_at(store, key, place)
+    was = 1 if before & mask else 0
+    if place >= size or was != bit or store.kind(key) is not bytes:
+        after = before | mask if bit else before & ~mask
+        overwrite(store, key, place, bytes((after,)), as_text=False)
+    return was
+
+
+def _byte_at(store: Store, key: Key, place: int) -> int:
+    return int.from_bytes(find_string(store, key).part(place, place + 1), "big")
+
+
+@COMMANDS.read("GETBIT key offset", "2.2.0", "Returns a bit.", fast=True)
+def do_getbit(context: Context, words: Words) -> int:
+    offset = _bit_offset(words[2])
+    return _byte_at(context.store, words[1], offset >> 3) >> (7 - (offset & 7)) & 1
+
+
+class _Span(NamedTuple):
+    """The bits from `start` up to, but not including, `stop`."""
+
+    start: int
+    stop: int
+
+
+def _span(words: Words, at: int, size: int) -> _Span:
+    """Parse start, end and unit, beginning at word `at`, for a string of `size` bytes."""
+    unit = 8
+    first = integer(words[at])
+    if len(words) > at + 2:
+        name = option(words[at + 2])
+        if name not in ("BIT", "BYTE") or len(words) > at + 3:
+            raise syntax_error()
+        unit = 1 if name == "BIT" else 8
+    total = size * 8 // unit
+    last = integer(words[at + 1]) if len(words) > at + 1 else total - 1
+    if at == _COUNTED_AT and first < 0 and last < 0 and first > last:
+        return _Span(0, 0)  # BITPOS differs: it still looks at the first byte
+    first = max(0, first + total) if first < 0 else first
+    last = max(0, last + total) if last < 0 else last
+    last = min(last, total - 1)
+    return _Span(first * unit, (last + 1) * unit) if first <= last else _Span(0, 0)
+
+
+def _number(data: StringView, span: _Span) -> int:
+    """The bits of a span as one integer."""
+    part = data.part(span.start >> 3, (span.stop + 7) >> 3)
+    value = int.from_bytes(part, "big") >> (-span.stop & 7)
+    return value & ((1 << (span.stop - span.start)) - 1) if span.start & 7 else value
+
+
+@COMMANDS.read(
+    "BITCOUNT key [start end] [BYTE|BIT]", "2.6.0", "Counts the bits that are set.",
+    complexity=LINEAR, price=costs.bit_range,
+)  # fmt: skip
+def do_bitcount(context: Context, words: Words) -> int:
+    if not context.store.has(words[1]):
+        return 0
+    data = find_string(context.store, words[1])
+    if len(words) == 3:
+        raise syntax_error()
+    span = _span(words, _COUNTED_AT, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
+    return _number(data, span).bit_count()
+
+
+@COMMANDS.read(
+    "BITPOS key bit [start] [end] [BYTE|BIT]", "2.8.7", "Finds the first 0 or 1 bit.",
+    complexity=LINEAR, price=costs.bit_range,
+)  # fmt: skip
+def do_bitpos(context: Context, words: Words) -> int:
+    bit = integer(words[2])
+    if bit not in (0, 1):
+        raise CommandError("The bit argument must be 1 or 0.")
+    if not context.store.has(words[1]):
+        return -1 if bit else 0
+    data = find_string(context.store, words[1])
+    span = _span(words, 3, data.size) if len(words) > 3 else _Span(0, 8 * data.size)
+    if span.start == span.stop:
+        return -1
+    for start in range(span.start, span.stop, _SEARCH_BITS):
+        stop = min(start + _SEARCH_BITS, span.stop)
+        wanted = _number(data, _Span(start, stop))
+        if not bit:
+            wanted ^= (1 << (stop - start)) - 1
+        if wanted:
+            return stop - wanted.bit_length()
+    return -1 if bit or len(words) > 4 else span.stop  # a string is followed by zeros
+
+
+def _xor_keys(keys: Words) -> list[Any]:
+    """The keys named an odd number of times; the others cancel out."""
+    odd: dict[Any, bool] = {}
+    for key in keys:
+        odd[key] = not odd.get(key, False)
+    return [key for key, counts in odd.items() if counts]
+
+
+@COMMANDS.write(
+    "BITOP <AND|OR|XOR|NOT> destination key ...", "2.6.0",
+    "Stores the result of a bitwise operation on strings.", keys=Keys(2, -1, 1), level=2,
+    access="W R", key_flags="OW update", complexity=LINEAR, price=costs.all_elements(12),
+    events=events.stores("set", 2),
+)  # fmt: skip
+def do_bitop(context: Context, words: Words) -> int:
+    store = context.store
+    name, target, keys = option(words[1]), words[2], words[3:]
+    if name not in ("AND", "OR", "XOR", "NOT"):
+        raise syntax_error()
+    if name == "NOT" and len(keys) > 1:
+        raise CommandError("BITOP NOT must be called with a single source key.")
+    known = {key: bytes_of(store.find_for_write(key)) for key in dict.fromkeys(keys)}
+    size = max(map(len, known.values()))
+    if not size:
+        store.delete(target)
+        return 0
+    if name == "NOT":
+        result = known[keys[0]].translate(_INVERTED)
+    else:
+        sources = [known[key] for key in (_xor_keys(keys) if name == "XOR" else known)]
+        result = _combined(name, sources).to_bytes(size, "little")
+    store.put(target, result)
+    return size
+
+
+def _combined(name: str, sources: list[bytes]) -> int:
+    """Combine the strings shortest first, so the work is proportional to their total size."""
+    sources.sort(key=len)
+    total = int.from_bytes(sources[0], "little") if sources else 0
+    for source in sources[1:]:
+        number = int.from_bytes(source, "little")
+        if name == "AND":
+            total &= number
+        elif name == "OR":
+            total |= number
+        else:
+            total ^= number
+    return total
+
+
+class _Step(NamedTuple):
+    """One GET, SET or INCRBY of BITFIELD."""
+
+    name: str
+    signed: bool
+    width: int
+    offset: int
+    value: int
+    overflow: str
+
+
+def _read_type(word: Any) -> tuple[bool, int]:
+    text = str(word)
+    width = integer(text[1:], _NOT_TYPE)
+    if text[:1] not in ("i", "u") or not 1 <= width <= (64 if text[0] == "i" else 63):
+        raise CommandError(_NOT_TYPE)
+    return text[0] == "i", width
+
+
+def _read_steps(words: Words) -> list[_Step]:
+    steps: list[_Step] = []
+    overflow = "WRAP"
+    at = 2
+    while at < len(words):
+        name, left = option(words[at]), len(words) - at - 1
+        if name == "OVERFLOW" and left >= 1:
+            overflow = option(words[at + 1])
+            if overflow not in ("WRAP", "SAT", "FAIL"):
+                raise CommandError("Invalid OVERFLOW type specified")
+            at += 2
+            continue
+        if not ((name == "GET" and left >= 2) or (name in ("SET", "INCRBY") and left >= 3)):
+            raise syntax_error()
+        signed, width = _read_type(words[at + 1])
+        offset = _bit_offset(words[at + 2], width)
+        value = 0 if name == "GET" else integer(words[at + 3])
+        steps.append(_Step(name, signed, width, offset, value, overflow))
+        at += 3 if name == "GET" else 4
+    return steps
+
+
+def _get(data: StringView, step: _Step) -> int:
+    """Read a step's integer. Bits past the end of the string are zero."""
+    first = step.offset >> 3
+    part = data.part(first, first + _FIELD_BYTES_MAX).ljust(_FIELD_BYTES_MAX, b"\0")
+    shift = 8 * _FIELD_BYTES_MAX - (step.offset & 7) - step.width
+    value = int.from_bytes(part, "big") >> shift & ((1 << step.width) - 1)
+    return value - (1 << step.width) if step.signed and value >> (step.width - 1) else value
+
+
+def _set(store: Store, key: Key, step: _Step, value: int) -> None:
+    """Write a step's integer. The string must already be long enough."""
+    first, last = step.offset >> 3, (step.offset + step.width - 1) >> 3
+    shift = -(step.offset + step.width) & 7
+    mask = (1 << step.width) - 1
+    old = int.from_bytes(find_string(store, key).part(first, last + 1), "big")
+    new = (old & ~(mask << shift)) | ((value & mask) << shift)
+    overwrite(store, key, first, new.to_bytes(last + 1 - first, "big"), as_text=False)
+
+
+def _fitted(step: _Step, value: int) -> int | None:
+    """Fit `value` into the step's width by its overflow rule; None if that rule is FAIL."""
+    low = -(1 << (step.width - 1)) if step.signed else 0
+    high = low + (1 << step.width) - 1
+    if low <= value <= high:
+        return value
+    if step.overflow == "WRAP":
+        return (value - low) % (1 << step.width) + low
+    if step.overflow == "FAIL":
+        return None
+    return low if value < low else high
+
+
+def _change(store: Store, key: Key, step: _Step) -> int | None:
+    """Run a step and return its reply."""
+    old = _get(find_string(store, key), step)
+    if step.name == "GET":
+        return old
+    wanted = step.value + (old if step.name == "INCRBY" else 0)
+    if step.name == "SET" and not step.signed:
+        wanted %= 1 << 64  # -1 means the largest value
+    value = _fitted(step, wanted)
+    if value is None:
+        return None
+    _set(store, key, step, value)
+    return value if step.name == "INCRBY" else old
+
+
+def _only_reads(context: Context, words: Words) -> Any:
+    """Answer a BITFIELD that only has GETs, since it changes nothing."""
+    steps = _read_steps(words)
+    if any(step.name != "GET" for step in steps):
+        return NotImplemented
+    data = find_string(context.store, words[1])
+    return [_get(data, step) for step in steps]
+
+
+def _bitfield_access(words: Words) -> str:
+    return "RW" if {"SET", "INCRBY"} & set(map(option, words[2:])) else "R"
+
+
+@COMMANDS.write(
+    "BITFIELD key [GET encoding offset] [OVERFLOW <WRAP|SAT|FAIL>] [SET encoding offset value] "
+    "[INCRBY encoding offset increment]",
+    "3.2.0", "Reads and changes integers in a string.", level=2, idle=_only_reads, access="RW",
+    pads=True, repeatable=True, access_for=_bitfield_access, events=events.set_bits,
+)  # fmt: skip
+def do_bitfield(context: Context, words: Words) -> Any:
+    answer = _only_reads(context, words)
+    if answer is not NotImplemented:
+        return answer
+    store = context.store
+    steps = _read_steps(words)
+    key = words[1]
+    size = max((s.offset + s.width + 7) >> 3 for s in steps if s.name != "GET")
+    # As in Redis, the string grows even if every step overflows and fails.
+    overwrite(store, key, max(size, size_for_write(store, key)), b"", as_text=False)
+    return [_change(store, key, step) for step in steps]
+
+
+@COMMANDS.read(
+    "BITFIELD_RO key [GET encoding offset ...]", "6.0.0", "Reads integers in a string.", fast=True
+)
+def do_bitfield_ro(context: Context, words: Words) -> Any:
+    answer = _only_reads(context, words)
+    if answer is NotImplemented:
+        raise CommandError("BITFIELD_RO only supports the GET subcommand")
+    return answer

@@ -1,0 +1,225 @@
+"""DUMP and RESTORE, in Redis' own format (`rdb`), so that its tools can move keys both ways.
+
+RESTORE puts the payload in the log, and every node decodes it to the same value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from io import BytesIO
+from typing import Any, Final
+
+from pyraft_fast._commands.data.keys import type_name
+from pyraft_fast._commands.data.strings import shown
+from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.spec import LINEAR, Commands
+from pyraft_fast._commands.state import codes, field_expiry
+from pyraft_fast._commands.state.store import Context, Store
+from pyraft_fast._commands.state.stream_codes import freeze_head
+from pyraft_fast._commands.types import SortedSet, Stream, TreeNode
+from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
+from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
+from pyraft_fast._rdb.hashes import ExpiringFields
+from pyraft_fast._rdb.payload import dump_value, refuse_newer, restore_value, seal, sealed_pieces
+from pyraft_fast._rdb.values import (
+    EXPIRING_FORMS,
+    HASH,
+    LIST,
+    SET,
+    SORTED_SET,
+    STREAM,
+    STRING,
+    Value,
+)
+from pyraft_fast._rdb.writer import write_stream
+from pyraft_fast.errors import BadPayload, BusyKey, CommandError, WrongType
+from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import Status
+
+COMMANDS: Final = Commands("generic")
+
+CODES: Final = {
+    STRING: codes.PLAIN, LIST: codes.LIST, HASH: codes.HASH, SET: codes.SET,
+    SORTED_SET: codes.SORTED_SET, STREAM: codes.STREAM,
+}  # fmt: skip
+LONG_STREAM_ENTRIES: Final = 50_000  # longer streams are dumped in steps
+STEP_BYTES: Final = 1 << 20
+FREQUENCY_MAX: Final = 255
+NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read Redis 8.6 and later
+
+
+def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
+    """Convert the result of `codes.freeze` to an `rdb` value. Raises CommandError."""
+    try:
+        if code == codes.HASH:
+            return HASH, {shown(field): shown(text) for field, text in plain.items()}
+        if code == codes.EXPIRING_HASH:
+            return HASH, _expiring_fields(plain, shift_ms)
+        if code in (codes.LIST, codes.SET) or (type(plain) is list and code == codes.PLAIN):
+            return SET if code == codes.SET else LIST, [shown(item) for item in plain]
+        if code == codes.PLAIN:
+            return STRING, shown(plain)
+    except WrongType:
+        raise CommandError("it holds what only programs of this node can read") from None
+    if code == codes.SORTED_SET:
+        return SORTED_SET, plain
+    if code == codes.STREAM:
+        return STREAM, plain
+    raise CommandError("it is of a type that Redis does not have")
+
+
+def _expiring_fields(flat: list[Any], shift_ms: int) -> dict[str, str]:
+    names = list(map(shown, flat[::3]))
+    pairs = zip(names, map(shown, flat[1::3]), strict=True)
+    deadlines = zip(names, flat[2::3], strict=True)
+    ends_ms = {name: _by_the_wall(one, shift_ms) for name, one in deadlines if one is not None}
+    return ExpiringFields(pairs, ends_ms) if ends_ms else dict(pairs)
+
+
+def _by_the_wall(deadline: int, shift_ms: int) -> int:
+    return deadline + shift_ms if deadline >= 0 else -deadline
+
+
+def frozen(value: Value) -> tuple[int, Any]:
+    """The inverse of `value_of`."""
+    kind, plain = value
+    if not isinstance(plain, ExpiringFields):
+        return CODES[kind], plain
+    deadlines = {field: -end_ms for field, end_ms in plain.ends_ms.items()}
+    triples = ((field, text, deadlines.get(field)) for field, text in plain.items())
+    return codes.EXPIRING_HASH, [part for triple in triples for part in triple]
+
+
+def rdb_entries(items: Iterable[Any], shift_ms: int) -> Iterator[Entry]:
+    """Convert a snapshot's keys and function libraries to RDB entries with wall-clock times.
+
+    A key that Redis cannot hold has its `trouble` set. Other state, such as users, is skipped.
+    """
+    database: int | str = 0
+    for key, code, plain, deadline in items:
+        if code == codes.DATABASE:
+            database = key
+        elif code == codes.LIBRARY:
+            yield RdbLibrary(plain[0])
+        elif isinstance(database, int) and code != codes.ABSENT and code not in codes.KEYLESS:
+            if deadline is not None:
+                deadline = _by_the_wall(deadline, shift_ms)
+            if code == codes.STREAM:
+                codes.shift_clock(code, plain, shift_ms)
+            try:
+                yield Key(database, str(key), deadline, value_of(code, plain, shift_ms), "")
+            except CommandError as error:
+                yield Key(database, str(key), deadline, (STRING, ""), str(error))
+
+
+def _is_long(store: Store, words: Words) -> bool:
+    """Whether this DUMP should run in steps; see `_server.clients.long_reads`."""
+    value = dict.get(store.data, words[1])
+    return type(value) is Stream and value.entries.size > LONG_STREAM_ENTRIES
+
+
+@COMMANDS.read(
+    "DUMP key", "2.6.0", "Returns a value as a payload for RESTORE.", complexity=LINEAR,
+    price=costs.all_elements(40), is_long=_is_long,
+)  # fmt: skip
+def do_dump(context: Context, words: Words) -> bytes | Future | None:
+    store = context.store
+    value = store.find(words[1])
+    if value is None:
+        return None
+    if type(value) is Stream:
+        if store.background_jobs.may_answer:
+            return _dump_in_steps(store, value)
+        return seal(write_stream(freeze_head(value), value.entries.blocks, store.shift_ms))
+    if type(value) is SortedSet:
+        return dump_value((SORTED_SET, value.flat(0, len(value))))
+    try:
+        if isinstance(value, TreeNode):
+            raise CommandError("Redis has no trees")
+        return dump_value(value_of(*codes.freeze(value), store.shift_ms), store.shift_ms)
+    except CommandError as error:
+        raise CommandError(f"this {type_name(value)} cannot be dumped: {error}") from None
+
+
+def _dump_in_steps(store: Store, stream: Stream) -> Future:
+    pieces = sealed_pieces(write_stream(freeze_head(stream), stream.share_blocks(), store.shift_ms))
+    payload, answer = BytesIO(), Future()
+
+    def step() -> bool:
+        end = payload.tell() + STEP_BYTES
+        for piece in pieces:
+            payload.write(piece)
+            if payload.tell() >= end:
+                return True
+        answer.set(payload.getvalue())
+        return False
+
+    store.background_jobs.add(step)
+    return answer
+
+
+RESTORE_WORDS: Final = (
+    "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
+)
+
+
+def _level_for(words: Words) -> int:
+    return field_expiry.LEVEL if ord(str(words[3])[:1] or "0") in EXPIRING_FORMS else 0
+
+
+@COMMANDS.write(
+    f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2,
+    acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
+    price=costs.all_elements(40), events=events.restored, level_for=_level_for,
+)  # fmt: skip
+@COMMANDS.write(
+    f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2,
+    acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
+    price=costs.all_elements(40), events=events.restored, level_for=_level_for,
+)  # fmt: skip
+def do_restore(context: Context, words: Words) -> Status:
+    store = context.store
+    key = words[1]
+    options = _options(words)
+    if "REPLACE" not in options and store.find_for_write(key) is not None:
+        raise BusyKey("Target key name already exists.")
+    ttl_ms = integer(words[2])
+    if ttl_ms < 0:
+        raise CommandError("Invalid TTL value, must be >= 0")
+    payload = raw(str(words[3]))
+    try:
+        if store.level < NEWER_FORMATS_LEVEL:
+            refuse_newer(payload)
+        code, plain = frozen(restore_value(payload, store.shift_ms))
+    except BadPayload:
+        raise CommandError("Bad data format") from None
+    if code == codes.EXPIRING_HASH and store.level < field_expiry.LEVEL:
+        raise CommandError("Bad data format: it has fields with deadlines, which are not supported")
+    deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms
+    if ttl_ms and store.is_due(deadline):
+        store.delete(key)
+        return Status("OK")
+    store.put_whole(key, codes.thaw(code, plain), deadline if ttl_ms else None)
+    return Status("OK")
+
+
+def _options(words: Words) -> set[str]:
+    """Return the names of RESTORE's options. IDLETIME and FREQ are validated, then ignored."""
+    found: set[str] = set()
+    at = 4
+    while at < len(words):
+        name = option(words[at])
+        other = {"IDLETIME": "FREQ", "FREQ": "IDLETIME"}.get(name, "")
+        if other and at + 1 < len(words) and other not in found:
+            at += 1
+            value = integer(words[at])
+            if name == "IDLETIME" and value < 0:
+                raise CommandError("Invalid IDLETIME value, must be >= 0")
+            if name == "FREQ" and not 0 <= value <= FREQUENCY_MAX:
+                raise CommandError("Invalid FREQ value, must be >= 0 and <= 255")
+        elif name not in ("REPLACE", "ABSTTL"):
+            raise syntax_error()
+        found.add(name)
+        at += 1
+    return found

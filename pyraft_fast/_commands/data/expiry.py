@@ -1,0 +1,177 @@
+"""Key expiry commands. `store` explains deadlines and their two clocks.
+
+"Now" is the time of the log entry for a write, and the time of the read index for a read. A
+deadline that is not in the future removes the key immediately, on every node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands import effects
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state.store import PAST_LEVEL, Context, Store
+from pyraft_fast._commands.words import (
+    INT64_MAX,
+    INT64_MIN,
+    Words,
+    cited,
+    integer,
+    is_int64,
+    option,
+)
+from pyraft_fast.errors import CommandError
+
+COMMANDS: Final = Commands("generic")
+TIME_UNITS: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})
+
+
+def deadline_of(store: Store, word: Any, unit: str, name: str) -> int:
+    """Turn a positive number in `unit` (EX, PX, EXAT or PXAT) into a deadline.
+
+    Raises a CommandError that names the command `name`.
+    """
+    value = integer(word)
+    if value <= 0 or (unit in ("EX", "EXAT") and value > INT64_MAX // 1000):
+        raise _invalid(name)
+    return _absolute(store, value, unit, name)
+
+
+def _invalid(name: str) -> CommandError:
+    return CommandError(f"invalid expire time in '{name}' command")
+
+
+def _absolute(store: Store, value: int, unit: str, name: str) -> int:
+    if unit in ("EX", "EXAT"):
+        value *= 1000
+    if unit in ("EX", "PX"):
+        value += store.now_ms
+    if INT64_MIN <= value < 0 and store.level >= PAST_LEVEL:
+        return 0  # the sign would be taken for the choice of a clock
+    if value == INT64_MIN or not is_int64(value):
+        raise _invalid(name)
+    return -value if unit in ("EXAT", "PXAT") and store.level > 1 else value
+
+
+def _expire(context: Context, words: Words, unit: str, name: str) -> int:
+    store = context.store
+    key = words[1]
+    conditions = _conditions(words) if len(words) > 3 else None
+    deadline = _absolute(store, integer(words[2]), unit, name)
+    if conditions and not _allow(conditions, store, key, deadline):
+        return 0
+    return int(store.expire(key, deadline))
+
+
+def _allow(conditions: set[str], store: Store, key: str, deadline: int) -> bool:
+    """Whether the key exists and the conditions allow it to get this deadline."""
+    if not store.has_for_write(key):
+        return False
+    current = store.deadlines.get(key)
+    if current is None:
+        return "XX" not in conditions and "GT" not in conditions
+    if "NX" in conditions:
+        return False
+    left, left_now = store.left_ms(deadline), store.left_ms(current)
+    return not (
+        ("GT" in conditions and left <= left_now) or ("LT" in conditions and left >= left_now)
+    )
+
+
+def _conditions(words: Words) -> set[str]:
+    conditions: set[str] = set()
+    for word in words[3:]:
+        condition = option(word)
+        if condition not in ("NX", "XX", "GT", "LT"):
+            raise CommandError(f"Unsupported option {cited(word)}")
+        conditions.add(condition)
+    if "NX" in conditions and len(conditions) > 1:
+        raise CommandError("NX and XX, GT or LT options at the same time are not compatible")
+    if "GT" in conditions and "LT" in conditions:
+        raise CommandError("GT and LT options at the same time are not compatible")
+    return conditions
+
+
+@COMMANDS.write(
+    "EXPIRE key seconds [NX|XX|GT|LT]", "1.0.0", "Sets a key's time to live in seconds.",
+    grows=False, fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_expire(context: Context, words: Words) -> int:
+    return _expire(context, words, "EX", "expire")
+
+
+@COMMANDS.write(
+    "PEXPIRE key milliseconds [NX|XX|GT|LT]", "2.6.0", "Sets a key's time to live in milliseconds.",
+    grows=False, fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_pexpire(context: Context, words: Words) -> int:
+    return _expire(context, words, "PX", "pexpire")
+
+
+@COMMANDS.write(
+    "EXPIREAT key unix-time [NX|XX|GT|LT]", "1.2.0", "Sets a key's expiry time.", grows=False,
+    fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_expireat(context: Context, words: Words) -> int:
+    return _expire(context, words, "EXAT", "expireat")
+
+
+@COMMANDS.write(
+    "PEXPIREAT key ms-time [NX|XX|GT|LT]", "2.6.0", "Sets a key's expiry time.", grows=False,
+    fast=True, effects=effects.deadline_only, events=events.expire,
+)  # fmt: skip
+def do_pexpireat(context: Context, words: Words) -> int:
+    return _expire(context, words, "PXAT", "pexpireat")
+
+
+def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
+    """Return `shown(deadline)`, -1 if the key has no deadline, or -2 if it is missing."""
+    if not store.has(key):
+        return -2
+    deadline = store.deadlines.get(key)
+    return -1 if deadline is None else shown(deadline)
+
+
+@COMMANDS.read(
+    "TTL key", "1.0.0", "Returns a key's time to live in seconds.", fast=True, is_use=False
+)
+def do_ttl(context: Context, words: Words) -> int:
+    left = _end(context.store, words[1], context.store.left_ms)
+    return left if left < 0 else (left + 500) // 1000
+
+
+@COMMANDS.read(
+    "PTTL key", "2.6.0", "Returns a key's time to live in milliseconds.", fast=True, is_use=False
+)
+def do_pttl(context: Context, words: Words) -> int:
+    return _end(context.store, words[1], context.store.left_ms)
+
+
+@COMMANDS.read(
+    "EXPIRETIME key", "7.0.0", "Returns a key's expiry time in seconds.", fast=True, is_use=False
+)
+def do_expiretime(context: Context, words: Words) -> int:
+    date = _end(context.store, words[1], context.store.date_ms)
+    return date if date < 0 else (date + 500) // 1000
+
+
+@COMMANDS.read(
+    "PEXPIRETIME key", "7.0.0", "Returns a key's expiry time in milliseconds.", fast=True,
+    is_use=False,
+)  # fmt: skip
+def do_pexpiretime(context: Context, words: Words) -> int:
+    return _end(context.store, words[1], context.store.date_ms)
+
+
+@COMMANDS.write(
+    "PERSIST key", "2.2.0", "Removes a key's expiry time.", grows=False, fast=True,
+    effects=effects.deadline_only, events=events.if_counted("persist"),
+)  # fmt: skip
+def do_persist(context: Context, words: Words) -> int:
+    store, key = context.store, words[1]
+    if not store.has_for_write(key) or key not in store.deadlines:
+        return 0
+    store.clear_ttl(key)
+    return 1

@@ -1,0 +1,361 @@
+"""Lifetimes of hash fields, with the replies and errors of Redis 8. See `data.field_expiry`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._commands.data.expiry import TIME_UNITS
+from pyraft_fast._commands.data.hashes import hash_of
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import element
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state.interfaces import Database
+from pyraft_fast._commands.state.store import Context, Store
+from pyraft_fast._commands.types import ExpiringHash
+from pyraft_fast._commands.words import Words, cited, integer, option
+from pyraft_fast._rdb.hashes import END_MS_MAX
+from pyraft_fast.errors import CommandError
+
+COMMANDS: Final = Commands("hash")
+FIELDS: Final = "FIELDS numfields field ..."
+CONDITION: Final = "[NX|XX|GT|LT]"
+TIMES: Final = "[EX seconds] [PX ms] [EXAT time] [PXAT ms-time]"
+MISSING, PERSISTENT, REFUSED, CHANGED, DELETED = -2, -1, 0, 1, 2  # the reply for each field
+
+# Sets of options that exclude each other, with the error for two of them.
+_Choices = dict[tuple[str, ...], str]
+_ONLY_ONE: Final = "Only one of {} arguments can be specified"
+_OF_EXPIRE: Final[_Choices] = {("NX", "XX", "GT", "LT"): "Multiple condition flags specified"}
+_OF_GET: Final[_Choices] = {
+    (*TIME_UNITS, "PERSIST"): _ONLY_ONE.format("EX, PX, EXAT, PXAT or PERSIST")
+}
+_OF_SET: Final[_Choices] = {
+    (*TIME_UNITS, "KEEPTTL"): _ONLY_ONE.format("EX, PX, EXAT, PXAT or KEEPTTL"),
+    ("FNX", "FXX"): _ONLY_ONE.format("FXX or FNX"),
+    ("NX", "XX"): _ONLY_ONE.format("XX or NX"),  # about the key; Valkey has these
+}
+
+
+class _FieldRequest(NamedTuple):
+    options: set[str]
+    deadline: int | None
+    fields: Words
+    values: Words  # for HSETEX
+
+
+def _deadline(store: Database, word: Any, unit: str, name: Any) -> int:
+    value = integer(word)
+    if value < 0:
+        raise CommandError("invalid expire time, must be >= 0")
+    value *= 1000 if unit in ("EX", "EXAT") else 1
+    deadline = value + store.now_ms if unit in ("EX", "PX") else -value
+    if store.date_ms(deadline) > END_MS_MAX:
+        raise CommandError(f"invalid expire time in '{str(name).lower()}' command")
+    return deadline
+
+
+def _count(word: Any, error: str) -> int:
+    count = integer(word, error)
+    if count <= 0:
+        raise CommandError(error)
+    return count
+
+
+def _parse(
+    store: Database, words: Words, at: int, choices: _Choices, width: int = 1
+) -> _FieldRequest:
+    """Read options and FIELDS, in any order. Each field takes `width` words."""
+    options: set[str] = set()
+    deadline, listed = None, words[:0]
+    while at < len(words):
+        name, is_last = option(words[at]), at + 1 == len(words)
+        rivals = next((one for one in choices if name in one), None)
+        if name == "FIELDS" and not (listed or is_last):
+            size = width * _count(words[at + 1], "Parameter `numFields` should be greater than 0")
+            listed, at = words[at + 2 : at + 2 + size], at + 1 + size
+            if len(listed) < size:
+                raise CommandError("wrong number of arguments")
+        elif rivals is None or (name in TIME_UNITS and is_last):
+            raise CommandError(f"unknown argument: {cited(words[at]):.128}")
+        elif not options.isdisjoint(rivals):
+            raise CommandError(choices[rivals])
+        elif name in TIME_UNITS:
+            at += 1
+            deadline = _deadline(store, words[at], name, words[0])
+        options.add(name)
+        at += 1
+    if not listed:
+        raise CommandError("missing FIELDS argument")
+    return _FieldRequest(options, deadline, listed[::width], listed[1::width])
+
+
+def _fields(words: Words) -> Words:
+    """The fields of a command that has no options."""
+    if option(words[2]) != "FIELDS":
+        raise CommandError("Mandatory argument FIELDS is missing or not at the right position")
+    if _count(words[3], "Number of fields must be a positive integer") != len(words) - 4:
+        raise CommandError("The `numfields` parameter must match the number of arguments")
+    return words[4:]
+
+
+def _fetch(store: Store, key: Any, fields: Words) -> dict[Any, Any]:
+    """The hash that a write is about to use; an empty dict if the key is missing."""
+    value = hash_of(store.find_for_write(key))
+    if type(value) is ExpiringHash:
+        store.fields.drop_due(key, value, fields)
+    return value
+
+
+def _deadline_in(value: dict[Any, Any], field: Any) -> int | None:
+    return value.deadline(field) if type(value) is ExpiringHash else None
+
+
+def _persist(value: dict[Any, Any], fields: Words) -> None:
+    if type(value) is ExpiringHash:
+        value.persist(fields)
+
+
+def _remove(store: Store, key: Any, value: dict[Any, Any], fields: Words) -> list[Any]:
+    removed = [value.pop(field, None) for field in fields]
+    if not value:
+        store.delete(key)
+    return removed
+
+
+def _expire(store: Store, key: Any, value: dict[Any, Any], fields: Words, deadline: int) -> None:
+    """Give existing fields a deadline, or remove them if it has passed."""
+    if not fields:
+        return
+    if store.is_due(deadline):
+        _remove(store, key, value, fields)
+        return
+    if type(value) is not ExpiringHash:
+        value = ExpiringHash(value)
+        store.data.keep(key, value)
+    for field in fields:
+        value.set_deadline(field, deadline)
+    store.fields.schedule(key, value)
+
+
+# Keyspace events
+
+
+def _events(diff: events.KeyDiff, *names: str) -> Iterator[events.Event]:
+    key = diff.words[1]
+    if names:
+        yield from diff.created(key)
+        yield from ((events.HASH, name, key) for name in names)
+        yield from diff.ended(key)
+
+
+def _on_expire(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    return _events(diff, *["hexpire"] * (CHANGED in reply), *["hdel"] * (DELETED in reply))
+
+
+def _lifetime_events(store: Database, request: _FieldRequest) -> list[str]:
+    if request.deadline is None:
+        return []
+    return ["hdel" if store.is_due(request.deadline) else "hexpire"]
+
+
+def _persists(diff: events.KeyDiff) -> bool:
+    """Whether HGETEX is about to remove a deadline."""
+    request, value = _parse(diff.store, diff.words, 2, _OF_GET), diff.was.get(diff.words[1], {})
+    deadlines = (_deadline_in(value, field) for field in request.fields)
+    return "PERSIST" in request.options and any(one is not None for one in deadlines)
+
+
+def _on_getex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    names = _lifetime_events(diff.store, _parse(diff.store, diff.words, 2, _OF_GET))
+    return _events(diff, *["hpersist"] * diff.before, *names * _has_value(diff, reply))
+
+
+def _on_setex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    request = _parse(diff.store, diff.words, 2, _OF_SET, width=2)
+    return _events(diff, *["hset", *_lifetime_events(diff.store, request)] * reply)
+
+
+def _has_value(diff: events.KeyDiff, reply: Any) -> bool:
+    return any(value is not None for value in reply)
+
+
+# HEXPIRE and its relatives
+
+
+def _allows(store: Store, options: set[str], old: int | None, new: int) -> bool:
+    if old is None:
+        return options.isdisjoint(("XX", "GT"))
+    longer_ms = store.left_ms(new) - store.left_ms(old)
+    is_wrong_way = ("GT" in options and longer_ms <= 0) or ("LT" in options and longer_ms >= 0)
+    return "NX" not in options and not is_wrong_way
+
+
+def _set_lifetimes(store: Store, words: Words, unit: str) -> list[int]:
+    hash_of(store.find(words[1]))  # a wrong type is reported before wrong arguments
+    deadline = _deadline(store, words[2], unit, words[0])
+    options, _, fields, _ = _parse(store, words, 3, _OF_EXPIRE)
+    value, outcome = _fetch(store, words[1], fields), DELETED if store.is_due(deadline) else CHANGED
+    chosen: dict[Any, None] = {}
+    reply = []
+    for field in fields:  # one that is named twice sees the effect of its first turn
+        old = deadline if field in chosen else _deadline_in(value, field)
+        if field not in value or (field in chosen and outcome == DELETED):
+            reply.append(MISSING)
+        elif _allows(store, options, old, deadline):
+            chosen[field] = None
+            reply.append(outcome)
+        else:
+            reply.append(REFUSED)
+    _expire(store, words[1], value, list(chosen), deadline)
+    return reply
+
+
+_EXPIRING: Final[dict[str, Any]] = {
+    "level": 4, "grows": False, "fast": True, "argument_steps": 50,
+    "events": events.Rule(_on_expire),
+}  # fmt: skip
+
+
+@COMMANDS.write(
+    f"HEXPIRE key seconds {CONDITION} {FIELDS}", "7.4.0", "Sets the time to live of fields.",
+    **_EXPIRING,
+)  # fmt: skip
+def do_hexpire(context: Context, words: Words) -> list[int]:
+    return _set_lifetimes(context.store, words, "EX")
+
+
+@COMMANDS.write(
+    f"HPEXPIRE key milliseconds {CONDITION} {FIELDS}", "7.4.0", "Sets the time to live of fields.",
+    **_EXPIRING,
+)  # fmt: skip
+def do_hpexpire(context: Context, words: Words) -> list[int]:
+    return _set_lifetimes(context.store, words, "PX")
+
+
+@COMMANDS.write(
+    f"HEXPIREAT key unix-time {CONDITION} {FIELDS}", "7.4.0", "Sets the expiry time of fields.",
+    **_EXPIRING,
+)  # fmt: skip
+def do_hexpireat(context: Context, words: Words) -> list[int]:
+    return _set_lifetimes(context.store, words, "EXAT")
+
+
+@COMMANDS.write(
+    f"HPEXPIREAT key ms-time {CONDITION} {FIELDS}", "7.4.0", "Sets the expiry time of fields.",
+    **_EXPIRING,
+)  # fmt: skip
+def do_hpexpireat(context: Context, words: Words) -> list[int]:
+    return _set_lifetimes(context.store, words, "PXAT")
+
+
+@COMMANDS.write(
+    f"HPERSIST key {FIELDS}", "7.4.0", "Removes the expiry time of fields.", level=4, grows=False,
+    fast=True, argument_steps=50, events=events.when("hpersist", lambda _, reply: CHANGED in reply),
+)  # fmt: skip
+def do_hpersist(context: Context, words: Words) -> list[int]:
+    hash_of(context.store.find(words[1]))
+    fields, reply = _fields(words), []
+    value = _fetch(context.store, words[1], fields)
+    for field in fields:
+        is_persistent = _deadline_in(value, field) is None
+        reply.append(MISSING if field not in value else PERSISTENT if is_persistent else CHANGED)
+        _persist(value, [field])
+    return reply
+
+
+def _lifetimes(store: Store, words: Words, in_ms: Callable[[int], int], unit_ms: int) -> list[int]:
+    value, reply = hash_of(store.find(words[1])), []
+    for field in _fields(words):
+        deadline = _deadline_in(value, field)
+        if deadline is None:
+            reply.append(PERSISTENT if field in value else MISSING)
+        else:
+            reply.append(MISSING if store.is_due(deadline) else -(-in_ms(deadline) // unit_ms))
+    return reply
+
+
+_READ: Final[dict[str, Any]] = {"level": 4, "fast": True, "argument_steps": 50}
+
+
+@COMMANDS.read(f"HTTL key {FIELDS}", "7.4.0", "Returns the seconds that fields have left.", **_READ)
+def do_httl(context: Context, words: Words) -> list[int]:
+    return _lifetimes(context.store, words, context.store.left_ms, 1000)
+
+
+@COMMANDS.read(f"HPTTL key {FIELDS}", "7.4.0", "Returns the time that fields have left.", **_READ)
+def do_hpttl(context: Context, words: Words) -> list[int]:
+    return _lifetimes(context.store, words, context.store.left_ms, 1)
+
+
+@COMMANDS.read(f"HEXPIRETIME key {FIELDS}", "7.4.0", "Returns when fields expire.", **_READ)
+def do_hexpiretime(context: Context, words: Words) -> list[int]:
+    return _lifetimes(context.store, words, context.store.date_ms, 1000)
+
+
+@COMMANDS.read(f"HPEXPIRETIME key {FIELDS}", "7.4.0", "Returns when fields expire.", **_READ)
+def do_hpexpiretime(context: Context, words: Words) -> list[int]:
+    return _lifetimes(context.store, words, context.store.date_ms, 1)
+
+
+# Values and lifetimes together
+
+
+def _estimate(context: Context, words: Words) -> int:
+    value = context.store.data.get(words[1])
+    return sum(element(value.get(word)) for word in words[4:]) if isinstance(value, dict) else 0
+
+
+@COMMANDS.write(
+    f"HGETDEL key {FIELDS}", "8.0.0", "Returns fields and removes them.", level=4, grows=False,
+    access="RW", fast=True, key_flags="RW delete", weigh=_estimate, argument_steps=50,
+    events=events.when("hdel", _has_value),
+)  # fmt: skip
+def do_hgetdel(context: Context, words: Words) -> list[Any]:
+    store = context.store
+    hash_of(store.find(words[1]))
+    fields = _fields(words)
+    return _remove(store, words[1], _fetch(store, words[1], fields), fields)
+
+
+@COMMANDS.write(
+    f"HGETEX key {TIMES} [PERSIST] {FIELDS}", "8.0.0", "Returns fields and sets their expiry time.",
+    level=4, grows=False, access="RW", fast=True, weigh=_estimate, argument_steps=50,
+    events=events.Rule(_on_getex, _persists),
+)  # fmt: skip
+def do_hgetex(context: Context, words: Words) -> list[Any]:
+    store, key = context.store, words[1]
+    hash_of(store.find(key))
+    options, deadline, fields, _ = _parse(store, words, 2, _OF_GET)
+    value = _fetch(store, key, fields)
+    if deadline is not None and store.is_due(deadline):
+        return _remove(store, key, value, fields)
+    if deadline is not None:
+        _expire(store, key, value, [field for field in fields if field in value], deadline)
+    elif "PERSIST" in options:
+        _persist(value, fields)
+    return [value.get(field) for field in fields]
+
+
+@COMMANDS.write(
+    f"HSETEX key [NX|XX] [FNX|FXX] {TIMES} [KEEPTTL] FIELDS numfields field value ...", "8.0.0",
+    "Sets fields and their expiry time.", level=4, fast=True, argument_steps=50,
+    events=events.Rule(_on_setex),
+)  # fmt: skip
+def do_hsetex(context: Context, words: Words) -> int:
+    store, key = context.store, words[1]
+    options, deadline, fields, values = _parse(store, words, 2, _OF_SET, width=2)
+    value = _fetch(store, key, fields)
+    if ("NX" if value else "XX") in options:
+        return 0
+    if any(("FNX" if field in value else "FXX") in options for field in fields):
+        return 0
+    if not value:
+        store.data.keep(key, value)
+    value.update(zip(fields, values, strict=True))
+    store.touch(key)
+    if deadline is not None:
+        _expire(store, key, value, fields, deadline)
+    elif "KEEPTTL" not in options:
+        _persist(value, fields)
+    return 1

@@ -1,0 +1,340 @@
+"""Commands that work on keys of any type."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.data.picks import pick_key
+from pyraft_fast._commands.data.strings import find_string
+from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.noop import no_keys
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.spec import ALL_KEYS, ITERATION, LINEAR, Commands, not_in_groups, sub
+from pyraft_fast._commands.state.codes import clone
+from pyraft_fast._commands.state.databases import LEVEL
+from pyraft_fast._commands.state.store import Context, Key, Store
+from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
+from pyraft_fast._commands.words import (
+    Words,
+    alone,
+    arity_error,
+    glob,
+    integer,
+    option,
+    read_cursor,
+    read_scan,
+    subcommand_error,
+    syntax_error,
+    text,
+)
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import Status
+
+COMMANDS: Final = Commands("generic")
+
+_TRIES: Final = 100  # attempts to draw a key that has not expired
+_EMBSTR_BYTES_MAX: Final = 44
+_TYPE_NAMES: Final[dict[type, str]] = {
+    str: "string", bytes: "string", int: "string", float: "string", RedisList: "list", list: "list",
+    TreeNode: "tree", dict: "hash", RedisSet: "set", SortedSet: "zset", Stream: "stream",
+}  # fmt: skip
+
+
+def type_name(value: Any) -> str:
+    """Redis' name for the type of a stored value; `none` for None."""
+    return _name_of(None if value is None else type(value))
+
+
+def _name_of(kind: type | None) -> str:
+    if kind is None:
+        return "none"
+    for base in kind.__mro__:
+        if base in _TYPE_NAMES:
+            return _TYPE_NAMES[base]
+    return kind.__name__
+
+
+@COMMANDS.write(
+    "UNLINK key ...", "4.0.0", "Removes keys.", idle=no_keys, grows=False, fast=True,
+    key_flags="RM delete", is_use=False, events=events.deleted,
+)  # fmt: skip
+@COMMANDS.write(
+    "DEL key ...", "1.0.0", "Removes keys.", idle=no_keys, grows=False, key_flags="RM delete",
+    is_use=False, events=events.deleted,
+)  # fmt: skip
+def do_del(context: Context, words: Words) -> int:
+    delete = context.store.delete
+    if len(words) == 2:
+        return 1 if delete(words[1]) else 0
+    return sum(delete(key) for key in words[1:])
+
+
+@COMMANDS.read("TOUCH key ...", "3.2.1", "Counts the keys that exist.", access="", fast=True)
+@COMMANDS.read(
+    "EXISTS key ...", "1.0.0", "Counts the keys that exist.", access="", fast=True, is_use=False
+)
+def do_exists(context: Context, words: Words) -> int:
+    store = context.store
+    return sum(store.has(key) for key in words[1:])
+
+
+@COMMANDS.read(
+    "TYPE key", "1.0.0", "Returns the type of a key.", access="", fast=True, is_use=False
+)
+def do_type(context: Context, words: Words) -> Status:
+    store = context.store
+    return Status(_name_of(store.kind(words[1])))
+
+
+@COMMANDS.read(
+    "KEYS pattern", "1.0.0", "Returns the keys that match a pattern.",
+    acl="keyspace read dangerous", complexity=ALL_KEYS, price=costs.keyspace, keyspace="list",
+)  # fmt: skip
+def do_keys(context: Context, words: Words) -> list[str]:
+    keys = context.store.live_keys()
+    if words[1] == "*":
+        return keys
+    matches = glob(words[1])
+    return [key for key in keys if matches(key)]
+
+
+@COMMANDS.read(
+    "DBSIZE", "1.0.0", "Counts the keys.", group="server", fast=True, acl="keyspace read",
+    keyspace="count",
+)  # fmt: skip
+def do_dbsize(context: Context, words: Words) -> int:
+    alone(words)
+    return int(context.store.live_count())
+
+
+@COMMANDS.read(
+    "RANDOMKEY", "1.0.0", "Returns a random key.", price=costs.random_pick, keyspace="sample"
+)
+def do_randomkey(context: Context, words: Words) -> Any:
+    alone(words)
+    store = context.store
+    for _ in range(_TRIES if store.data else 0):
+        key = pick_key(context, store.data)
+        if store.is_live(key):
+            return key
+    keys = store.live_keys()  # the database is empty, or nearly all keys have expired
+    return keys[int(context.random.random() * len(keys))] if keys else None
+
+
+@COMMANDS.write(
+    "RENAME key newkey", "1.0.0", "Renames a key.", grows=False, access="RW W",
+    key_flags="RW delete, OW update", events=events.renamed,
+)  # fmt: skip
+def do_rename(context: Context, words: Words) -> bool:
+    _rename(context.store, words[1], words[2], replace=True)
+    return True
+
+
+@COMMANDS.write(
+    "RENAMENX key newkey", "1.0.0", "Renames a key if the new name is unused.", grows=False,
+    access="RW W", fast=True, key_flags="RW delete, OW insert", events=events.renamed,
+)  # fmt: skip
+def do_renamenx(context: Context, words: Words) -> int:
+    return 1 if _rename(context.store, words[1], words[2], replace=False) else 0
+
+
+def _rename(store: Store, old: Key, new: Key, replace: bool) -> bool:
+    value = store.find_for_write(old)
+    if value is None:
+        raise CommandError("no such key")
+    if old == new:
+        return replace
+    if store.has_for_write(new) and not replace:
+        return False
+    deadline = store.deadlines.get(old)
+    store.delete(old)
+    store.put_whole(new, value, deadline)
+    return True
+
+
+@COMMANDS.write(
+    "COPY source destination [DB index] [REPLACE]", "6.2.0", "Copies a key.", access="R W",
+    key_flags="OW update", complexity=LINEAR, price=costs.all_elements(4), events=events.copied,
+)  # fmt: skip
+def do_copy(context: Context, words: Words) -> int:
+    store = context.store
+    number, replace, at = store.number, False, 3
+    while at < len(words):
+        word = option(words[at])
+        if word == "REPLACE":
+            replace = True
+        elif word == "DB" and at + 1 < len(words):
+            at += 1
+            number = store.databases.find(words[at])
+            store.databases.check(number)  # fail before touching any key, as level 1 requires
+        else:
+            raise syntax_error()
+        at += 1
+    if words[1] == words[2] and number == store.number:
+        raise _same()
+    value = store.find_source(words[1])
+    if value is None:
+        return 0
+    deadline = store.deadlines.get(words[1])
+
+    def give(other: Store) -> bool:
+        return _give(other, words[2], lambda: clone(value), deadline, replace)
+
+    return int(store.databases.change(number, "copy", give))
+
+
+def _same() -> CommandError:
+    return CommandError("source and destination objects are the same")
+
+
+def _give(
+    store: Store, key: Key, make: Callable[[], Any], deadline: int | None, replace: bool
+) -> bool:
+    """Set a key and its deadline. Returns False if the key exists and `replace` is not set."""
+    if store.has_for_write(key) and not replace:
+        return False
+    store.put_whole(key, make(), deadline)
+    return True
+
+
+@COMMANDS.write(
+    "MOVE key db", "1.0.0", "Moves a key to another database.", level=LEVEL, grows=False,
+    access="RW", fast=True, events=events.moved_key,
+)  # fmt: skip
+def do_move(context: Context, words: Words) -> int:
+    store = context.store
+    number = store.databases.find(words[2])
+    if number == store.number:
+        raise _same()
+    value = store.find_for_write(words[1])
+    if value is None:
+        return 0
+    deadline = store.deadlines.get(words[1])
+
+    def give(other: Store) -> bool:
+        return _give(other, words[1], lambda: value, deadline, False)
+
+    if not store.databases.change(number, "move", give):
+        return 0
+    store.delete(words[1])
+    return 1
+
+
+@COMMANDS.write(
+    "SWAPDB index1 index2", "4.0.0", "Exchanges two databases.", group="server", level=LEVEL,
+    grows=False, fast=True, acl="keyspace write dangerous", group_refusal=not_in_groups,
+    keyspace="swap",
+)  # fmt: skip
+def do_swapdb(context: Context, words: Words) -> bool:
+    databases = context.store.databases
+    one = databases.find(words[1], invalid="invalid first DB index")
+    other = databases.find(words[2], invalid="invalid second DB index")
+    if one != other:
+        databases.exchange(one, other)
+    return True
+
+
+def _check_flush(words: Words) -> None:
+    if len(words) > 2 or (len(words) == 2 and option(words[1]) not in ("SYNC", "ASYNC")):
+        raise syntax_error()
+
+
+@COMMANDS.write(
+    "FLUSHDB [ASYNC|SYNC]", "1.0.0", "Removes every key.", group="server", grows=False,
+    acl="keyspace write dangerous", complexity=ALL_KEYS, keyspace="flush",
+)  # fmt: skip
+def do_flushdb(context: Context, words: Words) -> bool:
+    _check_flush(words)
+    context.store.flush()
+    return True
+
+
+@COMMANDS.write(
+    "FLUSHALL [ASYNC|SYNC]", "1.0.0", "Removes every key of all databases.", group="server",
+    grows=False, acl="keyspace write dangerous", complexity=ALL_KEYS, keyspace="flush",
+)  # fmt: skip
+def do_flushall(context: Context, words: Words) -> bool:
+    _check_flush(words)
+    context.store.databases.flush()
+    return True
+
+
+@COMMANDS.read(
+    "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "Iterates over keys.",
+    pages=True, complexity=ITERATION, price=costs.page, keyspace="page",
+)  # fmt: skip
+def do_scan(context: Context, words: Words) -> list[Any]:
+    store = context.store
+    cursor = read_cursor(words[1])
+    pattern, count, kind = read_scan(words, 2, "TYPE")
+    after, keys = store.scans.keys(cursor, count)
+    if pattern != "*":
+        matches = glob(pattern)
+        keys = [key for key in keys if matches(key)]
+    found = [key for key in keys if store.has(key)]
+    if kind is not None:
+        found = [key for key in found if _name_of(store.kind(key)) == kind]
+    return [str(after), found]
+
+
+OBJECT: Final = (
+    sub("ENCODING key", "Returns the encoding that Redis would use."),
+    sub("FREQ key", "Returns how often a key is used."),
+    sub("IDLETIME key", "Returns the seconds since a key was used."),
+    sub("REFCOUNT key", "Returns 1."),
+    sub("HELP", "Lists the subcommands.", acl="keyspace"),
+)  # fmt: skip
+
+
+@COMMANDS.read(
+    "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Inspects a key.", access="",
+    acl="", is_use=False, subcommands=OBJECT,
+)  # fmt: skip
+def do_object(context: Context, words: Words) -> Any:
+    name = option(words[1])
+    if name == "HELP" and len(words) == 2:
+        return [Status("OBJECT ENCODING|FREQ|IDLETIME|REFCOUNT <key>")]
+    if name not in ("ENCODING", "FREQ", "IDLETIME", "REFCOUNT", "HELP"):
+        raise subcommand_error("object", words[1])
+    if len(words) != 3 or name == "HELP":
+        raise arity_error(f"object|{name.lower()}")
+    if not context.store.has(words[2]):
+        return None
+    changes = context.store.changes
+    if name == "IDLETIME":
+        return changes.idle_seconds(words[2])
+    if name == "FREQ":
+        count = changes.count_uses(words[2])
+        if count is not None:
+            return count
+        raise CommandError(
+            "An LFU maxmemory policy is not selected, access frequency not tracked. Please note "
+            "that when switching between policies at runtime LRU and LFU data will take some "
+            "time to adjust."
+        )
+    if name == "ENCODING":
+        return _encoding(context.store, words[2])
+    return 1  # REFCOUNT
+
+
+def _encoding(store: Store, key: Key) -> str:
+    """The Redis encoding that comes closest to how the value is stored."""
+    kind = _name_of(store.kind(key))
+    if kind != "string":
+        return {"list": "quicklist", "zset": "skiplist", "stream": "stream"}.get(kind, "hashtable")
+    view = find_string(store, key)
+    if view.size > _EMBSTR_BYTES_MAX:
+        return "raw"
+    try:
+        integer(text(view.part(0, view.size)))
+    except CommandError:
+        return "embstr"
+    return "int"
+
+
+def need(value: Any, kind: type | tuple[type, ...]) -> Any:
+    """Return `value` if it is None or an instance of `kind`; otherwise raise WrongType."""
+    if value is None or isinstance(value, kind):
+        return value
+    raise WrongType

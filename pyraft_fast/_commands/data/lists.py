@@ -1,0 +1,399 @@
+"""List commands. They work on a RedisList, or on a plain `list` that a handler stored.
+
+Removing the last element removes the key. The first push or pop turns a plain list into a
+RedisList, which is fast at both ends. A list that grows long becomes a LongList, which uses less
+memory.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, Final
+
+from pyraft_fast._commands import effects
+from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.noop import missing, nothing
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
+from pyraft_fast._commands.spec import LINEAR, Commands
+from pyraft_fast._commands.state.store import Context, Key, Store
+from pyraft_fast._commands.types import LongList, RedisList
+from pyraft_fast._commands.types.long_lists import LONG_MIN
+from pyraft_fast._commands.words import (
+    Words,
+    arity_error,
+    count_of,
+    integer,
+    option,
+    positive,
+    syntax_error,
+)
+from pyraft_fast._native._digest import PackedList
+from pyraft_fast._native._elements import places_of
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import NIL_ARRAY
+
+COMMANDS: Final = Commands("list")
+
+_MOVED_MAX: Final = 16  # moving up to this multiple of a list's length beats rebuilding it
+_pop = deque.pop
+
+
+def _list(value: Any) -> Any:
+    """`value` as a list, or None. Raises WrongType."""
+    if value is None or type(value) is PackedList or isinstance(value, (RedisList, list)):
+        return value
+    raise WrongType
+
+
+def _quick(store: Store, key: Key, value: Any) -> Any:
+    """The fetched value of a write, with a plain list converted to a RedisList."""
+    if value is None or type(value) is RedisList or type(value) is LongList:
+        return value
+    if type(value) is list:
+        value = RedisList(value)
+        store.data.keep(key, value)
+        return value
+    return _list(value)
+
+
+def _editable(store: Store, key: Key) -> Any:
+    """The list that is about to lose elements, or a view of it. None if the key is missing."""
+    return _quick(store, key, store.edit(key))
+
+
+def _made(store: Store, words: Words) -> Any:
+    """The list that is about to get the words, or a view of it. A missing key is created."""
+    key = words[1]
+    value = _quick(store, key, store.edit(key, words, RedisList))
+    if value is None:
+        value = store.data[key] = RedisList()
+    return value
+
+
+def _last(value: Any) -> Any:
+    """Remove and return the last element."""
+    return _pop(value) if type(value) is RedisList else value.pop()
+
+
+@COMMANDS.write(
+    "LPUSH key element ...", "1.0.0", "Prepends elements to a list.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.always("lpush"),
+)  # fmt: skip
+def do_lpush(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    value = _made(store, words)
+    if len(words) == 3:
+        value.appendleft(words[2])
+    else:
+        value.extendleft(words[2:])
+    size = len(value)
+    if size >= LONG_MIN and type(value) is RedisList:
+        store.data.keep(key, LongList(value))
+    return size
+
+
+@COMMANDS.write(
+    "RPUSH key element ...", "1.0.0", "Appends elements to a list.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.always("rpush"),
+)  # fmt: skip
+def do_rpush(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    value = _made(store, words)
+    if type(value) is LongList and len(words) == 3:
+        return value.push_last(words[2])
+    if len(words) == 3:
+        value.append(words[2])
+    else:
+        value.extend(words[2:])
+    size = len(value)
+    if size >= LONG_MIN and type(value) is RedisList:
+        store.data.keep(key, LongList(value))
+    return size
+
+
+@COMMANDS.write(
+    "LPUSHX key element ...", "2.2.0", "Prepends to a list if it exists.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.if_counted("lpush"),
+)  # fmt: skip
+def do_lpushx(context: Context, words: Words) -> int:
+    return 0 if _editable(context.store, words[1]) is None else do_lpush(context, words)
+
+
+@COMMANDS.write(
+    "RPUSHX key element ...", "2.2.0", "Appends to a list if it exists.", fast=True,
+    key_flags="RW insert", repeatable=True, events=events.if_counted("rpush"),
+)  # fmt: skip
+def do_rpushx(context: Context, words: Words) -> int:
+    return 0 if _editable(context.store, words[1]) is None else do_rpush(context, words)
+
+
+@COMMANDS.write(
+    "LPOP key [count]", "1.0.0", "Removes elements from the front.", most=2, idle=missing(nothing),
+    weigh=of_first, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
+    events=events.if_returned("lpop"),
+)  # fmt: skip
+def do_lpop(context: Context, words: Words) -> Any:
+    store = context.store
+    key = words[1]
+    if len(words) > 2:
+        return _pop_many(store, words, left=True)
+    value = _editable(store, key)
+    if not value:  # it is empty if a handler removed the last element itself
+        return None
+    element = value.popleft()
+    if not value:
+        store.delete(key)
+    return element
+
+
+@COMMANDS.write(
+    "RPOP key [count]", "1.0.0", "Removes elements from the end.", most=2, idle=missing(nothing),
+    weigh=of_last, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
+    events=events.if_returned("rpop"),
+)  # fmt: skip
+def do_rpop(context: Context, words: Words) -> Any:
+    store = context.store
+    key = words[1]
+    if len(words) > 2:
+        return _pop_many(store, words, left=False)
+    value = _editable(store, key)
+    if not value:
+        return None
+    element = _last(value)
+    if not value:
+        store.delete(key)
+    return element
+
+
+def _pop_many(store: Store, words: Words, left: bool) -> Any:
+    if len(words) > 3:
+        raise arity_error(str(words[0]).lower())
+    count = positive(words[2])
+    value = _editable(store, words[1])
+    if not value:
+        return NIL_ARRAY
+    pop = value.popleft if left else value.pop
+    elements = [pop() for _ in range(min(count, len(value)))]
+    if not value:
+        store.delete(words[1])
+    return elements
+
+
+def clip(start: int, end: int, size: int) -> tuple[int, int]:
+    """Turn Redis' inclusive, possibly negative range into (start, stop); empty if start >= stop."""
+    if start < 0:
+        start += size
+        if start < 0:
+            start = 0
+    if end < 0:
+        end += size
+    end += 1
+    return start, end if end < size else size
+
+
+@COMMANDS.read("LRANGE key start stop", "1.0.0", "Returns a range of a list.")
+def do_lrange(context: Context, words: Words) -> list[Any]:
+    start, end = integer(words[2]), integer(words[3])
+    value = context.store.peek(words[1])
+    if value is None:
+        return []
+    start, stop = clip(start, end, len(_list(value)))
+    if start >= stop:
+        return []
+    return value[start:stop] if type(value) is list else value.between(start, stop)
+
+
+@COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.", complexity=LINEAR)
+def do_lindex(context: Context, words: Words) -> Any:
+    value = _list(context.store.peek(words[1]))
+    if value is None:
+        return None
+    index = integer(words[2])
+    if not -len(value) <= index < len(value):
+        return None
+    return value[index]
+
+
+@COMMANDS.read("LLEN key", "1.0.0", "Counts the elements of a list.", access="", fast=True)
+def do_llen(context: Context, words: Words) -> int:
+    value = _list(context.store.peek(words[1]))
+    return 0 if value is None else len(value)
+
+
+@COMMANDS.write(
+    "LSET key index element", "1.0.0", "Sets an element by its index.", complexity=LINEAR,
+    repeatable=True, events=events.always("lset"),
+)  # fmt: skip
+def do_lset(context: Context, words: Words) -> bool:
+    value = _list(context.store.edit(words[1], words))
+    if value is None:
+        raise CommandError("no such key")
+    index = integer(words[2])
+    if not -len(value) <= index < len(value):
+        raise CommandError("index out of range")
+    value[index] = words[3]
+    context.store.touch(words[1])
+    return True
+
+
+def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) -> list[int]:
+    if type(value) is LongList:
+        return value.places(wanted, most, scan_max, backwards)
+    return places_of(value, wanted, most, scan_max, backwards)
+
+
+@COMMANDS.write(
+    "LREM key count element", "1.0.0", "Removes matching elements.", grows=False,
+    key_flags="RW delete", complexity=LINEAR, price=costs.search, repeatable=True,
+    events=events.if_counted("lrem"),
+)  # fmt: skip
+def do_lrem(context: Context, words: Words) -> int:
+    store, key, element = context.store, words[1], words[3]
+    count = count_of(words[2]) if context.store.level >= 4 else integer(words[2])
+    value = _list(store.find_for_write(key))
+    if value is None:
+        return 0
+    size = len(value)
+    places = _places(value, element, abs(count) or size, size, count < 0)
+    if sum(min(place, size - place) for place in places) <= _MOVED_MAX * size:
+        for place in sorted(places, reverse=True):
+            del value[place]
+        if not value:
+            store.delete(key)
+    else:
+        gone = set(places)
+        _replace(store, key, value, [item for at, item in enumerate(value) if at not in gone])
+    return len(places)
+
+
+def _replace(store: Store, key: Key, value: Any, items: list[Any]) -> None:
+    """Replace a list's elements in place, and remove the key if none are left."""
+    value.clear()
+    value.extend(items)
+    if not items:
+        store.delete(key)
+
+
+@COMMANDS.write(
+    "LTRIM key start stop", "1.0.0", "Keeps a range of a list.", grows=False, key_flags="RW delete",
+    repeatable=True, events=events.always("ltrim"),
+)  # fmt: skip
+def do_ltrim(context: Context, words: Words) -> bool:
+    store = context.store
+    key = words[1]
+    start, end = integer(words[2]), integer(words[3])
+    value = _editable(store, key)
+    if value is None:
+        return True
+    store.touch(key)
+    size = len(value)
+    start, stop = clip(start, end, size)
+    if start >= stop:
+        store.delete(key)
+    elif type(value) is LongList or type(value) is PackedList:
+        value.keep(start, stop)
+    elif stop - start > size // 2:
+        for _ in range(start):
+            value.popleft()
+        for _ in range(size - stop):
+            _last(value)
+    else:
+        _replace(store, key, value, value.between(start, stop))
+    return True
+
+
+@COMMANDS.write(
+    "LINSERT key <BEFORE|AFTER> pivot element", "2.2.0", "Inserts beside an element.",
+    key_flags="RW insert", complexity=LINEAR, price=costs.search, repeatable=True,
+    events=events.if_counted("linsert"),
+)  # fmt: skip
+def do_linsert(context: Context, words: Words) -> int:
+    where = option(words[2])
+    if where not in ("BEFORE", "AFTER"):
+        raise syntax_error()
+    value = _list(context.store.find_for_write(words[1]))
+    if value is None:
+        return 0
+    for place in _places(value, words[3], 1, len(value), False):
+        value.insert(place + (where == "AFTER"), words[4])
+        return len(value)
+    return -1
+
+
+@COMMANDS.write(
+    "LMOVE source destination <LEFT|RIGHT> <LEFT|RIGHT>", "6.2.0", "Moves an element.",
+    weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    events=events.moved_element,
+)  # fmt: skip
+def do_lmove(context: Context, words: Words) -> Any:
+    ends = option(words[3]), option(words[4])
+    if not set(ends) <= {"LEFT", "RIGHT"}:
+        raise syntax_error()
+    return _move(context.store, words[1], words[2], ends[0] == "LEFT", ends[1] == "LEFT")
+
+
+@COMMANDS.write(
+    "RPOPLPUSH source destination", "1.2.0", "Moves the last element to the front of another list.",
+    weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
+    events=events.moved_element,
+)  # fmt: skip
+def do_rpoplpush(context: Context, words: Words) -> Any:
+    return _move(context.store, words[1], words[2], from_left=False, to_left=True)
+
+
+def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> Any:
+    giver = _quick(store, source, store.find_for_write(source))  # no views: the keys may be equal
+    if not giver:
+        return None
+    taker = _quick(store, target, store.find_for_write(target))
+    store.touch(source)  # rotating a list may leave it equal
+    element = giver.popleft() if from_left else _last(giver)
+    if taker is None:
+        taker = store.data[target] = RedisList()
+    if to_left:
+        taker.appendleft(element)
+    else:
+        taker.append(element)
+    if not giver:
+        store.delete(source)
+    return element
+
+
+@COMMANDS.read(
+    "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]", "6.0.6", "Finds an element.",
+    complexity=LINEAR, price=costs.search,
+)  # fmt: skip
+def do_lpos(context: Context, words: Words) -> Any:
+    rank, count, most = _lpos_options(words)
+    value = _list(context.store.find(words[1]))
+    if value is None:
+        return None if count is None else []
+    size, skipped = len(value), abs(rank) - 1
+    sought = skipped + (count or size) if count is not None else skipped + 1
+    places = _places(value, words[2], sought, most or size, rank < 0)[skipped:]
+    if count is None:
+        return places[0] if places else None
+    return places
+
+
+def _lpos_options(words: Words) -> tuple[int, int | None, int]:
+    rank, count, most = 1, None, 0
+    for at in range(3, len(words), 2):
+        name = option(words[at])
+        if at + 1 >= len(words) or name not in ("RANK", "COUNT", "MAXLEN"):
+            raise syntax_error()
+        if name == "RANK":
+            rank = count_of(words[at + 1])
+            if rank == 0:
+                raise CommandError(
+                    "RANK can't be zero: use 1 to start from the first match, 2 from the second "
+                    "... or use negative to start from the end of the list"
+                )
+        elif name == "COUNT":
+            count = positive(words[at + 1], "COUNT can't be negative")
+        else:
+            most = positive(words[at + 1], "MAXLEN can't be negative")
+    return rank, count, most

@@ -1,0 +1,284 @@
+"""RAFT.ONCE: a write that takes effect once, however often it is sent and to whichever nodes.
+
+A client that gets no answer cannot know whether its write happened. So it tags the write with a
+session and a sequence number, and retries until it gets an answer. The cluster remembers each
+session's latest number. A repeat of that number changes nothing and gets the stored answer. Sending
+the next number confirms that the answer arrived. A session therefore has one write in flight, and
+concurrent writes need separate sessions.
+
+A retry can also arrive late, from a stalled connection whose client has given up. So each write has
+a deadline on the log's clock.
+
+For example, `RAFT.ONCE s 7 1700000030000 INCR n` reaches node 1, which dies. A second later, node 2
+gets the same command. If the first attempt is in the log, node 2 returns its answer.
+
+A session is kept for an hour after the deadline of its last write. If the session is unknown and
+the deadline has not passed, the write cannot have happened. Digests cover sequence numbers but not
+answers, because handlers may answer differently on each node.
+
+Of an exception, only the error line is stored. Every node saw the exception itself, and keeps the
+details of the latest ones in its own memory (`protocol.failures`).
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
+from pyraft_fast._commands.state.agreement import MACHINES_LEVEL, unpinned
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.upgrades import early_pin
+from pyraft_fast._commands.words import Words, arity_error, integer, positive
+from pyraft_fast._limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
+from pyraft_fast._native._resp import encode
+from pyraft_fast.errors import (
+    SURELY_NOT,
+    CommandError,
+    Forgotten,
+    RaftException,
+    TooLate,
+    TryAgain,
+)
+from pyraft_fast.protocol.failures import Failure, details_of
+from pyraft_fast.protocol.replies import Status
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Store
+
+COMMANDS: Final = Commands("cluster")
+
+LEVEL: Final = 2  # the agreement level that introduced these commands
+SESSIONS: Final = "sessions"  # the store with each session's latest number
+ANSWERS: Final = "sessions.answers"  # the store with each session's latest answer
+NAME: Final = "raft.once"
+END: Final = "raft.end"
+WRAPPED_AT: Final = 4  # position of the wrapped command's name
+
+MINUTE_MS: Final = 60_000
+KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
+AHEAD_MS_MAX: Final = 24 * 60 * MINUTE_MS  # how far in the future a deadline may be
+WAITED_MS: Final = 10_000  # time allowed for a blocked write to reach the log once it wakes
+CHECK_BYTES: Final = 8 * MIB  # check the total size after storing this many bytes of answers
+SPELLINGS_MAX: Final = 4096  # size of the cache of command names
+DETAILS_MAX: Final = 1024  # sessions for which the details of an exception are kept
+
+
+class Once:
+    """Deduplicates RAFT.ONCE writes on one node. `execute` runs the wrapped command."""
+
+    def __init__(self, store: Store, execute: Callable[[Any, Words], Any]) -> None:
+        self._store = store  # database 0, which has the time
+        self._databases = store.databases
+        self._sessions = store.databases.enter(SESSIONS)
+        self._answers = store.databases.enter(ANSWERS).data
+        self._details: dict[str, tuple[int, str]] = {}  # by session, with the write's number
+        self._execute = execute
+        self._written = 0  # bytes of answers since the last size check
+        self._known: dict[Any, tuple[int, int]] = {}  # writes, and how many words each takes
+        self._agreement: Any = None  # the agreement for which `_known` is valid
+        store.changes.on_expired[SESSIONS] = self._expired
+
+    def run(self, context: Context, words: Words) -> Any:
+        """Apply a logged write, or return its stored answer. Raises RaftException."""
+        name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
+        answer = self.find(name, number, until_ms)
+        if answer is not None:
+            return answer
+        least, most = self._limits_of(words[WRAPPED_AT])
+        if not least < len(words) - WRAPPED_AT <= most:
+            raise arity_error(str(words[WRAPPED_AT]).lower())
+        now_ms, sessions = self._store.now_ms, self._sessions
+        if until_ms > now_ms + AHEAD_MS_MAX:
+            raise CommandError(
+                f"the time of a write is at most {AHEAD_MS_MAX} ms ahead of RAFT.CLOCK"
+            )
+        if len(sessions.data) >= SESSIONS_MAX and name not in sessions.data:
+            raise TryAgain(
+                f"there are {SESSIONS_MAX:,} sessions of clients, which is the most: clients that "
+                "are closed in order end theirs, all others end after an hour"
+            )
+        value = self._execute(context, words[WRAPPED_AT:])
+        if isinstance(value, Wait):
+            return again(value, words, now_ms)
+        if isinstance(value, SURELY_NOT):
+            return value
+        if self._databases.is_digesting:
+            self._databases.change(SESSIONS, NAME, partial(_record, name, number, until_ms))
+        else:
+            _record(name, number, until_ms, sessions)
+        context.store.tracker.touch((NAME, name))  # a retry may be blocked on another node
+        encoded = _encoded(value)
+        self._keep(name, encoded)
+        if not isinstance(value, RaftException):
+            return {"bypass": encoded}
+        details = details_of(value)
+        if details:
+            self._details.pop(name, None)
+            self._details[name] = number, details
+            if len(self._details) > DETAILS_MAX:
+                del self._details[next(iter(self._details))]
+        return {"bypass": Failure.of(encoded, details, value)}
+
+    def find(self, name: str, number: int, until_ms: int) -> Any:
+        """Return the stored answer of a repeated write, or None if the write may run now.
+
+        Raises TooLate or Forgotten if it may no longer run.
+        """
+        now_ms = self._store.now_ms
+        newest = self._sessions.data.get(name)
+        if newest is not None and self._sessions.deadlines.get(name, 0) <= now_ms:
+            newest = None
+        if newest is not None and number <= newest:
+            answer = self._answers.get(name) if number == newest else None
+            if answer is None:
+                raise Forgotten(
+                    f"write {number} of session {name} came again, and its answer is not known "
+                    "any more"
+                )
+            failed, details = self._details.get(name, (0, ""))
+            return {"bypass": Failure.of(answer, details) if failed == number else answer}
+        late_ms = now_ms - until_ms
+        if late_ms <= 0:
+            return None
+        what = f"write {number} of session {name} came {late_ms} ms too late"
+        if newest is None and late_ms > KNOWN_MS:
+            raise Forgotten(f"{what}, and nothing is known of that session any more")
+        raise TooLate(f"{what}: it did not happen, and will not")
+
+    def _limits_of(self, word: Any) -> tuple[int, int]:
+        """Return the bounds on a write's argument count, which are the same on every node.
+
+        Raises CommandError if the command is not a write.
+        """
+        agreement = self._store.agreement
+        if agreement is not self._agreement:
+            self._agreement = agreement
+            self._known.clear()
+        known = self._known.get(word)
+        if known is not None:
+            return known
+        name = unpinned(str(word).lower())
+        if agreement.level < MACHINES_LEVEL and name != str(word).lower():
+            raise early_pin(agreement, str(word).lower())
+        ours = SPECS.get(name)
+        if name in agreement.commands:  # of the program
+            limits = 0, sys.maxsize
+        elif ours is None or ours.kind != WRITE or name in (NAME, END):
+            raise not_wrappable(name)
+        else:
+            limits = ours.least, sys.maxsize if ours.most < 0 else ours.most + 1
+        if len(self._known) < SPELLINGS_MAX:
+            self._known[word] = limits
+        return limits
+
+    def _keep(self, name: str, answer: bytes) -> None:
+        """Store an answer in place of the previous one, which the client has received."""
+        answers, size = self._answers, len(answer)
+        if size > ANSWER_BYTES_MAX:
+            answers.pop(name, None)
+            return
+        answers[name] = answer
+        self._written += size
+        if self._written > CHECK_BYTES:
+            self._written = 0
+            if sum(map(len, answers.values())) > ANSWERS_BYTES_MAX:
+                long = ANSWERS_BYTES_MAX // 2 // len(answers)
+                for other in [one for one in answers if len(answers[one]) > long and one != name]:
+                    del answers[other]
+
+    def end(self, until_ms: int, names: Words) -> None:
+        """Let sessions expire after the given time, when none of their writes can still run."""
+
+        def shorten(sessions: Store) -> None:
+            for name in names:
+                if sessions.deadlines.get(name, 0) > until_ms:
+                    sessions.set_deadline(name, max(until_ms, 1))
+
+        self._databases.change(SESSIONS, END, shorten)
+        for name in names:
+            self._expired(name)
+
+    def _expired(self, name: str) -> None:
+        self._answers.pop(name, None)
+        self._details.pop(name, None)
+
+
+def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:
+    """Record a write. Its session's expiry is extended at most once a minute."""
+    sessions.data[name] = number
+    known_until_ms = until_ms + KNOWN_MS
+    if sessions.deadlines.get(name, 0) < known_until_ms:
+        sessions.set_deadline(name, known_until_ms + MINUTE_MS)
+
+
+def _encoded(value: Any) -> bytes:
+    """Encode an answer in RESP3."""
+    if type(value) is dict and len(value) == 1 and "bypass" in value:
+        raw = value["bypass"]
+        return bytes(raw) if isinstance(raw, (bytes, bytearray)) else str(raw).encode()
+    return encode(value, 3)
+
+
+def again(wait: Wait, words: Words, now_ms: int) -> Wait:
+    """Block the caller of RAFT.ONCE as the wrapped write would.
+
+    When the write wakes, it gets a new deadline, because its caller is still connected. It also
+    wakes if a retry has succeeded through another node, and then gets the same answer.
+    """
+    seconds = AHEAD_MS_MAX / 1000 if wait.seconds is None else wait.seconds
+    until_ms = now_ms + min(AHEAD_MS_MAX, int(seconds * 1000) + WAITED_MS)
+    inside = words[WRAPPED_AT:] if wait.words is None else wait.words
+    own = (NAME, str(words[1]))
+
+    def room(key: Any, value: Any) -> int:
+        return 1 if key == own else wait.room(key, value)
+
+    return Wait(
+        (*wait.keys, own), wait.seconds, wait.otherwise, wait.takes, room, wait.share,
+        [*words[: WRAPPED_AT - 1], str(until_ms), *inside],
+    )  # fmt: skip
+
+
+def not_wrappable(name: str) -> RaftException:
+    """The error for a wrapped command that is not a write."""
+    return CommandError(f"RAFT.ONCE carries writes alone, and '{name}' is none: send it by itself")
+
+
+def _check_level(context: Context) -> None:
+    """Raise TryAgain until the log says that all nodes support these commands."""
+    if context.store.level < LEVEL:
+        raise TryAgain("RAFT.ONCE came into the log before all nodes knew it; try again")
+
+
+@COMMANDS.write(
+    "RAFT.ONCE session number until command [argument ...]", "0.2.0",
+    "Runs a write once, however often it comes.", level=LEVEL, grows=False, fast=True,
+    acl="connection", complexity=INDIRECT,
+)  # fmt: skip
+def do_once(context: Context, words: Words) -> Any:
+    """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""
+    _check_level(context)
+    return context.store.databases.once.run(context, words)
+
+
+@COMMANDS.write(
+    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=LEVEL, grows=False,
+    fast=True, acl="connection",
+)  # fmt: skip
+def do_end(context: Context, words: Words) -> Status:
+    _check_level(context)
+    context.store.databases.once.end(integer(words[1]), [str(word) for word in words[2:]])
+    return Status("OK")
+
+
+@COMMANDS.read(
+    "RAFT.CLOCK", "0.2.0", "The clock by which RAFT.ONCE judges what comes too late.", fast=True,
+    acl="connection",
+)  # fmt: skip
+def do_clock(context: Context, words: Words) -> int:
+    now_ms: int = context.store.now_ms
+    return now_ms

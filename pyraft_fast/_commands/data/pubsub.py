@@ -1,0 +1,112 @@
+"""PUBLISH and its relatives.
+
+A message is a write that changes no data. The log delivers it to subscribers on all nodes in the
+same order. Subscriptions belong to connections; see `_server.clients.subscriptions`.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
+from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import Words, arity_error, cited, option, subcommand_error
+from pyraft_fast._limits import RELAY_BYTES_MAX
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status
+
+COMMANDS: Final = Commands("pubsub")
+
+HELP: Final = [
+    "PUBSUB <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "CHANNELS [<pattern>]",
+    "    Return the currently active channels matching a <pattern> (default: '*').",
+    "NUMPAT",
+    "    Return number of subscriptions to patterns.",
+    "NUMSUB [<channel> ...]",
+    "    Return the number of subscribers for the specified channels, excluding",
+    "    pattern subscriptions(default: no channels).",
+    "SHARDCHANNELS [<pattern>]",
+    "    Return the currently active shard level channels matching a <pattern> (default: '*').",
+    "SHARDNUMSUB [<shardchannel> ...]",
+    "    Return the number of subscribers for the specified shard level channel(s)",
+    "HELP",
+    "    Prints this help.",
+]
+
+
+def _too_long_for_groups(words: Words) -> str:
+    if len(str(words[1])) + len(str(words[2])) <= RELAY_BYTES_MAX // 2:
+        return ""
+    return f"a message to all groups has at most {RELAY_BYTES_MAX // 2:,} bytes"
+
+
+@COMMANDS.write(
+    "PUBLISH channel message", "2.0.0", "Sends a message to listeners.", level=2, grows=False,
+    fast=True, channels=slice(1, 2), group_refusal=_too_long_for_groups,
+)  # fmt: skip
+def do_publish(context: Context, words: Words) -> int:
+    """Return the number of subscribers on this node that received the message."""
+    channels: Channels = context.store.channels
+    if channels.relay is not None:
+        channels.relay(str(words[1]), str(words[2]))
+    count: int = context.store.channels.publish(str(words[1]), str(words[2]))
+    return count
+
+
+@COMMANDS.write(
+    "SPUBLISH shardchannel message", "7.0.0", "Sends a message to a sharded channel.", level=2,
+    grows=False, fast=True, channels=slice(1, 2),
+)  # fmt: skip
+def do_spublish(context: Context, words: Words) -> int:
+    count: int = context.store.channels.publish_sharded(str(words[1]), str(words[2]))
+    return count
+
+
+def _count(context: Context, query: Query, answer: Any) -> Any:
+    """Count subscribers, and turn the counts into the reply with `answer`."""
+    channels = context.store.channels
+    if channels.census is None:
+        return answer(channels.count(query))
+    return channels.census.answer(query, answer)
+
+
+SUBCOMMANDS: Final = (
+    sub("CHANNELS [pattern]", "Lists channels that have subscribers."),
+    sub("NUMPAT", "Counts the patterns that have subscribers."),
+    sub("NUMSUB [channel ...]", "Counts the subscribers of channels."),
+    sub("SHARDCHANNELS [pattern]", "Lists sharded channels that have subscribers."),
+    sub("SHARDNUMSUB [channel ...]", "Counts the subscribers of sharded channels."),
+    sub("HELP", "Lists the subcommands.", acl=""),
+)  # fmt: skip
+
+
+@COMMANDS.local(
+    "PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens in the cluster.", acl="",
+    inline=True, subcommands=SUBCOMMANDS,
+)  # fmt: skip
+def do_pubsub(context: Context, words: Words) -> Any:
+    name, count = option(words[1]), len(words)
+    kind = SHARDED if name.startswith("SHARD") else NAMED
+    names = [str(word) for word in words[2:]]
+    if name in ("CHANNELS", "SHARDCHANNELS") and count <= 3:
+        return _count(context, Query(kind, names[0] if names else "*", None), list)
+    if name in ("NUMSUB", "SHARDNUMSUB"):
+
+        def pairs(counts: Any) -> list[Any]:
+            return [part for channel in names for part in (channel, counts.get(channel, 0))]
+
+        return _count(context, Query(kind, "", names), pairs)
+    if name == "NUMPAT" and count == 2:
+        return _count(context, Query(PATTERN, "*", None), len)
+    if name == "HELP" and count == 2:
+        return [Status(line) for line in HELP]
+    if name in ("CHANNELS", "SHARDCHANNELS"):
+        raise CommandError(
+            f"unknown subcommand or wrong number of arguments for '{cited(words[1]):.128}'. Try "
+            "PUBSUB HELP."
+        )
+    if name in ("NUMPAT", "HELP"):
+        raise arity_error(f"pubsub|{name.lower()}")
+    raise subcommand_error("pubsub", words[1])

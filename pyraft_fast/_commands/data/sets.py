@@ -1,0 +1,343 @@
+"""Set commands.
+
+The order of members depends only on the log, and random picks come from `context.random`, so SPOP
+takes the same member on every node regardless of its hash seed. Removing the last member removes
+the key.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Any, Final
+
+from pyraft_fast._commands import effects
+from pyraft_fast._commands.data.picks import pick_places
+from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.noop import has_none, missing, nothing
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import of_first
+from pyraft_fast._commands.spec import ITERATION, LINEAR, Commands
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.types import RedisSet, SetReply
+from pyraft_fast._commands.words import (
+    Words,
+    count_of,
+    glob,
+    integer,
+    option,
+    positive,
+    read_cursor,
+    read_scan,
+    syntax_error,
+)
+from pyraft_fast._native._digest import PackedSet
+from pyraft_fast.errors import CommandError, WrongType
+
+COMMANDS: Final = Commands("set")
+
+_new_object: Final[Any] = object.__new__
+
+
+def _set(value: Any) -> RedisSet | None:
+    """`value` as a set, or None. Raises WrongType."""
+    if value is None or type(value) is RedisSet:
+        return value
+    raise WrongType
+
+
+def _set_or_view(value: Any) -> RedisSet | PackedSet | None:
+    return value if type(value) is PackedSet else _set(value)
+
+
+def _all_members(value: RedisSet | PackedSet | None) -> Any:
+    """The reply with all members of a set."""
+    reply = _new_object(SetReply)  # its constructor would run in the interpreter
+    if type(value) is PackedSet:
+        reply.items = tuple(value.members())
+    else:
+        reply.items = () if value is None else tuple(value.items)
+    return reply
+
+
+def _has_all(context: Context, words: Words) -> Any:
+    value = context.store.peek(words[1], words)
+    if type(value) is not RedisSet and type(value) is not PackedSet:
+        return NotImplemented
+    for at in range(2, len(words)):
+        if not value.has(words[at]):
+            return NotImplemented
+    return 0
+
+
+@COMMANDS.write(
+    "SADD key member ...", "1.0.0", "Adds members to a set.", idle=_has_all, fast=True,
+    key_flags="RW insert", repeatable=True, events=events.if_counted("sadd"),
+)  # fmt: skip
+def do_sadd(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    value = _set_or_view(store.edit(key, words, RedisSet))
+    if value is None:
+        value = store.data[key] = RedisSet(words[2:])
+        return len(value)
+    added = 0
+    for at in range(2, len(words)):
+        added += value.insert(words[at])
+    return added
+
+
+@COMMANDS.write(
+    "SREM key member ...", "1.0.0", "Removes members from a set.", idle=has_none(_set_or_view),
+    grows=False, fast=True, key_flags="RW delete", repeatable=True,
+    events=events.if_counted("srem"),
+)  # fmt: skip
+def do_srem(context: Context, words: Words) -> int:
+    store = context.store
+    value = _set_or_view(store.edit(words[1], words))
+    if value is None:
+        return 0
+    removed = sum(value.take(member) for member in words[2:])
+    if not value.items:
+        store.delete(words[1])
+    return removed
+
+
+@COMMANDS.write(
+    "SPOP key [count]", "1.0.0", "Removes random members.", idle=missing(nothing), weigh=of_first,
+    grows=False, access="RW", fast=True, key_flags="RW delete", effects=effects.popped_members,
+    events=events.if_returned("spop"),
+)  # fmt: skip
+def do_spop(context: Context, words: Words) -> Any:
+    store = context.store
+    key = words[1]
+    if len(words) > 2:
+        return _pop_many(context, words)
+    value = _set_or_view(store.edit(key))
+    if value is None:
+        return None
+    size = len(value.items)
+    if size == 0:  # a handler removed the last member itself
+        return None
+    if size == 1:
+        store.delete(key)
+        return value.items[0]
+    return value.take_at(int(context.random.random() * size))
+
+
+def _pop_many(context: Context, words: Words) -> Any:
+    if len(words) > 3:
+        raise syntax_error()
+    count = positive(words[2])
+    store = context.store
+    value = _set_or_view(store.edit(words[1]))
+    if value is None or count == 0:
+        return SetReply(())
+    if count >= len(value):
+        store.delete(words[1])
+        return _all_members(value)
+    random = context.random.random
+    return SetReply([value.take_at(int(random() * len(value.items))) for _ in range(count)])
+
+
+@COMMANDS.read("SRANDMEMBER key [count]", "1.0.0", "Returns random members.")
+def do_srandmember(context: Context, words: Words) -> Any:
+    if len(words) > 3:
+        raise syntax_error()
+    count = count_of(words[2]) if len(words) == 3 else 1
+    value = _set_or_view(context.store.peek(words[1]))
+    if len(words) == 2:
+        return value.items[int(context.random.random() * len(value.items))] if value else None
+    items = [] if value is None else value.members() if type(value) is PackedSet else value.items
+    return [items[place] for place in pick_places(context, len(items), count)]
+
+
+@COMMANDS.read(
+    "SISMEMBER key member", "1.0.0", "Tells whether a set has a member.", access="", fast=True
+)
+def do_sismember(context: Context, words: Words) -> int:
+    value = _set_or_view(context.store.peek(words[1], words))
+    return 1 if value is not None and words[2] in value else 0
+
+
+@COMMANDS.read("SMISMEMBER key member ...", "6.2.0", "Tells which members a set has.", fast=True)
+def do_smismember(context: Context, words: Words) -> list[int]:
+    value = _set_or_view(context.store.peek(words[1], words)) or ()
+    return [1 if member in value else 0 for member in words[2:]]
+
+
+@COMMANDS.read("SMEMBERS key", "1.0.0", "Returns all members of a set.")
+def do_smembers(context: Context, words: Words) -> Any:
+    return _all_members(_set_or_view(context.store.peek(words[1])))
+
+
+@COMMANDS.read("SCARD key", "1.0.0", "Counts the members of a set.", access="", fast=True)
+def do_scard(context: Context, words: Words) -> int:
+    value = _set_or_view(context.store.peek(words[1]))
+    return 0 if value is None else len(value)
+
+
+@COMMANDS.write(
+    "SMOVE source destination member", "1.0.0", "Moves a member to another set.", grows=False,
+    access="RW W", fast=True, key_flags="RW delete, RW insert", effects=effects.moved_member,
+    events=events.moved_member,
+)  # fmt: skip
+def do_smove(context: Context, words: Words) -> int:
+    store, source, target, member = context.store, words[1], words[2], words[3]
+    giver = _set(store.find_for_write(source))
+    if giver is None:
+        return 0
+    taker = _set(store.find_for_write(target))
+    if source == target:
+        return 1 if member in giver else 0
+    if not giver.take(member):
+        return 0
+    if not giver.items:
+        store.delete(source)
+    if taker is None:
+        taker = store.data[target] = RedisSet()
+    taker.add(member)
+    return 1
+
+
+# A command can name the same large set a million times. Each set is used only once, so the work is
+# bounded by the total number of members.
+
+
+def _operands(find: Any, keys: Words) -> list[RedisSet]:
+    """The set at each distinct key; a missing key counts as empty. Raises WrongType."""
+    return [_set(find(key)) or RedisSet() for key in dict.fromkeys(keys)]
+
+
+def _inter(sets: list[RedisSet]) -> list[Any]:
+    """The intersection, in the order of the smallest set."""
+    smallest, *others = sorted(sets, key=len)
+    kept = smallest.items
+    for other in others:
+        places = other.places
+        kept = [member for member in kept if member in places]
+        if not kept:
+            break
+    return kept
+
+
+def _union(sets: list[RedisSet]) -> RedisSet:
+    """The union, in order of first appearance."""
+    result = sets[0].copy()
+    for other in sets[1:]:
+        result.add_all(other.items)
+    return result
+
+
+def _diff(first: RedisSet, others: list[RedisSet]) -> list[Any]:
+    """The difference, in the order of the first set. Each step iterates over the smaller side."""
+    kept = first.items
+    gone: set[Any] = set()
+    for other in others:
+        places = other.places
+        if len(places) < len(kept):
+            gone.update(member for member in other.items if member in first.places)
+        else:
+            kept = [member for member in kept if member not in places]
+    return [member for member in kept if member not in gone] if gone else kept
+
+
+def _difference(find: Any, keys: Words) -> tuple[RedisSet, list[Any]]:
+    """Return the first set and the result of SDIFF. A later key may repeat the first."""
+    (first,) = _operands(find, keys[:1])
+    return first, _diff(first, _operands(find, keys[1:]))
+
+
+@COMMANDS.read(
+    "SINTER key ...", "1.0.0", "Returns the intersection of sets.", complexity=LINEAR,
+    price=costs.intersection,
+)  # fmt: skip
+def do_sinter(context: Context, words: Words) -> SetReply:
+    return SetReply(_inter(_operands(context.store.find, words[1:])))
+
+
+@COMMANDS.read(
+    "SUNION key ...", "1.0.0", "Returns the union of sets.", complexity=LINEAR,
+    price=costs.all_elements(4),
+)  # fmt: skip
+def do_sunion(context: Context, words: Words) -> SetReply:
+    return SetReply(_union(_operands(context.store.find, words[1:])).items)
+
+
+@COMMANDS.read(
+    "SDIFF key ...", "1.0.0", "Returns the difference of sets.", complexity=LINEAR,
+    price=costs.difference,
+)  # fmt: skip
+def do_sdiff(context: Context, words: Words) -> SetReply:
+    return SetReply(_difference(context.store.find, words[1:])[1])
+
+
+def _part(whole: RedisSet, members: list[Any]) -> RedisSet:
+    """Build a subset of `whole`. Copying is faster if it has all the members."""
+    return whole.copy() if len(members) == len(whole.items) else RedisSet(members)
+
+
+@COMMANDS.write(
+    "SINTERSTORE destination key ...", "1.0.0", "Stores an intersection of sets.", access="W R",
+    complexity=LINEAR, price=costs.intersection, events=events.stores("sinterstore"),
+)  # fmt: skip
+def do_sinterstore(context: Context, words: Words) -> int:
+    store = context.store
+    sets = _operands(store.find_source, words[2:])
+    return store.put_result(words[1], _part(min(sets, key=len), _inter(sets)))
+
+
+@COMMANDS.write(
+    "SUNIONSTORE destination key ...", "1.0.0", "Stores a union of sets.", access="W R",
+    key_flags="OW update", complexity=LINEAR, price=costs.all_elements(4),
+    events=events.stores("sunionstore"),
+)  # fmt: skip
+def do_sunionstore(context: Context, words: Words) -> int:
+    store = context.store
+    return store.put_result(words[1], _union(_operands(store.find_source, words[2:])))
+
+
+@COMMANDS.write(
+    "SDIFFSTORE destination key ...", "1.0.0", "Stores a difference of sets.", access="W R",
+    key_flags="OW update", complexity=LINEAR, price=costs.difference,
+    events=events.stores("sdiffstore"),
+)  # fmt: skip
+def do_sdiffstore(context: Context, words: Words) -> int:
+    store = context.store
+    return store.put_result(words[1], _part(*_difference(store.find_source, words[2:])))
+
+
+@COMMANDS.read(
+    "SINTERCARD numkeys key ... [LIMIT limit]", "7.0.0", "Counts the common members.",
+    complexity=LINEAR, price=costs.intersection,
+)  # fmt: skip
+def do_sintercard(context: Context, words: Words) -> int:
+    keys_count = integer(words[1], "numkeys should be greater than 0")
+    if keys_count <= 0:
+        raise CommandError("numkeys should be greater than 0")
+    if keys_count > len(words) - 2:
+        raise CommandError("Number of keys can't be greater than number of args")
+    limit = 0
+    rest = words[2 + keys_count :]
+    for at in range(0, len(rest), 2):
+        if option(rest[at]) != "LIMIT" or at + 1 >= len(rest):
+            raise syntax_error()
+        limit = positive(rest[at + 1], "LIMIT can't be negative")
+    smallest, *others = sorted(_operands(context.store.find, words[2 : 2 + keys_count]), key=len)
+    shared = (member for member in smallest.items if all(other.has(member) for other in others))
+    return sum(1 for _ in islice(shared, limit or None))
+
+
+@COMMANDS.read(
+    "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a set.", pages=True,
+    complexity=ITERATION, price=costs.page,
+)  # fmt: skip
+def do_sscan(context: Context, words: Words) -> list[Any]:
+    store = context.store
+    cursor = read_cursor(words[2])
+    value = _set(store.find(words[1]))
+    if value is None:
+        return ["0", []]
+    pattern, count, _ = read_scan(words, 3)
+    after, members = store.scans.elements(words[1], value, cursor, count)
+    matches = glob(pattern)
+    return [str(after), [member for member in members if matches(member)]]

@@ -1,0 +1,584 @@
+"""String commands. A string is a `str`, and integers are stored as their digits, as in Redis.
+
+Values that handlers stored as int, float, bool or bytes count as strings too. Lengths and offsets
+are in bytes. A command that fails changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast._commands.data import longdouble
+from pyraft_fast._commands.data.expiry import TIME_UNITS, deadline_of
+from pyraft_fast._commands.noop import missing, nothing, present
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import of_old, of_old_and_new
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state.store import Context, Key, Store
+from pyraft_fast._commands.syntax import PAIRS, Keys
+from pyraft_fast._commands.words import (
+    INT64_MIN,
+    NOT_INTEGER,
+    SMALL,
+    SMALL_MAX,
+    Words,
+    arity_error,
+    integer,
+    is_int64,
+    option,
+    raw,
+    syntax_error,
+    text,
+)
+from pyraft_fast._limits import BULK_BYTES_MAX
+from pyraft_fast._native._digest import StringView
+from pyraft_fast.errors import CommandError, WrongType
+
+COMMANDS: Final = Commands("string")
+
+_SHORT_BYTES: Final = 4096  # concatenating ASCII strings up to this length beats changing them
+_COMPARISONS: Final = frozenset({"IFEQ", "IFNE"})
+COMPARING_LEVEL: Final = 4  # the agreement level from which SET takes them
+
+
+def shown(value: Any) -> str:
+    """A stored value as a string. Raises WrongType for a container."""
+    kind = type(value)
+    if kind is str:
+        return value  # type: ignore[no-any-return]
+    if kind is bytes:
+        return text(value)
+    if kind is bool:
+        return "1" if value else "0"
+    if kind is int or kind is float:
+        return repr(value)
+    if isinstance(value, str):
+        return str(value)
+    raise WrongType
+
+
+def is_string(value: Any) -> bool:
+    """Whether the value counts as a string."""
+    return isinstance(value, (str, int, float, bytes))
+
+
+def _old(store: Store, key: Key) -> str | None:
+    """The string at a key that is about to be written, or None."""
+    value = store.find_for_write(key)
+    if value is None or type(value) is str:
+        return value
+    return shown(value)
+
+
+def find_string(store: Store, key: Key) -> StringView:
+    """The bytes of the string at a key, empty if the key is missing. Raises WrongType."""
+    view = store.data.view(key) if store.check_ttl(key) else None
+    if view is not None:
+        return view
+    value = store.find(key)
+    return StringView("" if value is None else shown(value))
+
+
+def size_for_write(store: Store, key: Key) -> int:
+    """The length of a string that is about to be written, 0 if missing. Raises WrongType."""
+    return find_string(store, key).size if store.has_for_write(key) else 0
+
+
+def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) -> None:
+    """Write `patch` into a string at `offset`, padding with zeros. Call `size_for_write` first.
+
+    The result is a str if `as_text`, otherwise bytes. A long string changes in place, unless the
+    caller still holds a view of it.
+    """
+    if not store.data.patch(key, offset, patch, as_text):
+        old = find_string(store, key)
+        before, after = old.part(0, offset), old.part(offset + len(patch), old.size)
+        data = before.ljust(offset, b"\0") + patch + after
+        store.data.keep(key, text(data) if as_text else data)
+
+
+@COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True)
+def do_get(context: Context, words: Words) -> Any:
+    key = words[1]
+    store = context.store
+    if key in store.deadlines and not store.check_ttl(key):
+        return None
+    value = store.data.get(key)  # may be packed; see `Store.find`
+    if type(value) is str or value is None:
+        return value
+    value = store.find(key)
+    return None if value is None else shown(value)
+
+
+def _estimate_set(context: Context, words: Words) -> int:
+    """Estimate the size of the reply, which is only OK unless GET is given."""
+    has_get = any(str(word).upper() == "GET" for word in words[3:])
+    return of_old_and_new(context, words) if has_get else 0
+
+
+def _has_nx(words: Words) -> bool:
+    for at in range(3, len(words)):
+        word = words[at]
+        if isinstance(word, str) and (word == "NX" or word == "nx"):
+            return True
+    return False
+
+
+def _already_set(context: Context, words: Words) -> Any:
+    """Answer SET ... NX without the log if the key exists, as it does while a lock is held."""
+    store = context.store
+    options, unit, when = _read_options(words, 3, "set")
+    if "NX" not in options or not store.has(words[1]):
+        return NotImplemented
+    if unit:
+        deadline_of(store, when, unit, "set")  # an invalid expiry is an error even so
+    return do_get(context, words) if "GET" in options else None
+
+
+def _set_access(words: Words) -> str:
+    return "W" if {"GET", *_COMPARISONS}.isdisjoint(map(option, words[3:])) else "RW"
+
+
+def _compared_at(words: Words) -> int:
+    """The place of the value that SET compares with, or 0."""
+    for at in range(3, len(words) - 1):
+        if option(words[at]) in _COMPARISONS:
+            return at + 1
+    return 0
+
+
+def _set_level(words: Words) -> int:
+    return COMPARING_LEVEL if _compared_at(words) else 0
+
+
+def _passes(condition: str, old: Any, compared: Any) -> bool:
+    """Evaluate IFEQ or IFNE for a stored value, or for None. Raises WrongType."""
+    return (old is not None and shown(old) == shown(compared)) == (condition == "IFEQ")
+
+
+def _on_set(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    words, key = diff.words, diff.words[1]
+    options, unit, _ = _read_options(words, 3, "set")
+    at = _compared_at(words)
+    if at and not _passes(option(words[at - 1]), diff.was.get(key), words[at]):
+        return
+    if ("NX" if key in diff.was else "XX") not in options:
+        yield from diff.changed(key, events.STRING, "set")
+        if unit:
+            yield events.GENERIC, "expire", key
+
+
+@COMMANDS.write(
+    "SET key value [NX|XX] [IFEQ old] [IFNE old] [GET] [EX seconds] [PX ms] [EXAT time] "
+    "[PXAT ms-time] [KEEPTTL]",
+    "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4,
+    weigh=_estimate_set,
+    weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.Rule(_on_set),
+    level_for=_set_level,
+)  # fmt: skip
+def do_set(context: Context, words: Words) -> Any:
+    key = words[1]
+    store = context.store
+    if len(words) == 3:
+        store.data[key] = words[2]
+        if key in store.deadlines:
+            del store.deadlines[key]
+        return True
+    return _set_with_options(store, key, words)
+
+
+def _set_with_options(store: Store, key: Key, words: Words) -> Any:
+    options, unit, when = _read_options(words, 3, "set")
+    compares = "IFEQ" in options or "IFNE" in options
+    if compares and store.level < COMPARING_LEVEL:
+        raise syntax_error()
+    deadline = deadline_of(store, when, unit, "set") if unit else None
+    exists = store.has_for_write(key)
+    reply: Any = _old(store, key) if "GET" in options else True
+    is_refused = ("NX" if exists else "XX") in options
+    if compares:
+        at = _compared_at(words)
+        is_refused = not _passes(option(words[at - 1]), store.find(key), words[at])
+    if is_refused:
+        return reply if "GET" in options else None
+    _assign(store, key, words[2], deadline, "KEEPTTL" in options)
+    return reply
+
+
+def _assign(store: Store, key: Key, value: Any, deadline: int | None, keeps_ttl: bool) -> None:
+    if deadline is not None and store.is_due(deadline):
+        store.delete(key)
+    elif keeps_ttl:
+        store.data.keep(key, value)
+    elif deadline is None:
+        store.put(key, value)
+    else:
+        store.data[key] = value
+        store.set_deadline(key, deadline)
+
+
+def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]:
+    """Parse the options of SET, MSETEX or GETEX, starting at word `at`.
+
+    Returns the flags, the expiry unit and the expiry value. Without an expiry, the last two are ""
+    and None.
+    """
+    options: set[str] = set()
+    unit, when = "", None
+    while at < len(words):
+        word = option(words[at])
+        if (
+            word in TIME_UNITS
+            and at + 1 < len(words)
+            and unit in ("", word)
+            and not options & _UNTIMED_OPTIONS
+        ):
+            unit, when = word, words[at + 1]
+            at += 1
+        elif (
+            word in _ALLOWED[name]
+            and not options & _ALLOWED[name][word]
+            and not (unit and word in _UNTIMED_OPTIONS)
+        ):
+            options.add(word)
+            if word in _COMPARISONS:
+                at += 1
+                if at == len(words):
+                    raise syntax_error()
+        else:
+            raise syntax_error()
+        at += 1
+    return options, unit, when
+
+
+_UNTIMED_OPTIONS: Final = frozenset({"KEEPTTL", "PERSIST"})
+_ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
+    "set": {
+        "NX": {"XX", *_COMPARISONS}, "XX": {"NX", *_COMPARISONS}, "GET": set(), "KEEPTTL": set(),
+        "IFEQ": {"NX", "XX", *_COMPARISONS}, "IFNE": {"NX", "XX", *_COMPARISONS},
+    },
+    "msetex": {"NX": {"XX"}, "XX": {"NX"}, "KEEPTTL": set()},
+    "getex": {"PERSIST": set()},
+}  # fmt: skip
+
+
+@COMMANDS.write(
+    "SETEX key seconds value", "2.0.0", "Sets a string with a time to live.", key_flags="OW update",
+    events=events.set_expiring,
+)  # fmt: skip
+def do_setex(context: Context, words: Words) -> Any:
+    return _set_until(context.store, words, "EX", "setex")
+
+
+@COMMANDS.write(
+    "PSETEX key milliseconds value", "2.6.0", "Sets a string with a time to live.",
+    key_flags="OW update", events=events.set_expiring,
+)  # fmt: skip
+def do_psetex(context: Context, words: Words) -> Any:
+    return _set_until(context.store, words, "PX", "psetex")
+
+
+def _set_until(store: Store, words: Words, unit: str, name: str) -> bool:
+    deadline = deadline_of(store, words[2], unit, name)
+    store.data[words[1]] = words[3]
+    store.set_deadline(words[1], deadline)
+    return True
+
+
+@COMMANDS.write(
+    "SETNX key value", "1.0.0", "Sets a key if it does not exist.", idle=present, fast=True,
+    key_flags="OW insert", events=events.if_counted("set"),
+)  # fmt: skip
+def do_setnx(context: Context, words: Words) -> int:
+    store = context.store
+    if store.has_for_write(words[1]):
+        return 0
+    store.put(words[1], words[2])
+    return 1
+
+
+@COMMANDS.write(
+    "GETSET key value", "1.0.0", "Sets a string and returns the old one.", weigh=of_old_and_new,
+    access="RW", fast=True, events=events.always("set"),
+)  # fmt: skip
+def do_getset(context: Context, words: Words) -> Any:
+    store = context.store
+    old = _old(store, words[1])
+    store.put(words[1], words[2])
+    return old
+
+
+@COMMANDS.write(
+    "GETDEL key", "6.2.0", "Returns a string and removes its key.", idle=missing(nothing),
+    weigh=of_old, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.deleted,
+)  # fmt: skip
+def do_getdel(context: Context, words: Words) -> Any:
+    store = context.store
+    old = _old(store, words[1])
+    if old is not None:
+        store.delete(words[1])
+    return old
+
+
+@COMMANDS.write(
+    "GETEX key [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] [PERSIST]", "6.2.0",
+    "Returns a string and sets its expiry time.", weigh=of_old, grows=False, access="RW", fast=True,
+    events=events.getex,
+)  # fmt: skip
+def do_getex(context: Context, words: Words) -> Any:
+    store = context.store
+    key = words[1]
+    options, unit, when = _read_options(words, 2, "getex")
+    old = _old(store, key)
+    if old is None:
+        return None
+    deadline = deadline_of(store, when, unit, "getex") if unit else None
+    if deadline is not None and store.is_due(deadline):
+        store.delete(key)
+    elif deadline is not None:
+        store.set_deadline(key, deadline)
+    elif "PERSIST" in options:
+        store.clear_ttl(key)
+    return old
+
+
+@COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True)
+def do_mget(context: Context, words: Words) -> list[Any]:
+    find = context.store.find
+    values = []
+    for key in words[1:]:
+        value = find(key)
+        values.append(shown(value) if is_string(value) else None)
+    return values
+
+
+@COMMANDS.write(
+    "MSET key value ...", "1.0.1", "Sets strings.", keys=PAIRS, key_flags="OW update",
+    events=events.set_several,
+)  # fmt: skip
+def do_mset(context: Context, words: Words) -> Any:
+    if len(words) % 2 == 0:
+        raise arity_error("mset")
+    store = context.store
+    deadlines, data = store.deadlines, store.data
+    if deadlines:
+        for key in words[1::2]:
+            if key in deadlines:
+                del deadlines[key]
+    rest = iter(words)
+    next(rest)
+    for key, value in zip(rest, rest, strict=True):
+        data[key] = value
+    return True
+
+
+@COMMANDS.write(
+    "MSETNX key value ...", "1.0.1", "Sets strings if none of the keys exists.", keys=PAIRS,
+    key_flags="OW insert", events=events.set_several,
+)  # fmt: skip
+def do_msetnx(context: Context, words: Words) -> int:
+    if len(words) % 2 == 0:
+        raise arity_error("msetnx")
+    store = context.store
+    if any(store.has_for_write(key) for key in words[1::2]):
+        return 0
+    for key, value in zip(words[1::2], words[2::2], strict=True):
+        store.put(key, value)
+    return 1
+
+
+def _on_msetex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+    keys = diff.spec.keys.of(diff.words) if reply else []
+    unit = _read_options(diff.words, 2 + 2 * len(keys), "msetex")[1] if keys else ""
+    for key in keys:
+        yield from diff.changed(key, events.STRING, "set")
+        if unit and diff.is_there(key):
+            yield events.GENERIC, "expire", key
+
+
+@COMMANDS.write(
+    "MSETEX numkeys key value ... [NX|XX] [EX seconds] [PX ms] [EXAT time] [PXAT ms-time] "
+    "[KEEPTTL]",
+    "8.4.0", "Sets strings with one expiry time.", level=4, keys=Keys(count_at=1, count_step=2),
+    key_flags="OW update", events=events.Rule(_on_msetex),
+)  # fmt: skip
+def do_msetex(context: Context, words: Words) -> int:
+    store = context.store
+    end = 2 + 2 * integer(words[1], "invalid numkeys value")
+    if end <= 2:
+        raise CommandError("invalid numkeys value")
+    if end > len(words):
+        raise CommandError("wrong number of key-value pairs")
+    options, unit, when = _read_options(words, end, "msetex")
+    deadline = deadline_of(store, when, unit, "msetex") if unit else None
+    for key in words[2:end:2]:
+        if ("NX" if store.has_for_write(key) else "XX") in options:
+            return 0
+    for at in range(2, end, 2):
+        _assign(store, words[at], words[at + 1], deadline, "KEEPTTL" in options)
+    return 1
+
+
+@COMMANDS.write(
+    "DELIFEQ key value", "9.0.0", "Removes a key if it holds this string.", level=4, grows=False,
+    access="RW", fast=True, key_flags="RM delete", events=events.removed,
+)  # fmt: skip
+def do_delifeq(context: Context, words: Words) -> int:
+    store = context.store
+    return int(_passes("IFEQ", store.find(words[1]), words[2]) and store.delete(words[1]))
+
+
+@COMMANDS.write(
+    "DELEX key [IFEQ value] [IFNE value]", "8.4.0", "Removes a key, depending on its string.",
+    level=4, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.removed,
+)  # fmt: skip
+def do_delex(context: Context, words: Words) -> int:
+    store = context.store
+    if len(words) not in (2, 4):
+        raise arity_error("delex")
+    old = store.find(words[1])
+    if old is not None and len(words) == 4:
+        if not is_string(old):
+            raise CommandError("Key should be of string type if conditions are specified")
+        if option(words[2]) not in _COMPARISONS:
+            raise CommandError("Invalid condition. Use IFEQ or IFNE")
+        if not _passes(option(words[2]), old, words[3]):
+            return 0
+    return int(store.delete(words[1]))
+
+
+@COMMANDS.write(
+    "APPEND key value", "2.0.0", "Appends to a string.", fast=True, key_flags="RW insert",
+    repeatable=True, events=events.always("append"),
+)  # fmt: skip
+def do_append(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    if not store.has_for_write(key):
+        store.put(key, words[2])
+        return len(raw(shown(words[2])))
+    old, word = dict.get(store.data, key), words[2]
+    if type(old) is str and type(word) is str and len(old) + len(word) < _SHORT_BYTES:
+        joined = old + word
+        if joined.isascii():
+            _check_size(len(joined))
+            store.data.keep(key, joined)
+            return len(joined)
+    old = None  # a second reference would force `overwrite` to copy the string
+    size = find_string(store, key).size
+    added = raw(shown(words[2]))
+    _check_size(size + len(added))
+    overwrite(store, key, size, added, as_text=True)
+    return size + len(added)
+
+
+def _check_size(size: int) -> None:
+    if size > BULK_BYTES_MAX:
+        raise CommandError("string exceeds maximum allowed size (proto-max-bulk-len)")
+
+
+@COMMANDS.read("STRLEN key", "2.2.0", "Counts the bytes of a string.", access="", fast=True)
+def do_strlen(context: Context, words: Words) -> int:
+    return find_string(context.store, words[1]).size
+
+
+@COMMANDS.read("SUBSTR key start end", "1.0.0", "Returns part of a string.")
+@COMMANDS.read("GETRANGE key start end", "2.4.0", "Returns part of a string.")
+def do_getrange(context: Context, words: Words) -> str:
+    start, end = integer(words[2]), integer(words[3])
+    view = find_string(context.store, words[1])
+    if start < 0 and end < 0 and start > end:
+        return ""
+    size = view.size
+    start = max(start + size, 0) if start < 0 else start
+    end = max(end + size, 0) if end < 0 else end
+    return text(view.part(start, end + 1))
+
+
+@COMMANDS.write(
+    "SETRANGE key offset value", "2.2.0", "Overwrites bytes of a string.", pads=True,
+    repeatable=True, events=events.set_range,
+)  # fmt: skip
+def do_setrange(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    offset = integer(words[2])
+    if offset < 0:
+        raise CommandError("offset is out of range")
+    size = size_for_write(store, key)
+    patch = raw(shown(words[3]))
+    if not patch:
+        return size
+    _check_size(offset + len(patch))
+    overwrite(store, key, offset, patch, as_text=True)
+    return max(size, offset + len(patch))
+
+
+@COMMANDS.write(
+    "INCR key", "1.0.0", "Adds one to an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_incr(context: Context, words: Words) -> int:
+    store = context.store
+    key = words[1]
+    if key in store.deadlines:
+        store.drop_due(key)
+    old = store.data.get(key)  # may be packed; see `Store.find`
+    if old is None:
+        store.data[key] = "1"
+        return 1
+    value = integer(old if type(old) is str else shown(store.data.live(key))) + 1
+    if not is_int64(value):
+        raise CommandError("increment or decrement would overflow")
+    store.data.keep(key, SMALL[value] if 0 <= value <= SMALL_MAX else str(value))
+    return value
+
+
+@COMMANDS.write(
+    "DECR key", "1.0.0", "Subtracts one from an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_decr(context: Context, words: Words) -> int:
+    return _add(context.store, words[1], -1)
+
+
+@COMMANDS.write(
+    "INCRBY key increment", "1.0.0", "Adds to an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_incrby(context: Context, words: Words) -> int:
+    return _add(context.store, words[1], integer(words[2]))
+
+
+@COMMANDS.write(
+    "DECRBY key decrement", "1.0.0", "Subtracts from an integer.", access="RW", fast=True,
+    events=events.always("incrby"),
+)  # fmt: skip
+def do_decrby(context: Context, words: Words) -> int:
+    amount = integer(words[2])
+    if amount == INT64_MIN:
+        raise CommandError("decrement would overflow")
+    return _add(context.store, words[1], -amount)
+
+
+def _add(store: Store, key: Key, amount: int) -> int:
+    old = _old(store, key)
+    value = amount + (0 if old is None else integer(old, NOT_INTEGER))
+    if not is_int64(value):
+        raise CommandError("increment or decrement would overflow")
+    store.data.keep(key, str(value))
+    return value
+
+
+@COMMANDS.write(
+    "INCRBYFLOAT key increment", "2.6.0", "Adds to a number.", access="RW", fast=True,
+    argument_steps=500, events=events.always("incrbyfloat"),
+)  # fmt: skip
+def do_incrbyfloat(context: Context, words: Words) -> str:
+    store = context.store
+    key = words[1]
+    old = _old(store, key)
+    value = longdouble.add("0" if old is None else old, words[2])
+    store.data.keep(key, value)
+    return value

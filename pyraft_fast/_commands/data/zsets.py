@@ -1,0 +1,292 @@
+"""Sorted set writes and single-member lookups. Ranges are in `zrange`.
+
+Equal scores are ordered by the members' bytes, so insertion order never matters. Removing the last
+member removes the key.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.data.picks import pick_places
+from pyraft_fast._commands.lua import costs
+from pyraft_fast._commands.noop import has_none, missing
+from pyraft_fast._commands.notifications import events
+from pyraft_fast._commands.reply_size import of_highest, of_lowest
+from pyraft_fast._commands.spec import ITERATION, Commands
+from pyraft_fast._commands.state.store import Context, Store
+from pyraft_fast._commands.types import Pairs, SortedSet
+from pyraft_fast._commands.words import (
+    INT64_MAX,
+    OUT_OF_RANGE,
+    Words,
+    arity_error,
+    count_of,
+    glob,
+    number,
+    option,
+    positive,
+    read_cursor,
+    read_scan,
+    syntax_error,
+)
+from pyraft_fast._native._digest import PackedSortedSet
+from pyraft_fast._native._resp import float_digits
+from pyraft_fast.errors import CommandError, WrongType
+from pyraft_fast.protocol.replies import NIL_ARRAY
+
+COMMANDS: Final = Commands("sorted-set")
+
+Ranked = SortedSet | PackedSortedSet
+
+_LOOKED_UP_MAX: Final = 100  # look up by rank up to 1 member in this many; beyond that, list all
+_ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
+
+
+def zset(value: Any) -> SortedSet | None:
+    """`value` as a sorted set, or None. Raises WrongType."""
+    if value is None or type(value) is SortedSet:
+        return value
+    raise WrongType
+
+
+def zset_or_view(value: Any) -> Ranked | None:
+    """Like `zset`, for a value that may be a view."""
+    return value if type(value) is PackedSortedSet else zset(value)
+
+
+@COMMANDS.write(
+    "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...", "1.2.0", "Adds members.", fast=True,
+    repeatable=True, events=events.added_scores,
+)  # fmt: skip
+def do_zadd(context: Context, words: Words) -> Any:
+    store = context.store
+    key = words[1]
+    if len(words) != 4 or option(words[2]) in _ZADD_OPTIONS:
+        return _zadd_with_options(store, words)
+    score = number(words[2])
+    value = zset_or_view(store.edit(key, words, SortedSet))
+    if value is None:
+        value = store.data[key] = SortedSet()
+    return 1 if value.add(words[3], score) else 0
+
+
+def _zadd_options(words: Words) -> tuple[set[str], int]:
+    """The options of ZADD, and the index of the first score."""
+    at = 2
+    options: set[str] = set()
+    while at < len(words) and option(words[at]) in _ZADD_OPTIONS:
+        options.add(option(words[at]))
+        at += 1
+    if (len(words) - at) % 2 or at == len(words):
+        raise syntax_error()
+    if "NX" in options and "XX" in options:
+        raise CommandError("XX and NX options at the same time are not compatible")
+    if ("GT" in options) + ("LT" in options) + ("NX" in options) > 1:
+        raise CommandError("GT, LT, and/or NX options at the same time are not compatible")
+    if "INCR" in options and len(words) - at > 2:
+        raise CommandError("INCR option supports a single increment-element pair")
+    return options, at
+
+
+def _zadd_with_options(store: Store, words: Words) -> Any:
+    options, at = _zadd_options(words)
+    pairs = [(words[i + 1], number(words[i])) for i in range(at, len(words), 2)]
+    value = zset_or_view(store.edit(words[1], words, SortedSet))
+    if value is None:
+        if "XX" in options:
+            return None if "INCR" in options else 0
+        value = SortedSet()
+    added = changed = 0
+    result: float | None = None
+    for member, amount in pairs:
+        old = value.score(member)
+        score = amount + old if "INCR" in options and old is not None else amount
+        if score != score:
+            raise CommandError("resulting score is not a number (NaN)")
+        if not _allowed(options, old, score):
+            continue
+        result = score
+        changed += old != score
+        added += value.add(member, score)
+    if len(value):
+        store.data[words[1]] = value
+    if "INCR" in options:
+        return result
+    return changed if "CH" in options else added
+
+
+def _allowed(options: set[str], old: float | None, score: float) -> bool:
+    if old is None:
+        return "XX" not in options
+    return not (
+        "NX" in options or ("GT" in options and score <= old) or ("LT" in options and score >= old)
+    )
+
+
+@COMMANDS.write(
+    "ZINCRBY key increment member", "1.2.0", "Adds to a score.", access="RW", fast=True,
+    repeatable=True, events=events.added_scores,
+)  # fmt: skip
+def do_zincrby(context: Context, words: Words) -> float:
+    store, key, member = context.store, words[1], words[3]
+    if option(words[2]) in _ZADD_OPTIONS:  # Redis parses it as ZADD with INCR
+        raise syntax_error()
+    amount = number(words[2])
+    value = zset_or_view(store.edit(key, words, SortedSet))
+    if value is None or (type(value) is SortedSet and not value.scores):
+        value = SortedSet()
+    score = amount + (value.score(member) or 0.0)
+    if score != score:
+        raise CommandError("resulting score is not a number (NaN)")
+    value.add(member, score)
+    store.data[key] = value
+    return score
+
+
+def _scores(value: Any) -> Any:
+    found = zset_or_view(value)
+    return {} if found is None else found.scores
+
+
+@COMMANDS.write(
+    "ZREM key member ...", "1.2.0", "Removes members.", idle=has_none(_scores), grows=False,
+    fast=True, key_flags="RW delete", repeatable=True, events=events.if_counted("zrem"),
+)  # fmt: skip
+def do_zrem(context: Context, words: Words) -> int:
+    store = context.store
+    value = zset_or_view(store.edit(words[1], words))
+    if value is None:
+        return 0
+    removed = sum(value.discard(member) for member in words[2:])
+    if not value.scores:
+        store.delete(words[1])
+    return removed
+
+
+@COMMANDS.read("ZSCORE key member", "1.2.0", "Returns a score.", fast=True)
+def do_zscore(context: Context, words: Words) -> float | None:
+    value = zset_or_view(context.store.peek(words[1], words))
+    return None if value is None else value.score(words[2])
+
+
+@COMMANDS.read("ZMSCORE key member ...", "6.2.0", "Returns scores.", fast=True)
+def do_zmscore(context: Context, words: Words) -> list[float | None]:
+    value = zset_or_view(context.store.peek(words[1], words)) or SortedSet()
+    return [value.score(member) for member in words[2:]]
+
+
+@COMMANDS.read("ZCARD key", "1.2.0", "Counts the members.", access="", fast=True)
+def do_zcard(context: Context, words: Words) -> int:
+    value = zset_or_view(context.store.peek(words[1]))
+    return 0 if value is None else len(value)
+
+
+def _rank(store: Store, words: Words, from_highest: bool) -> Any:
+    has_option = len(words) > 3
+    if len(words) > 4:
+        raise arity_error(str(words[0]).lower())
+    if has_option and option(words[3]) != "WITHSCORE":
+        raise syntax_error()
+    value = zset_or_view(store.peek(words[1], words))
+    rank = None if value is None else value.rank(words[2])
+    if value is None or rank is None:
+        return NIL_ARRAY if has_option else None
+    rank = len(value) - 1 - rank if from_highest else rank
+    return [rank, value.score(words[2])] if has_option else rank
+
+
+@COMMANDS.read(
+    "ZRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the lowest score.",
+    fast=True,
+)  # fmt: skip
+def do_zrank(context: Context, words: Words) -> Any:
+    return _rank(context.store, words, False)
+
+
+@COMMANDS.read(
+    "ZREVRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the highest score.",
+    fast=True,
+)  # fmt: skip
+def do_zrevrank(context: Context, words: Words) -> Any:
+    return _rank(context.store, words, True)
+
+
+@COMMANDS.write(
+    "ZPOPMIN key [count]", "5.0.0", "Removes the members with the lowest scores.",
+    idle=missing(list), weigh=of_lowest, grows=False, access="RW", fast=True, key_flags="RW delete",
+    repeatable=True, events=events.if_returned("zpopmin"),
+)  # fmt: skip
+def do_zpopmin(context: Context, words: Words) -> Any:
+    return _pop(context.store, words, 0)
+
+
+@COMMANDS.write(
+    "ZPOPMAX key [count]", "5.0.0", "Removes the members with the highest scores.",
+    idle=missing(list), weigh=of_highest, grows=False, access="RW", fast=True,
+    key_flags="RW delete", repeatable=True, events=events.if_returned("zpopmax"),
+)  # fmt: skip
+def do_zpopmax(context: Context, words: Words) -> Any:
+    return _pop(context.store, words, -1)
+
+
+def _pop(store: Store, words: Words, place: int) -> Any:
+    """Pop from one end; [member, score] without a count, pairs with one."""
+    if len(words) > 3:
+        raise syntax_error()
+    count = 1 if len(words) == 2 else positive(words[2])
+    key = words[1]
+    value = zset_or_view(store.edit(key))
+    if not value:
+        return []
+    if len(words) == 2:
+        reply: Any = list(value.pop_at(place))
+    else:
+        reply = Pairs([value.pop_at(place) for _ in range(min(count, len(value)))])
+    if not value.scores:
+        store.delete(key)
+    return reply
+
+
+@COMMANDS.read("ZRANDMEMBER key [count] [WITHSCORES]", "6.2.0", "Returns random members.")
+def do_zrandmember(context: Context, words: Words) -> Any:
+    count = count_of(words[2]) if len(words) > 2 else 1
+    if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHSCORES"):
+        raise syntax_error()
+    if len(words) == 4 and abs(count) > INT64_MAX // 2:
+        raise CommandError(OUT_OF_RANGE)
+    value = zset(context.store.find(words[1])) or SortedSet()
+    if len(words) == 2:
+        if not value:
+            return None
+        place = int(context.random.random() * len(value))
+        return value.members(place, place + 1)[0]
+    places = pick_places(context, len(value), count)
+    if len(places) > len(value) // _LOOKED_UP_MAX:
+        members = value.members(0, len(value))
+        members = [members[place] for place in places]
+    else:
+        members = [value.members(place, place + 1)[0] for place in places]
+    if len(words) == 3:
+        return members
+    return Pairs((member, value.scores[member]) for member in members)
+
+
+@COMMANDS.read(
+    "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over members.", pages=True,
+    complexity=ITERATION, price=costs.page,
+)  # fmt: skip
+def do_zscan(context: Context, words: Words) -> list[Any]:
+    store = context.store
+    cursor = read_cursor(words[2])
+    value = zset(store.find(words[1]))
+    if value is None:
+        return ["0", []]
+    pattern, count, _ = read_scan(words, 3)
+    after, members = store.scans.elements(words[1], value, cursor, count)
+    matches = glob(pattern)
+    reply: list[Any] = []
+    for member in members:
+        if matches(member):
+            reply += (member, float_digits(value.scores[member]))  # a string even in RESP3
+    return [str(after), reply]

@@ -1,0 +1,265 @@
+"""The gate: the one place that decides whether a command may run now.
+
+Every command passes `Gate.admit`, whether a client, a transaction, a script, a handler or the
+program sends it. The senders differ only in their `Caller`.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+
+from pyraft_fast._commands.spec import READ, UNDESCRIBED, WRITE, CommandSpec
+from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.table import unknown_command
+from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast._native._routing import Route
+from pyraft_fast.errors import HandlerError, Loading, NoAuth, NoPerm, OutOfMemory, RaftException
+
+WAIT: Final = object()  # the verdict "ask again later"
+LOADING_WAIT_SECONDS: Final = 0.5  # a short load goes unnoticed; in a long one, clients move on
+
+
+class Signature:
+    """The compiled part of a spec that the gate reads. `least` and `most` include the name."""
+
+    def __init__(self, name: str, least: int, most: int) -> None:
+        self.spec = UNDESCRIBED
+        self.name = name
+        self.least = least
+        self.most = most
+        self.write = self.read = False
+        self.needs_data = False  # although it is neither, like SUBSCRIBE
+        self.before_auth = False
+        self.is_internal = False  # only the program may call it
+        self.refusal: RaftException | None = None  # for example, some nodes lack the command
+        self.grows: Callable[[Words], bool] | None = None  # whether it may take more memory
+        # Finds the command that this one wraps. It may raise RaftException.
+        self.unwrap: Callable[[Words], tuple[Signature | None, Words]] | None = None
+        # Checks the arguments of a write before the log, and completes them in place. It may raise.
+        self.prepare: Callable[[list[Any]], None] | None = None
+        self.prepare_if: Callable[[Words], Any] | None = None  # which calls need that, if not all
+        self.route: Route | None = None  # with several groups, the quick test of its slot
+
+    def follow(self, spec: CommandSpec) -> None:
+        """Copy the fields of a spec."""
+        self.spec = spec
+        self.least, self.most = spec.least + 1, sys.maxsize if spec.most == ANY else spec.most + 1
+        self.write, self.read = spec.kind == WRITE, spec.kind == READ
+        self.needs_data, self.before_auth = spec.needs_data, spec.before_auth
+        self.is_internal = spec.is_internal
+
+
+def signature_of(spec: CommandSpec) -> Signature:
+    """Prepare a command for the gate."""
+    signature = Signature(spec.name, 0, 0)
+    signature.follow(spec)
+    return signature
+
+
+class Caller:
+    """The properties of a sender that the gate checks. The defaults describe the program itself."""
+
+    def __init__(self, wait_seconds: float = 0.0, is_nested: bool = False) -> None:
+        self.wait_seconds = wait_seconds  # for data that are loading
+        self.is_nested = is_nested  # a script or handler, whose own command is already running
+        self.is_client = False
+        # A client of an additional worker, which calls from its own thread.
+        self.is_worker_client = False
+        self.is_authenticated = True
+        self.is_restricted = False  # then `denial` is asked
+        self.is_queueing = False  # between MULTI and EXEC
+        self.is_resuming = False  # its command was admitted before, and has waited for a key
+        self.reads_locally = False  # its read level needs no other node
+        self.deadline = 0.0  # of its current wait; the caller resets it for each new request
+        self.waits_since = 0.0
+
+    def malformed(self, command: Signature | None, words: Words) -> RaftException:
+        """The error for an unknown command, or for the wrong number of words."""
+        return unknown_command(words or [""]) if command is None else arity_error(command.name)
+
+    def denial(self, command: Signature, words: Words) -> RaftException | None:
+        """The error for a command that a restricted caller may not run."""
+        return None
+
+
+class Startup(Protocol):
+    """The rules for clients while the node's users may be out of date."""
+
+    def allows(self, words: Words, is_local_read: bool) -> bool:
+        """Whether a command that needs no other node may run."""
+
+    def refusal(self) -> tuple[RaftException, float]:
+        """The error for all other commands, and how many seconds they wait before they get it."""
+
+
+class RoutingRules(Protocol):
+    """The rules of a cluster with several groups; see `_server.sharding.router`."""
+
+    def admit(self, caller: Caller, command: Signature, words: Words) -> Any: ...
+    def unknown(self, words: Words) -> RaftException | None: ...
+
+
+class Gate:
+    """The state of a node that commands depend on. Only the serving loop changes it."""
+
+    def __init__(self) -> None:
+        self.reset(time.monotonic)
+
+    def reset(self, clock: Callable[[], float]) -> None:
+        """Begin with no obstacle, as a node does at each start."""
+        self.clock = clock
+        self.startup: Startup | None = None
+        self.router: RoutingRules | None = None
+        # The router fills these two, so that frequent commands need not ask it again.
+        self.keyless: set[str] = set()  # commands that any group runs, except in a script
+        self.script_routes: dict[str, Route] = {}  # these serve only the running script's slot
+        self.closed: RaftException | None = None  # the node stops, or has left the cluster
+        self.loading = False  # the data are incomplete
+        self.is_full = False  # `maxmemory` is reached
+        self.paused_until = 0.0  # by CLIENT PAUSE
+        self.pauses_all = False  # and not only writes
+
+    def admit(self, caller: Caller, command: Signature | None, words: Any) -> Any:
+        """Return None if the command may run now, WAIT, or the error that refuses it.
+
+        `command` is None for an unknown name. A refused command has had no effect.
+        """
+        if self.startup is not None and caller.is_client:
+            verdict = self._check_startup(self.startup, caller, command, words)
+            if verdict is not None:
+                return verdict
+        if not caller.is_authenticated and (command is None or not command.before_auth):
+            return NoAuth("Authentication required.")
+        if command is None or not command.least <= len(words) <= command.most:
+            if command is None and self.router is not None and caller.is_client:
+                return self.router.unknown(words) or caller.malformed(command, words)
+            return caller.malformed(command, words)
+        if command.refusal is not None:
+            return command.refusal
+        if command.is_internal and caller.is_client:
+            return NoPerm(f"'{command.name}' is internal: only the node's own program may call it")
+        if command.unwrap is not None:
+            try:
+                command, inner = command.unwrap(words)
+            except RaftException as error:
+                return error
+            verdict = self.admit(caller, command, inner)
+            if command is not None and command.prepare is not None:
+                words[len(words) - len(inner) :] = inner
+            return verdict
+        if caller.is_restricted:
+            verdict = caller.denial(command, words)
+            if verdict is not None:
+                return verdict
+        if self.router is not None:
+            route = command.route
+            if route is None and caller.is_nested:
+                route = self.script_routes.get(command.name)
+            if route is not None:
+                is_served = route.is_served(words)
+            else:
+                is_served = not caller.is_nested and command.name in self.keyless
+            if not is_served:
+                verdict = self.router.admit(caller, command, words)
+                if verdict is not None:
+                    return verdict
+        # A script in the log runs on every node. If node 2 refused its SET for lack of memory
+        # and node 1 did not, their data would differ. So one node's state counts only below.
+        if caller.is_nested:
+            return None
+        if not caller.is_queueing:  # EXEC brings each command here again
+            if command.write or command.read or command.needs_data:
+                if self.closed is not None:
+                    return self.closed
+                if self.loading:
+                    return self.wait(caller, still_loading(), caller.wait_seconds)
+            if self.paused_until and self._is_paused(caller, command, words):
+                return WAIT
+        if self.is_full and not caller.is_resuming and _may_grow(command, words):
+            return out_of_memory()
+        if command.prepare is None or caller.is_queueing or caller.is_resuming:
+            return None
+        if command.prepare_if is None or command.prepare_if(words):
+            return _prepare(command, words)
+        return None
+
+    @property
+    def mode(self) -> str:
+        """The kind of server that clients should expect, as in HELLO."""
+        return "standalone" if self.router is None else "cluster"
+
+    def pause(self, seconds: float, pauses_all: bool) -> None:
+        """Hold clients' writes, or all their commands. A pause in force is never weakened."""
+        now = self.clock()
+        self.pauses_all = pauses_all or (self.pauses_all and now < self.paused_until)
+        self.paused_until = max(self.paused_until, now + seconds)
+
+    def unpause(self) -> None:
+        """End a pause."""
+        self.paused_until = 0.0
+
+    def unavailable(self) -> RaftException | None:
+        """The reason why no command can use the data now, if there is one."""
+        return self.closed or (still_loading() if self.loading else None)
+
+    def _check_startup(
+        self, startup: Startup, caller: Caller, command: Signature | None, words: Words
+    ) -> Any:
+        is_read = command is not None and command.read
+        needs_cluster = command is None or command.write or (is_read and not caller.reads_locally)
+        if not needs_cluster and startup.allows(words, is_read):
+            return None
+        verdict = self.closed or self.wait(caller, *startup.refusal())
+        # A transaction is refused as a whole, at EXEC. If we refused MULTI and caught up a moment
+        # later, the commands behind it would run one by one.
+        is_deferred = caller.is_queueing or (command is not None and command.name == "multi")
+        return None if is_deferred and verdict is not WAIT else verdict
+
+    def wait(self, caller: Caller, error: RaftException, seconds: float) -> Any:
+        """Return WAIT until the caller has waited for `seconds`, and then `error`."""
+        now = self.clock()
+        if not caller.deadline:
+            caller.waits_since, caller.deadline = now, now + seconds
+        return WAIT if now < caller.deadline else error
+
+    def _is_paused(self, caller: Caller, command: Signature, words: Words) -> bool:
+        if not (caller.is_client or caller.is_worker_client):
+            return False
+        if self.clock() >= self.paused_until or self.closed is not None:
+            if caller.is_client:
+                self.unpause()
+            return False
+        is_unpause = command.spec.chosen_by(words).name == "client|unpause"
+        return command.write or (self.pauses_all and not (is_unpause or command.before_auth))
+
+
+def _prepare(command: Any, words: Any) -> RaftException | None:
+    try:
+        command.prepare(words)
+    except RaftException as error:
+        return error
+    except Exception as error:  # of the program's validator or default factory
+        failure = HandlerError(f"handler {command.name!r} failed: {type(error).__name__}: {error}")
+        failure.__cause__ = error
+        return failure
+    return None
+
+
+def _may_grow(command: Signature, words: Words) -> bool:
+    try:
+        return command.grows is not None and command.grows(words)
+    except RaftException:
+        return False  # its handler will say what is wrong with the words
+
+
+def still_loading() -> Loading:
+    """The error for a command that needs the data before they are complete."""
+    return Loading("the node is loading the data; try again soon")
+
+
+def out_of_memory() -> OutOfMemory:
+    """Redis' error for a command that may need more memory than is left."""
+    return OutOfMemory("command not allowed when used memory > 'maxmemory'.")

@@ -1,0 +1,25 @@
+"""The replies of commands as scripts get them, which is as they are on the wire."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._native._resp import ReplyParser, encode
+from pyraft_fast.protocol.replies import Status
+
+
+def packed(value: Any, protocol: int) -> Any:
+    """A handler's result in a compact form that later commands cannot change."""
+    kind = type(value)
+    if kind is str or kind is int or kind is Status or value is None:
+        return value
+    return encode(value, protocol)
+
+
+def unpacked(reply: Any) -> Any:
+    """A packed reply as a client would parse it."""
+    if type(reply) is not bytes:
+        return reply
+    parser = ReplyParser()
+    parser.feed(reply)
+    return parser.take()[0]

@@ -1,0 +1,83 @@
+"""Lets a handler answer a write that changes nothing without using the log.
+
+Pollers send such writes all day: `LPOP` on an empty queue, `SETNX` on a held lock, `SADD` of an
+existing member. Redis does not propagate them. We answer them like linearizable reads, with no log
+entry, no sync and no work on other nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from pyraft_fast._commands.spec import mark
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import Handler, Words
+
+Own = Callable[[Any, Any], Any]  # a user's handler, which usually annotates its words as list[str]
+HandlerT = TypeVar("HandlerT", bound=Own)
+
+
+def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
+    """Decorate a write handler so that `answer(node, words)` replies when nothing would change.
+
+    `answer` must not change anything. It returns what the handler would return, or NotImplemented
+    if the handler might change something; the command then goes through the log. It may be called
+    several times for one command.
+    """
+
+    def decorate(handler: HandlerT) -> HandlerT:
+        mark(handler, idle=answer)
+        return handler
+
+    return decorate
+
+
+def missing(reply: Callable[[], Any]) -> Handler:
+    """For commands whose only argument is a key: answer `reply()` if it does not exist."""
+
+    def answer(context: Context, words: Words) -> Any:
+        if len(words) == 2 and not context.store.has(words[1]):
+            return reply()
+        return NotImplemented
+
+    return answer
+
+
+def nothing() -> None:
+    """Redis' nil."""
+
+
+def has_none(members: Callable[[Any], Any]) -> Handler:
+    """For commands that remove members: answer 0 if none of them exists.
+
+    `members(value)` gets the value or a view of it, and must return a container that supports `in`.
+    """
+
+    def answer(context: Context, words: Words) -> Any:
+        value = context.store.peek(words[1], words)
+        if value is None:
+            return 0
+        known = members(value)
+        if not known:  # a program's handler emptied it, so the write must remove the key
+            return NotImplemented
+        for member in words[2:]:
+            if member in known:
+                return NotImplemented
+        return 0
+
+    return answer
+
+
+def present(context: Context, words: Words) -> Any:
+    """Answer 0 if the key exists."""
+    return 0 if context.store.has(words[1]) else NotImplemented
+
+
+def no_keys(context: Context, words: Words) -> Any:
+    """Answer 0 if none of the keys exists."""
+    store = context.store
+    for key in words[1:]:
+        if key in store.data and store.check_ttl(key):
+            return NotImplemented
+    return 0

@@ -1,0 +1,149 @@
+"""Observes commands for keyspace notifications, client caches and eviction.
+
+Handlers run unwrapped until one of these features is in use. `on_switch` tells the dispatcher when
+it must fetch its handlers again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._commands.notifications.events import EXPIRED, GENERIC, HASH, KeyspaceEvents
+from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.state.interfaces import Key
+from pyraft_fast._commands.syntax import NO_KEYS, ONE_KEY
+from pyraft_fast._commands.words import Handler, Words
+from pyraft_fast._native._memory import UsageHandler, Uses
+
+TICKS_PER_SECOND: Final = {"lru": 10.0, "lfu": 1 / 60}  # resolution of the access clock
+
+
+class KeyObservers:
+    """The observers of one node. Loop thread only."""
+
+    def __init__(self, channels: Channels) -> None:
+        self.events = KeyspaceEvents(channels)
+        self.tracking: Any = None  # `_server.clients.tracking.TrackingTable`
+        self.on_switch: Callable[[], None] = lambda: None
+        self.on_expired: dict[str, Callable[[Key], None]] = {}  # by name of the store
+        self.on_replaced: Callable[[], None] = lambda: None  # all data were replaced
+        # While a run of entries is applied: the calls to make at its end, each once.
+        self.deferred: dict[Callable[[], None], None] | None = None
+        self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
+        self.hides_expiry: Callable[[Key], bool] | None = None  # see `_server.sharding.router`
+        self.has_subscribers = False  # keyspace events have subscribers
+        self.evicted = 0  # keys evicted since this node started
+        self._uses: Uses | None = None  # access statistics for eviction
+        channels.on_events = self.switched
+        self._is_noting = False
+
+    def switched(self) -> None:
+        """Rewrap the handlers after the first observer came or the last one left."""
+        self.has_subscribers = self.events.has_subscribers
+        self.on_switch()
+
+    def choose_events(self, letters: str) -> None:
+        """Apply the setting `notify-keyspace-events`."""
+        self.events.choose(letters)
+        self.switched()
+
+    def track_uses(self, uses: Uses | None) -> None:
+        """Record key accesses in `uses`, or stop if it is None."""
+        self._uses = uses
+        self.on_switch()
+
+    def count_uses(self, key: Key) -> int | None:
+        """A key's access frequency on Redis' scale, or None without an LFU policy."""
+        uses = self._uses
+        return uses.worth(key) if uses is not None and uses.counts else None
+
+    def idle_seconds(self, key: Key) -> int:
+        """Seconds since a key was last used, or 0 without an LRU policy."""
+        uses = self._uses
+        if uses is None or uses.counts:
+            return 0
+        return int((uses.now - max(uses.worth(key), uses.began)) / TICKS_PER_SECOND["lru"])
+
+    def _using(self, spec: CommandSpec, function: Handler) -> Handler:
+        if self._uses is None or not spec.is_use:
+            return function
+        is_known = spec.is_built_in or spec.keys != NO_KEYS
+        keys = spec.keys if is_known else ONE_KEY  # a guess for a program's commands
+        return UsageHandler(function, self._uses, None if keys == ONE_KEY else keys.of)
+
+    def observed(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap the handler of a logged write for all active observers."""
+        if spec.name == "raft.once":  # the command inside is observed instead
+            return function
+        function = self._using(spec, self.with_events(spec, function))
+        return self._noting(spec, function) if self._is_tracked else function
+
+    def with_events(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap a write for keyspace events only, as needed inside a script."""
+        return self.events.with_events(spec, function) if self.has_subscribers else function
+
+    def observed_read(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap the handler of a read for all active observers."""
+        if self.has_subscribers:
+            function = self.events.with_misses(spec, function)
+        return self._using(spec, function)
+
+    def expired(self, key: Key, database: int | str) -> None:
+        """Report that a key has expired."""
+        if isinstance(database, str):
+            callback = self.on_expired.get(database)
+            if callback is not None:
+                callback(key)
+            return
+        if self.hides_expiry is not None and self.hides_expiry(key):
+            return
+        if self.has_subscribers:
+            self.events.publish(database, EXPIRED, "expired", key)
+        if self._is_tracked and not self._is_noting:
+            self.tracking.changed([key], by_command=False)
+
+    def fields_expired(self, key: Key, database: int, is_gone: bool) -> None:
+        """Report that fields of a hash have expired, and whether they were its last."""
+        if self.hides_expiry is not None and self.hides_expiry(key):
+            return
+        if self.has_subscribers:
+            self.events.publish(database, HASH, "hexpired", key)
+            if is_gone:
+                self.events.publish(database, GENERIC, "del", key)
+        if self._is_tracked and not self._is_noting:
+            self.tracking.changed([key], by_command=False)
+
+    @property
+    def _is_tracked(self) -> bool:
+        return self.tracking is not None and bool(self.tracking.clients)
+
+    def _noting(self, spec: CommandSpec, function: Handler) -> Handler:
+        changes_in_place = not (spec.is_built_in and spec.copies)
+
+        def run_on_one_key(node: Any, words: Words) -> Any:
+            tracker = node.store.tracker
+            tracker.see(changes_in_place)
+            self._is_noting = True
+            try:
+                return function(node, words)
+            finally:
+                self._is_noting = False
+                self.tracking.changed(tracker.take_seen())
+
+        def run(node: Any, words: Words) -> Any:
+            tracker = [store.tracker for store in node.store.databases.selectable()]
+            for each in tracker:
+                each.see(changes_in_place)
+            self._is_noting = True
+            try:
+                return function(node, words)
+            finally:
+                self._is_noting = False
+                seen = [each.take_seen() for each in tracker]
+                is_known = spec.keyspace != "swap" and None not in seen
+                self.tracking.changed([key for keys in seen for key in keys] if is_known else None)
+
+        stays_in_database = spec.is_built_in and spec.keys == ONE_KEY and spec.name != "move"
+        return run_on_one_key if stays_in_database else run

@@ -1,0 +1,89 @@
+"""Estimates the reply size of writes that return stored data.
+
+Once a write is in the log, its reply cannot be delayed. So serving asks for an estimate first, and
+holds back a client's writes while too many megabytes of replies are due to it. An estimator
+changes nothing, and may raise CommandError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final
+
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
+from pyraft_fast._commands.words import Words, integer
+from pyraft_fast._native._digest import PackedList, PackedSet, PackedSortedSet
+
+_SAMPLES: Final = 4
+_ELEMENT_BYTES: Final = 8  # protocol overhead per element
+
+
+def element(value: Any) -> int:
+    """Estimate the bytes of one string."""
+    if type(value) is str:
+        return len(value) if value.isascii() else 3 * len(value)
+    return len(value) if isinstance(value, (str, bytes)) else 0
+
+
+def of_old(context: Context, words: Words) -> int:
+    """For commands that return their key's string."""
+    view = context.store.data.view(words[1])
+    return 0 if view is None else int(view.size)
+
+
+def of_old_and_new(context: Context, words: Words) -> int:
+    """For commands that return the string they replace, which a similar write may set first."""
+    return of_old(context, words) + element(words[2])
+
+
+def of_first(context: Context, words: Words) -> int:
+    """For commands that pop from a set or from the head of a list."""
+    value = context.store.peek(words[1])
+    values = value.items if type(value) in (RedisSet, PackedSet) else _list(value)
+    return _some(iter(values), len(values), words)
+
+
+def of_last(context: Context, words: Words) -> int:
+    """For commands that pop from the tail of a list."""
+    values = _list(context.store.peek(words[1]))
+    return _some(reversed(values), len(values), words)
+
+
+def of_lowest(context: Context, words: Words) -> int:
+    """For commands that pop the lowest members of a sorted set."""
+    value = context.store.peek(words[1])
+    if not isinstance(value, (SortedSet, PackedSortedSet)):
+        return 0
+    return _some(iter(value.members(0, _SAMPLES)), len(value), words)
+
+
+def of_highest(context: Context, words: Words) -> int:
+    """For commands that pop the highest members of a sorted set."""
+    value = context.store.peek(words[1])
+    if not isinstance(value, (SortedSet, PackedSortedSet)):
+        return 0
+    size = len(value)
+    return _some(iter(value.members(max(0, size - _SAMPLES), size, True)), size, words)
+
+
+def of_moved(context: Context, words: Words) -> int:
+    """For commands that return one element from either end of a list."""
+    values = _list(context.store.peek(words[1]))
+    return max(element(values[0]), element(values[-1])) if values else 0
+
+
+def _list(value: Any) -> Any:
+    return value if isinstance(value, (RedisList, list, PackedList)) else ()
+
+
+def _some(values: Iterator[Any], size: int, words: Words) -> int:
+    """Estimate `words[2]` elements from the first few, or one element if there is no count."""
+    if len(words) == 2:
+        return element(next(values, None))
+    count = min(size, integer(words[2]))
+    if count <= 0:
+        return 0
+    weights = [element(value) for value in islice(values, _SAMPLES)]
+    return count * (sum(weights) // len(weights) + _ELEMENT_BYTES)

@@ -1,0 +1,411 @@
+"""Each command is described once, by a spec above its handler:
+
+    COMMANDS: Final = Commands("string")
+
+    @COMMANDS.write("SETEX key seconds value", "2.0.0", "Sets a string that expires.")
+    def do_setex(context: Context, words: Words) -> bool: ...
+
+The decorator takes the syntax (see `syntax`), the Redis version that introduced the command, a
+summary, and any fields of `CommandSpec`. Dispatch, COMMAND, permissions, events and slot checks all
+read the spec.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from enum import IntEnum
+from functools import cached_property, partial
+from typing import Any, Final, NamedTuple, TypeVar
+from weakref import WeakKeyDictionary
+
+from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
+from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
+from pyraft_fast._native import _digest
+from pyraft_fast.errors import CommandError
+
+WRITE: Final = "write"  # goes through the log
+READ: Final = "read"  # runs on current data
+LOCAL: Final = "local"  # runs at once on the node that receives it
+CONNECTION: Final = "connection"  # likewise, and its handler receives the connection
+ADMIN: Final = "admin dangerous"
+CUSTOM: Final = "custom"  # the ACL category of a program's handlers; a machine's is its name
+READS, CHANGES, BOTH = "R", "W", "RW"
+LINEAR: Final = "At most O(N), where N is the size of the values"
+LOG_LINEAR: Final = "At most O(N log N), where N is the number of elements in the values"
+ALL_KEYS: Final = "O(N), where N is the number of keys"
+ITERATION: Final = "O(N) for a full iteration over N elements"
+INDIRECT: Final = "Depends on the commands that it runs"
+_GROUP_CATEGORIES: Final = {
+    "generic": "keyspace", "sorted-set": "sortedset", "transactions": "transaction",
+    "tree": "keyspace", "server": "", "cluster": "",
+}  # fmt: skip
+_DOCUMENTED: Final = re.compile(r"(`?[^\s`:]+)(| [^`:]*)`?: *(.+)")
+
+HandlerT = TypeVar("HandlerT", bound=Callable[..., Any])
+GiveBack = Callable[[Any, Any], list[list[Any]]]
+
+
+class Source(IntEnum):
+    """Whose code a command runs. The numbers are those that digests use."""
+
+    BUILT_IN = _digest.BUILT_IN
+    HANDLER = _digest.HANDLER
+    MACHINE = _digest.MACHINE
+
+
+class DeclaredVersion(NamedTuple):
+    """The version of a handler, and the functions of earlier ones."""
+
+    number: int
+    earlier: Mapping[int, Callable[[Any, Any], Any]]
+
+
+def unbound(subject: Any, words: Words) -> Any:
+    """The function of a spec that has no handler of its own."""
+    raise subcommand_error(str(words[0]).lower(), words[1])
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class CommandSpec:
+    """Everything that is known about a command, or about a subcommand such as `config|get`."""
+
+    name: str = ""
+    function: Callable[..., Any] = unbound
+    kind: str = READ
+    least: int = 0  # arguments, without the name
+    most: int = ANY
+    source: Source = Source.HANDLER
+    level: int = 1  # the agreement level that introduced it
+    level_for: Callable[[Words], int] | None = None  # a later one for some calls, or else 0
+    subcommands: Mapping[str, CommandSpec] = field(default_factory=dict)
+
+    # Documentation
+    group: str = "generic"
+    since: str = "0.1.0"
+    syntax: str = ""  # without the name
+    summary: str = ""
+    complexity: str = ""  # if it is unusual for its group
+
+    # Keys and permissions
+    keys: Keys = NO_KEYS
+    # The permission that a user needs for each key; the last word covers all remaining keys. The
+    # default is "R" for reads and "W" for writes. A write whose reply reveals stored data has "RW".
+    # With "", any permission will do: only the existence or length of a value is revealed.
+    access: str | None = None
+    access_for: Callable[[Words], str] | None = None  # if it depends on the options
+    find_keys: Callable[[Words], list[tuple[str, str]]] | None = None  # if options name more keys
+    pattern_option: Callable[[Words], str] | None = None  # finds an option that reads any key
+    has_any_key: bool = False  # it uses keys that its arguments do not name
+    keyspace: str = ""  # what it does to a whole database; see `_server.sharding.guards`
+    key_flags: str = "RW update"  # how it changes each key, as in COMMAND INFO
+    channels: slice | None = None  # the words that are channels
+    acl: str | None = None  # its categories, if its group and kind do not imply them
+    fast: bool = False  # it is in the category @fast
+
+    # When it may run
+    at_once: bool = False  # it need not wait for the connection's earlier commands
+    in_multi: bool = False  # inside MULTI it runs at once, instead of being queued
+    inline: bool = False  # it is local but answers at once, so a transaction may queue it
+    before_auth: bool = False  # without a password
+    harmless: bool = False  # before the node knows the current users
+    leaderless: bool = False  # likewise, but only if the node cannot reach a leader
+    before_joining: bool = False  # before the node's group has joined its cluster
+    needs_data: bool = False  # not while data are loading, although it is no read or write
+    gives_way: bool = False  # to a program's handler of the same name
+    is_internal: bool = False  # only the program may call it
+    grows: bool | Handler = True  # whether it may need more memory; see `growth`
+
+    # How it runs
+    prepare: Callable[[list[Any]], None] | None = None  # see `gate.Signature`
+    idle: Handler | None = None  # answers calls that change nothing; see `idle`
+    idle_if: Callable[[Words], bool] | None = None  # which calls may be no-ops, if not all
+    idle_least: int = 0  # calls with fewer words never are; cheaper to test than `idle_if`
+    weigh: Callable[[Any, Words], int] | None = None  # estimates the reply's size; see `reply_size`
+    weigh_least: int = 2  # calls with fewer words are not estimated
+    may_wait: bool = False  # it may answer with `Wait`; see `blocking`
+    waits_if: Callable[[Words], bool] | None = None  # which calls may, if not all
+    give_back: GiveBack | None = None  # undoes the command if its caller has disconnected
+    is_long: Callable[[Any, Words], bool] | None = None  # which reads to run in steps
+    events: Any = None  # its `notifications.events.Rule`
+    is_use: bool = True  # eviction counts it as a use of its keys
+
+    # Scripts
+    runs_script: bool = False
+    pages: bool = False  # it returns pages, which differ from node to node
+    price: Callable[[Any, Words, Any], int] | None = None  # for hidden work; see `lua.costs`
+    argument_steps: int = 0  # the same, as a price for each argument
+    pads: bool = False  # it pads a string up to any offset, which is charged too
+
+    # Several groups
+    has_slot: bool = True  # its keys decide which group runs it
+    group_refusal: Callable[[Words], str] | None = None  # why a call cannot run there, or ""
+    repeatable: bool = False  # it uses one key, and depends only on its value and on the clocks
+    effects: Callable[[Words, list[Any], Any], Any] | None = None  # otherwise; see `effects`
+
+    # A program's commands
+    alias_of: str = ""  # the built-in command that it is another name for
+    is_wrapper: bool = False  # `functools.wraps` a built-in handler, and is bound like one
+    machine: str = ""  # the typed machine that it belongs to, whose name counts as its key
+    stated: DeclaredVersion | None = None  # see `versions`
+    codes: Callable[[], tuple[int, int]] | None = None  # in place of `fingerprint` and `reach_of`
+    applied: Handler | None = None  # runs in its place in the log, and checks what it stores
+
+    @property
+    def logged(self) -> bool:
+        return self.kind == WRITE
+
+    @property
+    def local(self) -> bool:
+        return self.kind in (LOCAL, CONNECTION)
+
+    @property
+    def entry(self) -> list[Any]:
+        """Its entry in a handler table, where 0 sets no limit."""
+        flags = "a" if self.local else "we" if self.logged else "r"
+        return [self.function, flags, self.least, max(0, self.most)]
+
+    @property
+    def is_built_in(self) -> bool:
+        """Whether it is ours, under its own name."""
+        return self.source is Source.BUILT_IN and not (self.alias_of or self.is_wrapper)
+
+    @property
+    def parent(self) -> str:
+        """The command that this is a subcommand of, or ""."""
+        return self.name.rpartition("|")[0] if self.is_built_in else ""
+
+    @property
+    def arity(self) -> int:
+        """Redis' arity: words with the name, negative for "at least".
+
+        It is -1 for a command without arguments, as in a handler table and in earlier releases.
+        """
+        return self.least + 1 if self.most == self.least > 0 else -(self.least + 1)
+
+    @property
+    def is_blocking(self) -> bool:
+        return self.may_wait or self.waits_if is not None or self.give_back is not None
+
+    @property
+    def copies(self) -> bool:
+        """Whether it reads its sources and stores a new value, changing nothing in place."""
+        return READS in self.accesses and CHANGES in self.accesses
+
+    @property
+    def data_keys(self) -> Keys:
+        """Its keys without sharded channels, which only have a slot."""
+        return NO_KEYS if self.group == "pubsub" else self.keys
+
+    @cached_property
+    def accesses(self) -> tuple[str, ...]:
+        default = READS if self.kind == READ else CHANGES
+        return tuple((default if self.access is None else self.access).split(" "))
+
+    @cached_property
+    def categories(self) -> frozenset[str]:
+        """Its ACL categories."""
+        found = [*self._subjects(), "fast" if self.fast else "slow"]
+        if self.is_blocking:
+            found.append("blocking")
+        if self.source is not Source.BUILT_IN or self.is_wrapper:
+            found.append(self.machine or CUSTOM)
+        return frozenset(found)
+
+    def _subjects(self) -> list[str]:
+        if self.acl is not None:
+            return self.acl.split()
+        group = _GROUP_CATEGORIES.get(self.group, self.group)
+        uses_data = not self.local and group not in ("pubsub", "scripting")
+        return f"{group} {self.kind if uses_data else ''}".split()
+
+    def fits(self, count: int) -> bool:
+        """Whether it accepts this many arguments."""
+        return self.least <= count and (self.most == ANY or count <= self.most)
+
+    def chosen_by(self, words: Words) -> CommandSpec:
+        """The spec of a call's subcommand. A missing or unknown one counts as its parent."""
+        if not self.subcommands or len(words) < 2:
+            return self
+        return self.subcommands.get(option(words[1]).lower(), self)
+
+    def subcommand_in(self, words: Words) -> CommandSpec:
+        """Like `chosen_by`, but raises CommandError for a wrong name or number of words."""
+        chosen = self.chosen_by(words)
+        if chosen is self:
+            raise subcommand_error(self.name, words[1])
+        if not chosen.fits(len(words) - 1):
+            raise arity_error(chosen.name)
+        return chosen
+
+    def keys_in(self, words: Words) -> list[tuple[str, str]]:
+        """Return a call's keys, each with the access that it needs."""
+        if self.machine:
+            return [(self.machine, self.accesses[0])]
+        if self.find_keys is not None:
+            return self.find_keys(words)
+        try:
+            keys = self.data_keys.of(words)
+        except CommandError:  # the handler will report it
+            return []
+        access = self.accesses if self.access_for is None else (self.access_for(words),)
+        return [(str(key), access[min(at, len(access) - 1)]) for at, key in enumerate(keys)]
+
+
+SPECS: Final[dict[str, CommandSpec]] = {}  # the built-in commands of all imported modules
+UNDESCRIBED: Final = CommandSpec()
+# The fields that decorators attach to each handler. Compiled functions take no attributes.
+_DECLARED: Final[WeakKeyDictionary[Callable[..., Any], CommandSpec]] = WeakKeyDictionary()
+# These are true of a name, so a handler that replaces a built-in command inherits them.
+_INHERITED: Final = (
+    "subcommands", "group", "since", "syntax", "summary", "keys", "access", "access_for",
+    "find_keys", "pattern_option", "has_any_key", "key_flags", "channels", "fast", "inline",
+    "is_use", "runs_script",
+)  # fmt: skip
+
+
+def built_in(words: Words) -> CommandSpec:
+    """The spec of a call to a built-in command, which is the same on every node."""
+    return SPECS[str(words[0]).lower()].chosen_by(words)
+
+
+def level_of(name: str) -> int:
+    """Return the agreement level that introduced a built-in command, or 1 for any other name."""
+    return SPECS.get(name, UNDESCRIBED).level
+
+
+def not_in_groups(words: Words) -> str:
+    """The `group_refusal` of a command that never works with several groups."""
+    return f"{str(words[0]).upper()} is not allowed in cluster mode"
+
+
+def mark(function: Callable[..., Any], **fields: Any) -> None:
+    """Set fields of the spec that a handler will get in a table. Wrappers do not inherit them.
+
+    Raises TypeError if it is unhashable or does not support weak references.
+    """
+    _DECLARED[function] = replace(_DECLARED.get(function, UNDESCRIBED), **fields)
+
+
+def declared(function: Callable[..., Any]) -> CommandSpec:
+    """Return what was declared about a function or bound method."""
+    try:
+        return _DECLARED.get(getattr(function, "__func__", function), UNDESCRIBED)
+    except TypeError:  # nothing can have been declared
+        return UNDESCRIBED
+
+
+def spec_for(
+    name: str, function: Callable[..., Any], kind: str, least: int, most: int
+) -> CommandSpec:
+    """The spec of a handler that runs under this name.
+
+    A program's handler is documented by the first line of its docstring: either "`NAME syntax`:
+    summary" or just a summary.
+    """
+    ours, own = SPECS.get(name), declared(function)
+    fields: dict[str, Any] = {
+        "name": name, "function": function, "kind": kind, "least": least, "most": most,
+    }  # fmt: skip
+    if ours is not None and ours.function is function:
+        is_same = (ours.kind, ours.least, ours.most or ANY) == (kind, least, most)
+        return ours if is_same else replace(ours, **fields)
+    if own.name:
+        return replace(own, alias_of=own.name, level=1, events=None, subcommands={}, **fields)
+    if ours is not None:
+        fields |= {one: getattr(ours, one) for one in _INHERITED}
+        fields["acl"] = " ".join(ours._subjects())
+    else:
+        words = [f"argument{at}" for at in range(1, min(least, 8) + 1)]
+        fields["syntax"] = " ".join(words if most == least else [*words, "[argument ...]"])
+        fields["summary"], fields["acl"] = (
+            "A handler of this program.",
+            "" if kind == LOCAL else kind,
+        )
+    fields |= _documented(name, function)
+    if not own.machine and declared(inspect.unwrap(function)).name:
+        fields |= {"source": Source.BUILT_IN, "is_wrapper": True}
+    if ours is None and not own.machine and fields.get("keys", NO_KEYS) == NO_KEYS:
+        fields["has_any_key"] = True
+    return replace(own, **fields)
+
+
+def _documented(name: str, function: Callable[..., Any]) -> dict[str, Any]:
+    function = function.func if isinstance(function, partial) else function
+    text = str(getattr(function, "__doc__", None) or "").strip().partition("\n")[0]
+    found = _DOCUMENTED.match(text)
+    if found is None or not (found[1][0] == "`" or found[1].lower() == name):
+        return {"summary": text} if text else {}
+    syntax, summary = found[2].strip(), found[3]
+    return {"keys": keys_of(syntax), "syntax": syntax, "summary": summary[0].upper() + summary[1:]}
+
+
+def sub(
+    syntax: str, summary: str, function: Callable[..., Any] = unbound, **fields: Any
+) -> tuple[str, str, dict[str, Any]]:
+    """Describe a subcommand, for the `subcommands` of a decorator."""
+    return syntax, summary, {"function": function, **fields}
+
+
+def _parsed(syntax: str, summary: str, fields: dict[str, Any], parent: str = "") -> CommandSpec:
+    name, _, rest = syntax.partition(" ")
+    arguments = syntax if parent else rest  # a subcommand's name is its parent's first argument
+    name = f"{parent}|{name}".lower() if parent else name.lower()
+    least, most = limits_of(arguments)
+    fields = {"most": most, "keys": keys_of(arguments), "source": Source.BUILT_IN, **fields}
+    passed_on = ("kind", "group", "since", "access", "inline", "harmless", "leaderless")
+    shared = {one: fields[one] for one in passed_on if one in fields}
+    shared["acl"] = fields.get("acl") or None
+    subcommands = {
+        one.partition(" ")[0].lower(): _parsed(one, text, shared | more, name)
+        for one, text, more in fields.pop("subcommands", ())
+    }
+    return CommandSpec(
+        name=name, least=least, syntax=rest, summary=summary, subcommands=subcommands, **fields
+    )
+
+
+class Commands(dict[str, CommandSpec]):
+    """The commands of one module, by name. COMMAND lists them under `group`."""
+
+    def __init__(self, group: str) -> None:
+        super().__init__()
+        self._group = group
+
+    def table(self) -> dict[str, list[Any]]:
+        """The commands as a handler table."""
+        return {name: spec.entry for name, spec in self.items()}
+
+    def read(
+        self, syntax: str, since: str, summary: str, **fields: Any
+    ) -> Callable[[HandlerT], HandlerT]:
+        return self._add(READ, syntax, since, summary, fields)
+
+    def write(
+        self, syntax: str, since: str, summary: str, **fields: Any
+    ) -> Callable[[HandlerT], HandlerT]:
+        return self._add(WRITE, syntax, since, summary, fields)
+
+    def local(
+        self, syntax: str, since: str, summary: str, **fields: Any
+    ) -> Callable[[HandlerT], HandlerT]:
+        return self._add(LOCAL, syntax, since, summary, fields)
+
+    def connection(
+        self, syntax: str, since: str, summary: str, **fields: Any
+    ) -> Callable[[HandlerT], HandlerT]:
+        return self._add(CONNECTION, syntax, since, summary, fields)
+
+    def _add(
+        self, kind: str, syntax: str, since: str, summary: str, fields: dict[str, Any]
+    ) -> Callable[[HandlerT], HandlerT]:
+        fields = {"kind": kind, "group": self._group, "since": since, **fields}
+
+        def add(handler: HandlerT) -> HandlerT:
+            spec = _parsed(syntax, summary, {"function": handler, **fields})
+            self[spec.name] = SPECS[spec.name] = _DECLARED[handler] = spec
+            return handler
+
+        return add

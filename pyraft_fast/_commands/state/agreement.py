@@ -1,0 +1,119 @@
+"""The cluster's agreement on what commands mean. It is part of the replicated state.
+
+Different releases apply the same log, during a rolling upgrade and after a restart. So the log has
+agreement entries, which define the commands that follow them:
+
+    level      what our own commands do to the data: level N came with release 0.N.
+               A write command's spec names the level that introduced it
+    commands   for each of the program's write commands, the version in force or who lacks it
+    shift_ms   how far the wall clock is ahead of the log's clock; see `_server.replica.clocks`
+
+For example, all nodes run version 1 of `price`, and node 1 restarts with only version 2. The leader
+proposes to refuse `price` because of node 1. Once all nodes have version 2, it proposes that
+version. A `price` logged between the two proposals has no effect on any node.
+
+Level 1 has no agreement: each node runs the handlers in its own table.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast.errors import ProtocolError
+
+LEVEL: Final = 4  # the highest level that this release supports
+# Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
+# reserved for traffic between nodes, so no worker has this offset.
+SYSTEM_OFFSET: Final = 1
+# The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
+AGREE: Final = "this needs a newer release: agree"
+MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
+MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names
+COMPLETE_LEVEL: Final = 4  # the first level at which a machine's values depend on no default
+OUTCOMES_LEVEL: Final = 4  # the first level with checked outcomes, and with `Meaning.reach`
+_PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
+
+
+class Meaning(NamedTuple):
+    """Identifies one version of a command.
+
+    If `stated` is true, the program declared the version and we trust it. Otherwise the version is
+    1, and handlers are compared by their fingerprints, which are 0 if unknown: by `reach` if both
+    have one (`_commands.reach`), or else by `code`. Agreements below level 4 have no `reach`.
+    """
+
+    version: int
+    code: int
+    stated: bool
+    reach: int = 0
+
+    def is_same(self, other: Meaning) -> bool:
+        """Whether both versions have the same effect on the data."""
+        if self.version != other.version:
+            return False
+        return self.stated or other.stated or self.has_code_of(other)
+
+    def has_code_of(self, other: Meaning) -> bool:
+        """Whether the fingerprints are the same, or unknown."""
+        if self.reach and other.reach:
+            return self.reach == other.reach
+        return self.code == other.code or not self.code * other.code
+
+    def at(self, level: int) -> Meaning:
+        """This version as the agreements of a level know it."""
+        return self if level >= OUTCOMES_LEVEL else self._replace(reach=0)
+
+
+Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused
+
+
+class Agreement(NamedTuple):
+    """The agreement that log entry `index` established. The initial one has index 0."""
+
+    level: int = 1
+    commands: Mapping[str, Meaning | Lacking] = {}
+    shift_ms: int = 0
+    index: int = 0  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+
+    def encode(self) -> bytes:
+        """For entries and snapshots."""
+        commands = {name: plain_value(value) for name, value in sorted(self.commands.items())}
+        return packb([self.level, commands, self.shift_ms, self.index])
+
+
+def read_agreement(data: bytes) -> Agreement:
+    """Decode the result of `encode`. Raises ProtocolError if it is malformed."""
+    value = unpackb(data)
+    try:
+        level, commands, shift_ms, index = value
+        read = {str(name): read_value(meaning) for name, meaning in commands.items()}
+        return Agreement(int(level), read, int(shift_ms), int(index))
+    except (TypeError, ValueError, AttributeError) as error:
+        raise ProtocolError(f"an agreement is malformed: {error}") from error
+
+
+def read_value(value: list[Any]) -> Meaning | Lacking:
+    """Decode one command's part of an agreement. Raises ValueError or TypeError."""
+    if value and isinstance(value[0], str):
+        return tuple(map(str, value))
+    version, code, stated, reach = value if len(value) > 3 else [*value, 0]
+    return Meaning(int(version), int(code), bool(stated), int(reach))
+
+
+def plain_value(meaning: Meaning | Lacking) -> list[Any]:
+    """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
+    return [*meaning[:3]] if isinstance(meaning, Meaning) and not meaning.reach else [*meaning]
+
+
+def unpinned(name: str) -> str:
+    """Strip the version that a machine's caller expects: orders.add@2 becomes orders.add."""
+    found = _PINNED.fullmatch(name) if "@" in name else None
+    return name if found is None else found[1]
+
+
+def key_of(offset: int, name: str) -> str:
+    """A command's key in the agreement. Commands of extra workers are prefixed with the offset."""
+    return f"{offset}:{name}" if offset else unpinned(name)

@@ -1,0 +1,304 @@
+"""Converts stored values to plain msgpack data and back, so a snapshot restores the same state.
+
+A value becomes (type code, plain value). Plain means None, bool, int, float, str, bytes, and lists
+and dicts of those. Anything else that a handler stored, such as a tuple, a RedisSet inside a dict
+or a deeply nested value, is written as a flat list of tags, counts and leaves. Order is preserved
+wherever it can affect a result.
+
+A built-in `set` is refused, because its order differs between processes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator
+from itertools import chain
+from typing import Any, Final
+
+from pyraft_fast._commands.state.stream_codes import (
+    at_once,
+    freeze_stream,
+    shift_times,
+    thaw_stream,
+)
+from pyraft_fast._commands.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+    TreeNode,
+)
+from pyraft_fast._commands.types.long_lists import LONG_MIN
+from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast.errors import CommandError, StorageError
+
+ABSENT: Final = 0  # a deadline without a key
+PLAIN: Final = 1
+LIST: Final = 2
+HASH: Final = 3
+SET: Final = 4
+SORTED_SET: Final = 5
+TREE: Final = 6
+TAGGED: Final = 7
+SCRIPT: Final = 8  # a cached script for EVALSHA, not a key
+WATCH: Final = 9  # the keys that a client watches; see `watches`
+STREAM: Final = 10
+DATABASE: Final = 11  # the database that the following items belong to
+LIBRARY: Final = 12  # a function library's code and contents; see `libraries`
+EXPIRING_HASH: Final = 13  # each field with its value and its deadline
+KEYLESS: Final = frozenset({SCRIPT, WATCH, LIBRARY})
+
+_LEAVES: Final = frozenset({type(None), bool, int, float, str, bytes})
+_KEYS: Final = frozenset({int, str, bytes})  # the dict keys that the codec accepts
+STEP_VALUES: Final = 4096  # list items thawed per step; must be even
+_NESTING_MAX: Final = 100
+_PLAIN_NESTING_MAX: Final = 20  # below limits.NESTING_MAX, since files add levels of their own
+# Tags inside TAGGED values
+_LEAF, _PLAIN_LIST, _TUPLE, _RAFT_LIST, _DICT, _TREE, _SET, _ZSET, _STREAM, _EXPIRING = range(10)
+
+
+def is_plain(value: Any, depth: int = 0) -> bool:
+    """Whether `value` survives a round trip through msgpack unchanged."""
+    kind = type(value)
+    if kind in _LEAVES:
+        return True
+    if depth >= _PLAIN_NESTING_MAX:
+        return False
+    if kind is list:
+        return all(type(item) is str or is_plain(item, depth + 1) for item in value)
+    if kind is dict:
+        return all(type(k) in _KEYS and is_plain(v, depth + 1) for k, v in value.items())
+    return False
+
+
+def freeze(value: Any) -> tuple[int, Any]:
+    """Convert a value to (type code, plain value). Raises CommandError if it cannot be stored."""
+    kind = type(value)
+    if kind is str:
+        return PLAIN, value
+    if kind is Packed:
+        return unpacked(value)
+    if kind is RedisSet and is_plain(value.items):
+        return SET, list(value.items)
+    if kind is SortedSet:
+        return SORTED_SET, [part for item in value.items() for part in item]
+    if kind is Stream:
+        return STREAM, freeze_stream(value)
+    if kind is RedisList or kind is LongList:
+        items = value.between(0, len(value))
+        return (LIST, items) if is_plain(items) else (TAGGED, _tag(value, []))
+    if kind is ExpiringHash:
+        flat = value.flat()
+        return (EXPIRING_HASH, flat) if is_plain(flat) else (TAGGED, _tag(flat, [_EXPIRING, 0]))
+    if kind is TreeNode and _is_plain_tree(value, 0):
+        return TREE, _plain_tree(value)
+    if is_plain(value):
+        return (HASH if kind is dict else PLAIN), value
+    return TAGGED, _tag(value, [])
+
+
+def thaw(code: int, value: Any) -> Any:
+    """The inverse of `freeze`. Raises StorageError for an unknown code or a malformed value."""
+    if code in (PLAIN, HASH):
+        return value
+    try:
+        if code == LIST:
+            return RedisList(value) if len(value) < LONG_MIN else LongList(value)
+        if code == SET:
+            return RedisSet(value)
+        if code == SORTED_SET:
+            return SortedSet(zip(value[::2], map(float, value[1::2]), strict=True))
+        if code == TREE:
+            return _tree(value)
+        if code == STREAM:
+            return at_once(thaw_stream(value))
+        if code == EXPIRING_HASH:
+            return ExpiringHash.of_flat(value)
+        if code == TAGGED:
+            return _untag_whole(value)
+    except (TypeError, ValueError, IndexError, RecursionError) as error:
+        raise StorageError(f"a value of type code {code} is malformed: {error}") from error
+    raise StorageError(f"unknown type code {code!r}")
+
+
+def shift_clock(code: int, plain: Any, ms: int) -> None:
+    """Shift the times inside a plain value, for a cluster with a different log clock."""
+    if code == STREAM:
+        shift_times(plain, ms)
+    elif code == EXPIRING_HASH:
+        plain[2::3] = [shifted(deadline, ms) for deadline in plain[2::3]]
+    elif code == TAGGED and plain[0] == _EXPIRING:
+        flat = _untag_whole(plain[2:])
+        shift_clock(EXPIRING_HASH, flat, ms)
+        plain[2:] = _tag(flat, [])
+
+
+def shifted(deadline: int | None, ahead_ms: int) -> int | None:
+    """Convert a deadline to another log's clock. A negative one is by the wall clock, and stays."""
+    return deadline if deadline is None or deadline < 0 else max(0, deadline + ahead_ms)
+
+
+def thaw_in_steps(code: int, value: Any) -> Generator[None, None, Any]:
+    """Like `thaw`, but yields regularly while it builds a large collection."""
+    steps = _IN_STEPS.get(code)
+    if steps is None or type(value) is not list:
+        return thaw(code, value)
+    try:
+        return (yield from steps(value))
+    except (TypeError, ValueError, IndexError) as error:
+        raise StorageError(f"a value of type code {code} is malformed: {error}") from error
+
+
+def _thaw_set(members: list[Any]) -> Generator[None, None, RedisSet]:
+    thawed = RedisSet()
+    for at in range(0, len(members), STEP_VALUES):
+        thawed.update(members[at : at + STEP_VALUES])
+        yield
+    return thawed
+
+
+def _thaw_sorted_set(flat: list[Any]) -> Generator[None, None, SortedSet]:
+    thawed = SortedSet()
+    for at in range(0, len(flat), STEP_VALUES):
+        part = flat[at : at + STEP_VALUES]
+        for member, score in zip(part[::2], part[1::2], strict=True):
+            thawed.add(member, float(score))
+        yield
+    return thawed
+
+
+def _thaw_expiring_hash(flat: list[Any]) -> Generator[None, None, ExpiringHash]:
+    thawed = ExpiringHash()
+    for at in range(0, len(flat), 3 * STEP_VALUES):
+        thawed.add_flat(flat[at : at + 3 * STEP_VALUES])
+        yield
+    return thawed
+
+
+_IN_STEPS: Final[dict[int, Callable[[list[Any]], Generator[None, None, Any]]]] = {
+    EXPIRING_HASH: _thaw_expiring_hash,
+    SET: _thaw_set,
+    SORTED_SET: _thaw_sorted_set,
+    STREAM: thaw_stream,
+}
+
+
+def clone(value: Any) -> Any:
+    """Make a deep copy. Raises CommandError if the value cannot be stored."""
+    kind = type(value)
+    if kind in _LEAVES:
+        return value
+    if kind is SortedSet or kind is Stream:
+        return value.copy()
+    if kind is ExpiringHash:
+        return ExpiringHash.of_flat(list(map(clone, value.flat())))
+    if kind in (RedisList, LongList, RedisSet) and _LEAVES.issuperset(map(type, value)):
+        return value.copy()
+    if kind is dict and _LEAVES.issuperset(map(type, chain(value, value.values()))):
+        return value.copy()
+    return _untag_whole(_tag(value, []))
+
+
+def _is_plain_tree(node: TreeNode, depth: int) -> bool:
+    if depth >= _PLAIN_NESTING_MAX:
+        return False
+    return all(
+        type(name) is str
+        and (
+            _is_plain_tree(entry, depth + 1)
+            if type(entry) is TreeNode
+            else not isinstance(entry, dict) and is_plain(entry, depth + 1)
+        )
+        for name, entry in node.items()
+    )
+
+
+def _plain_tree(node: TreeNode) -> dict[str, Any]:
+    return {
+        name: _plain_tree(entry) if type(entry) is TreeNode else entry
+        for name, entry in node.items()
+    }
+
+
+def _tree(entries: dict[str, Any]) -> TreeNode:
+    return TreeNode(
+        (name, _tree(entry) if isinstance(entry, dict) else entry)
+        for name, entry in entries.items()
+    )
+
+
+def _tag(value: Any, out: list[Any], depth: int = 0) -> list[Any]:
+    """Append `value` to `out`: a tag and a leaf, or a tag, a count and that many parts."""
+    kind = type(value)
+    if kind in _LEAVES:
+        out += (_LEAF, value)
+        return out
+    if depth >= _NESTING_MAX:
+        raise CommandError(f"values nested deeper than {_NESTING_MAX} cannot be stored")
+    if kind is SortedSet:
+        out += (_ZSET, 2 * len(value))
+        out += (part for item in value.items() for part in item)
+        return out
+    if kind is Stream:
+        out += (_STREAM, freeze_stream(value))
+        return out
+    if kind is LongList:
+        kind = RedisList
+    elif kind is ExpiringHash:  # inside another value, its fields do not expire
+        kind = dict
+    for tag, container in _SEQUENCES:
+        if kind is container:
+            out += (tag, len(value))
+            for item in value:
+                _tag(item, out, depth + 1)
+            return out
+    for tag, mapping in _MAPPINGS:
+        if kind is mapping:
+            out += (tag, len(value))
+            for key, item in value.items():
+                _tag(key, out, depth + 1)
+                _tag(item, out, depth + 1)
+            return out
+    raise CommandError(f"a value of type {kind.__name__} cannot be stored")
+
+
+_SEQUENCES: Final = (
+    (_PLAIN_LIST, list),
+    (_TUPLE, tuple),
+    (_RAFT_LIST, RedisList),
+    (_SET, RedisSet),
+)
+_MAPPINGS: Final = ((_DICT, dict), (_TREE, TreeNode))
+
+
+def _untag(parts: Iterator[Any]) -> Any:
+    """Read the next value from the output of `_tag`. Raises ValueError if it is malformed."""
+    try:
+        tag, payload = next(parts), next(parts)
+        if tag == _LEAF:
+            return payload
+        if tag == _ZSET:
+            flat = [next(parts) for _ in range(payload)]
+            return SortedSet(zip(flat[::2], map(float, flat[1::2]), strict=True))
+        if tag == _EXPIRING:
+            return ExpiringHash.of_flat(_untag(parts))
+        if tag == _STREAM:
+            return at_once(thaw_stream(payload))
+        for known, container in _SEQUENCES:
+            if tag == known:
+                return container([_untag(parts) for _ in range(payload)])
+        for known, mapping in _MAPPINGS:
+            if tag == known:
+                return mapping([(_untag(parts), _untag(parts)) for _ in range(payload)])
+    except StopIteration:
+        raise ValueError("it is truncated") from None
+    raise ValueError(f"unknown tag {tag!r}")
+
+
+def _untag_whole(flat: list[Any]) -> Any:
+    parts = iter(flat)
+    value = _untag(parts)
+    if next(parts, parts) is not parts:
+        raise ValueError("it has trailing data")
+    return value

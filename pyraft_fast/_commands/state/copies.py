@@ -1,0 +1,61 @@
+"""Copies arguments and results, so that callers never hold a reference to stored data.
+
+Lists, dicts, sets and their subclasses are copied deeply. Strings and numbers are immutable and
+need no copy. Instances of a program's own classes are left to the program.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
+from pyraft_fast._native import _digest
+from pyraft_fast.errors import CommandError
+
+FIXED: Final = frozenset({type(None), bool, int, float, str, bytes})
+
+
+def copied(value: Any) -> Any:
+    """A value that shares no container with this one."""
+    return value if type(value) in FIXED else _digest.copied(value, copy_other)
+
+
+def handed_out(value: Any) -> Any:
+    """Copy a handler's result, or return an error if that fails."""
+    try:
+        return copied(value)
+    except Exception as error:  # raised by a program's class, or for a list that contains itself
+        kind = type(value).__name__
+        return CommandError(f"a {kind} cannot be handed out: {type(error).__name__}: {error}")
+
+
+def copy_other(value: Any) -> Any:
+    """Copy anything but a plain list, dict or tuple, on behalf of `copied`."""
+    kind = type(value)
+    if isinstance(value, dict):
+        entries = copy.copy(value)
+        for name, part in value.items():
+            dict.__setitem__(entries, name, copied(part))
+        return entries
+    if isinstance(value, list):
+        items = copy.copy(value) if hasattr(value, "__dict__") else list.__new__(kind)
+        items[:] = _digest.copied(list(value), copy_other)
+        return items
+    if isinstance(value, tuple):
+        return tuple.__new__(kind, map(copied, value))
+    if isinstance(value, RedisList):
+        return RedisList(map(copied, value))
+    if isinstance(value, (RedisSet, SortedSet, Stream, set, bytearray)):
+        return value.copy()
+    return _VIEWS[kind](value) if kind in _VIEWS else value
+
+
+_VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # views would show later changes
+    type({}.keys()): lambda names: dict.fromkeys(names).keys(),
+    type({}.values()): lambda parts: dict(enumerate(map(copied, parts))).values(),
+    type({}.items()): lambda items: {name: copied(part) for name, part in items}.items(),
+    _digest.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
+    _digest.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
+}

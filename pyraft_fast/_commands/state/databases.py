@@ -1,0 +1,286 @@
+"""The databases other than 0, each of which is a separate Store.
+
+The log marks a command's database with a negative worker offset: -3 means database 3. No real
+worker has such an offset, so a release without databases would report it and stop. Agreement level
+1 therefore has only database 0.
+
+A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
+copied into a store when it is entered. A program's own handlers are not redirected: `node.data` is
+always database 0.
+
+A store with a name instead of a number belongs to the program or the system, and holds things like
+the state of `machines`. Clients cannot select it, and FLUSHALL and INFO ignore it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
+
+from pyraft_fast._commands.acl.users import Users
+from pyraft_fast._commands.gate import Gate
+from pyraft_fast._commands.state.codes import DATABASE
+from pyraft_fast._commands.words import int32
+from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
+from pyraft_fast._native._digest import DigestedRow
+from pyraft_fast.errors import CommandError, StorageError
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Context, Store
+
+LEVEL: Final = 2  # the agreement level that introduced databases
+COUNT: Final = "databases"  # the name of an entry at `agreement.SYSTEM_OFFSET`
+COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
+Number: TypeAlias = int | str  # a str names a store that clients cannot select
+T = TypeVar("T")
+
+
+def name_in(name: str, number: Number) -> str:
+    """A command's name together with its database, for digests and failure reports."""
+    return f"{name} in database {number}" if isinstance(number, int) else f"{name} in {number}"
+
+
+def _order(number: Number) -> tuple[int, str]:
+    """A sort key that puts numbers before names."""
+    return (number, "") if isinstance(number, int) else (DATABASES_MAX, number)
+
+
+def database_at(offset: int) -> int:
+    """The database that commands at this worker offset work in."""
+    return max(0, -offset)
+
+
+class DatabaseView:
+    """The node as a handler sees it in a database other than 0."""
+
+    __slots__ = ("outside", "store")
+
+    def __init__(self, outside: Any, store: Store) -> None:
+        self.outside = outside
+        self.store = store
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.outside, name)
+
+
+def inside(node: Any, number: int) -> Any:
+    """A view of the node whose store is database `number`."""
+    outside = node.outside if isinstance(node, DatabaseView) else node
+    return DatabaseView(outside, outside.store.databases.enter(number)) if number else outside
+
+
+def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
+    """Wrap a handler so that it always runs in database `number`."""
+
+    def handler(node: Any, words: Any) -> Any:
+        return function(inside(node, number), words)
+
+    return handler
+
+
+def select(node: Any, word: Any) -> Any:
+    """The view of the node after a script calls SELECT. Raises CommandError."""
+    return inside(node, node.store.databases.find(word))
+
+
+def run_apart(node: Any, function: Callable[..., Any], words: Any) -> Any:
+    """Run a script's command in a database other than the one the script started in."""
+    store = node.store
+    return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))
+
+
+def do_count(context: Context, words: Any) -> None:
+    """Apply `COUNT number`, which sets the number of databases. Higher ones keep their keys."""
+    context.store.databases.count = words[1]
+
+
+class _Part(NamedTuple):
+    """The attributes that `DigestedRow` needs from a handler's row."""
+
+    name: str
+    function: Callable[..., Any]
+    failure: Any = None
+    stats: None = None  # statistics go to the enclosing command
+    is_built_in: bool = True
+
+
+class Databases:
+    """All databases of one node. Each store is created when it is first entered."""
+
+    __slots__ = (
+        "_main",
+        "_others",
+        "count",
+        "expired_keys",
+        "first_keys",
+        "gate",
+        "is_digesting",
+        "once",
+        "users",
+    )
+
+    def __init__(self, main: Store, others: dict[Number, Store]) -> None:
+        self._main = main
+        self._others = others
+        self.count = COUNT_FIRST  # how many can be selected; the same on every node
+        self.expired_keys = 0  # for INFO; stores with a name are not counted
+        self.is_digesting = False  # the entry being applied is digested
+        self.once: Any = None  # the record of writes sent with RAFT.ONCE; see `once`
+        self.users = Users(self)
+        self.gate = Gate()
+        # For program commands whose first argument is a key in a named store: that store's data.
+        self.first_keys: dict[str, Any] = {}
+
+    def __len__(self) -> int:
+        """The number of stores that have been created."""
+        return 1 + len(self._others)
+
+    def __contains__(self, number: Number) -> bool:
+        """Whether a store other than database 0 has been created."""
+        return number in self._others
+
+    def enter(self, number: Number) -> Store:
+        """Return a database's store, with its time and level copied from database 0."""
+        main = self._main
+        if not number:
+            return main
+        store = self._others.get(number)
+        if store is None:
+            store = self._others[number] = type(main)(main, number)
+        store.now_ms, store.shift_ms, store.level = main.now_ms, main.shift_ms, main.level
+        return store
+
+    def at(self, offset: int) -> Store:
+        """The store that commands at this worker offset work in."""
+        return self.enter(database_at(offset))
+
+    def others(self) -> Iterator[Store]:
+        """All stores except database 0: numbered ones in order, then named ones.
+
+        Nodes differ in which stores they have created, so treat an empty store like a missing one.
+        """
+        return map(self.enter, sorted(self._others, key=_order))
+
+    def all(self) -> Iterator[Store]:
+        """Database 0, followed by `others`."""
+        return chain((self._main,), self.others())
+
+    def selectable(self) -> Iterator[Store]:
+        """The stores that a client can select."""
+        return (store for store in self.all() if isinstance(store.number, int))
+
+    def find(self, word: Any, invalid: str = "") -> int:
+        """Parse a database number. Raises CommandError."""
+        try:
+            number = int32(word)
+        except CommandError as error:
+            raise CommandError(invalid or str(error)) from None
+        if not 0 <= number < self.count:
+            raise CommandError("DB index is out of range")
+        return number
+
+    def check(self, number: Number) -> None:
+        """Raise CommandError if the agreement level does not allow writes to this database yet."""
+        if number and self._main.level < LEVEL:
+            raise CommandError(f"database {number} is not in use yet: SELECT tells what is missing")
+
+    def change(self, number: Number, name: str, run: Callable[[Store], T]) -> T:
+        """Run part of a command in another database, and include its changes in the digests."""
+        self.check(number)
+        store = self.enter(number)
+        if not self.is_digesting or store.tracker.on:
+            return run(store)
+        part = _Part(name_in(name, number), lambda node, words: run(store))
+        changed: T = DigestedRow(part, store.tracker, store.data, store.deadlines).function(
+            None, None
+        )
+        return changed
+
+    def exchange(self, one: int, other: int) -> None:
+        """Swap the keys of two databases."""
+
+        def swap(store: Store) -> None:
+            self.change(other, "swapdb", store.exchange)
+
+        self.change(one, "swapdb", swap)
+
+    def flush(self) -> None:
+        """Remove every key that clients can reach."""
+        self.change(0, "flushall", lambda store: store.flush())
+        for other in self.selectable():
+            if other.number and (other.data or other.deadlines):
+                self.change(other.number, "flushall", lambda store: store.flush())
+
+    def take_touched(self) -> list[Any]:
+        """The combined result of `KeyTracker.take` for all stores."""
+        log = self._main.tracker.take()
+        for number in sorted(self._others, key=_order):
+            log += self._others[number].tracker.take()
+        return log
+
+    # Time
+
+    def remove_due(self, count_max: int) -> None:
+        """Remove up to `count_max` expired keys from the stores other than database 0."""
+        for store in self.others():
+            removed = store.remove_due(count_max)
+            count_max -= removed
+            self._main.removed += removed
+
+    def next_deadline_ms(self) -> int | None:
+        """The earliest deadline of any key, by the log's clock, or None."""
+        found = [store.next_deadline_ms() for store in self.all()]
+        return min((at for at in found if at is not None), default=None)
+
+    @property
+    def has_due(self) -> bool:
+        """Whether there may be an expired key that the log has not removed yet."""
+        if not self._main.may_have_due():
+            return False
+        at = self.next_deadline_ms()
+        return at is not None and at <= self._main.now_ms
+
+    def count_keys(self) -> int:
+        """The number of keys in all stores, including expired ones."""
+        return sum(len(store.data) for store in self.all())
+
+    def second_passed(self) -> None:
+        """Do each store's periodic housekeeping."""
+        for store in self.all():
+            store.scans.second_passed()
+            if store.data.cool_some(1):
+                store.background_jobs.add(store.cool)
+
+    # Snapshots
+
+    def clear(self) -> None:
+        """Empty all stores except database 0. References to them stay valid."""
+        for other in self._others.values():
+            other.watches.clear()
+            other.flush()
+        self.count = COUNT_FIRST
+
+    def dump(self) -> Iterator[tuple[Any, int, Any, int | None]]:
+        """The snapshot items of the other stores, each store preceded by its number or name."""
+        if self.count != COUNT_FIRST:
+            yield 0, DATABASE, self.count, None
+        for store in self.others():
+            items = iter(store.dump_items())
+            first = next(items, None)
+            if first is not None:
+                yield store.number, DATABASE, None, None
+                yield first
+                yield from items
+
+    def load(self, number: Any, count: Any) -> Store:
+        """Load a DATABASE item, and return the store that the following items belong to."""
+        if type(number) is str:
+            known = 0 < len(number) <= NAME_LENGTH_MAX
+        else:
+            known = type(number) is int and 0 <= number < DATABASES_MAX
+        if not known or not (count is None or type(count) is int):
+            raise StorageError(f"a snapshot has an invalid database: {number!r:.100}")
+        if count is not None:
+            self.count = count
+        return self.enter(number)

@@ -1,0 +1,102 @@
+"""Measures the memory of this process, and returns free memory to the operating system.
+
+Python and malloc keep freed memory for reuse, so resident memory says little about the size of the
+data. We ask the allocators instead. A snapshot's fork is another process and is not counted.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any, Final
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._memory import allocated_bytes, free_bytes, release
+
+USED_BYTES_MIN: Final = 64 * 1024  # never 0, so that `maxmemory 1` refuses writes as in Redis
+SLACK_BYTES_MIN: Final = 8 * MIB  # less free memory than this is not worth returning,
+SLACK_SHARE_MIN: Final = 0.125  # nor is less than this share of what is in use
+POOLS_PER_SECOND: Final = 4096  # about 50 MB, in about 20 ms
+TIME_SHARE_MAX: Final = 0.002  # spent on looking for free memory
+
+
+def resident_bytes() -> tuple[int, int]:
+    """Resident memory, with and without mapped files and shared memory. Zeros without /proc."""
+    try:
+        with open("/proc/self/statm", encoding="ascii") as file:
+            resident, shared = map(int, file.read().split()[1:3])
+    except (OSError, ValueError):
+        return 0, 0
+    page = os.sysconf("SC_PAGE_SIZE")
+    return resident * page, (resident - shared) * page
+
+
+def process_bytes() -> int:
+    """The memory in use in this process. Only differences between two calls are meaningful."""
+    allocated = allocated_bytes()
+    return resident_bytes()[1] - free_bytes() if allocated is None else allocated
+
+
+def table_bytes(store: Store) -> tuple[int, int]:
+    """The sizes of a database's tables of keys and of deadlines, without their contents."""
+    return store.data.__sizeof__(), store.deadlines.__sizeof__()
+
+
+class Footprint:
+    """The memory that a node has taken since it started. Create it before any data are loaded."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._baseline_bytes = process_bytes()
+        self._startup_bytes, private_bytes = resident_bytes()
+        self._peak_bytes = 0
+        self._slack_bytes = private_bytes - self._baseline_bytes  # that cannot be returned
+        self._is_releasing = False
+        self._rest_seconds = 0
+
+    def used_bytes(self) -> int:
+        """What counts against maxmemory: all that is in use beyond the program as it started."""
+        return self._account(process_bytes())
+
+    def _account(self, total_bytes: int) -> int:
+        used = max(total_bytes - self._baseline_bytes, USED_BYTES_MIN)
+        self._peak_bytes = max(self._peak_bytes, used)
+        return used
+
+    def second_passed(self) -> None:
+        """Once a lot of memory has become free, return it, a portion every second."""
+        if self._rest_seconds:
+            self._rest_seconds -= 1
+        elif self._is_releasing or self._has_slack():
+            self._rest_seconds = 0
+            self._is_releasing = not release(POOLS_PER_SECOND)
+            if not self._is_releasing:
+                self._slack_bytes = resident_bytes()[1] - process_bytes()
+
+    def _has_slack(self) -> bool:
+        began = time.thread_time()
+        total = process_bytes()  # slow when malloc's heap is badly fragmented
+        self._rest_seconds = int((time.thread_time() - began) / TIME_SHARE_MAX)
+        slack = resident_bytes()[1] - total
+        self._slack_bytes = min(self._slack_bytes, slack)
+        worthwhile = max(SLACK_BYTES_MIN, SLACK_SHARE_MIN * self._account(total))
+        return slack - self._slack_bytes > worthwhile
+
+    def info(self) -> dict[str, Any]:
+        """The figures for INFO and MEMORY."""
+        used, resident = self.used_bytes(), resident_bytes()[0]
+        databases = self._store.databases
+        tables = sum(sum(table_bytes(store)) for store in databases.all())
+        dataset = max(used - tables, 0) if databases.count_keys() else 0
+        needed = used + self._startup_bytes
+        return {
+            "used_memory": used,
+            "used_memory_rss": resident,
+            "used_memory_peak": self._peak_bytes,
+            "used_memory_startup": self._startup_bytes,
+            "used_memory_dataset": dataset,
+            "used_memory_overhead": used - dataset,
+            "mem_fragmentation_ratio": round(resident / needed, 2),
+            "mem_fragmentation_bytes": resident - needed,
+        }

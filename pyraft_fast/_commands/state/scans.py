@@ -1,0 +1,150 @@
+"""Stateless cursors for SCAN, HSCAN, SSCAN and ZSCAN.
+
+Elements are visited in the order of the CRC-32 of their bytes, and a cursor is the hash to continue
+from. A cursor therefore stays valid on another node, after a restart and after any change. An
+element that exists for the whole scan is always returned.
+
+The first call starts building an index by hash, a `HashOrder`. That takes 0.1 s per million
+elements, so it is done in steps. In the meantime a new scan gets the elements with the lowest
+hashes as they are found. Its cursor identifies this build and counts the elements received; another
+node does not recognize it and starts the scan over. A scan that arrives with a hash as its cursor
+gets empty pages until the index is complete.
+
+At level 1 some nodes may run release 0.1. They use the same order, but the upper bits of their
+cursors hold the version of the data when the scan began. All nodes then use that format.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from pyraft_fast._commands.types import RedisSet, SortedSet
+from pyraft_fast._native._elements import EARLY_END, HashOrder
+
+SMALL: Final = 512  # collections up to this size are returned in one page
+READ_KEYS: Final = 1 << 14  # indexed per step, which takes a few milliseconds
+KEPT_SECONDS: Final = 3600  # how long an unused index is kept; it takes about 10 bytes per element
+DEFAULT_COUNT: Final = 10
+DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan needs more than this
+DEFAULT_PAGE_MAX: Final = 250
+ORDERS_MAX: Final = 1024
+HASHES: Final = 1 << 32
+VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of release 0.1
+
+_KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
+
+
+def elements_of(value: Any) -> dict[Any, Any] | None:
+    """The dict whose keys are a value's elements, or None for other types."""
+    if isinstance(value, dict):
+        return value
+    if isinstance(value, RedisSet):
+        return value.places
+    return value.scores if isinstance(value, SortedSet) else None
+
+
+class _CachedIndex:
+    """The index of one collection, and how long it has been unused."""
+
+    __slots__ = ("idle_seconds", "order")
+
+    def __init__(self) -> None:
+        self.order = HashOrder()
+        self.idle_seconds = 0
+
+
+class Scans:
+    """A cache of indexes for running scans. Any of them can be dropped at any time."""
+
+    __slots__ = ("_kept", "_store")
+
+    def __init__(self, store: Any) -> None:
+        self._store = store
+        self._kept: dict[Any, _CachedIndex] = {}  # by key, least recently used first
+
+    def clear(self) -> None:
+        """Drop all indexes."""
+        self._kept.clear()
+
+    def keys(self, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
+        """Return the next cursor (0 when done) and about `count` keys, starting at `cursor`."""
+        return self._step(_KEYSPACE, self._store.data, cursor, count)
+
+    def elements(self, key: Any, value: Any, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
+        """Like `keys`, for the elements of one value. A small collection is returned whole."""
+        source = elements_of(value)
+        if source is None or len(source) <= SMALL:
+            return 0, list(value)
+        return self._step(key, source, cursor, count)
+
+    def second_passed(self) -> None:
+        """Drop indexes that are unused or whose collection is gone."""
+        for name, kept in list(self._kept.items()):
+            kept.idle_seconds += 1
+            if kept.idle_seconds > KEPT_SECONDS or self._source(name) is None:
+                del self._kept[name]
+
+    def _read_on(self) -> bool:
+        """A background job: continue building the most recently requested index."""
+        for name in reversed(self._kept):
+            order, source = self._kept[name].order, self._source(name)
+            if source is not None and not order.complete:
+                order.read(source, READ_KEYS)
+                return True
+        return False
+
+    def _source(self, name: Any) -> dict[Any, Any] | None:
+        data = self._store.data
+        source = data if name is _KEYSPACE else elements_of(dict.get(data, name))
+        return source if source and len(source) > SMALL else None
+
+    def _order(self, name: Any) -> HashOrder:
+        kept = self._kept.pop(name, None) or _CachedIndex()
+        kept.idle_seconds = 0
+        self._kept[name] = kept
+        if len(self._kept) > ORDERS_MAX:
+            del self._kept[next(iter(self._kept))]
+        return kept.order
+
+    def _step(
+        self, name: Any, source: dict[Any, Any], cursor: int, count: int
+    ) -> tuple[int, Sequence[Any]]:
+        if cursor == 0 and len(source) <= count:
+            return 0, list(source)
+        if count == DEFAULT_COUNT:
+            # Each page costs a round trip to a majority, and COUNT is only a hint. Newer versions
+            # of redis-cli spell the default out, so an explicit 10 is treated the same way.
+            count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
+        order = self._order(name)
+        go_on = self._go_on if self._store.level > 1 else self._go_on_mixed
+        page = None
+        while page is None:
+            is_read = order.read(source, READ_KEYS)
+            if not is_read:
+                self._store.background_jobs.add(self._read_on)
+            page = go_on(order, source, is_read, cursor, count)
+        return page
+
+    def _go_on(
+        self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
+    ) -> tuple[int, Sequence[Any]] | None:
+        serial, start = divmod(cursor, HASHES)
+        is_own = serial == order.serial
+        if is_own or not (is_read or 0 < cursor < HASHES):
+            seen, keys = order.early(source, start if is_own else 0)
+            return EARLY_END if is_read else order.serial * HASHES + seen, keys
+        if not is_read:
+            return cursor, ()
+        return order.page(source, 0 if serial else start, count)
+
+    def _go_on_mixed(
+        self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
+    ) -> tuple[int, Sequence[Any]] | None:
+        """Like `_go_on`, with the cursor format of release 0.1."""
+        version, start = divmod(cursor, HASHES)
+        version = version or self._store.version % VERSIONS or 1
+        page = order.page(source, start, count) if is_read else (start, ())
+        if page is None or (is_read and page[0] == 0):
+            return page
+        return version * HASHES + page[0], page[1]

@@ -1,0 +1,710 @@
+"""The state machine's data: keys, values, deadlines, and the time that handlers see.
+
+The store never reads a clock. `begin` takes the time from the log entry about to be applied and
+removes expired ("due") keys, so every node removes the same keys at the same index. A read may run
+at a later time (`begin_read`). It hides expired keys but does not remove them.
+
+There are two clocks. The log's clock, `now_ms`, runs at true speed and never goes back. The wall
+clock is `shift_ms` ahead of it, and the members adjust that shift to follow their system clocks.
+`EX 10` uses the log's clock, so such adjustments do not affect it. `EXAT` uses the wall clock. A
+deadline is in milliseconds: positive for the log's clock, negative for the wall clock.
+
+Invariants:
+
+- `data` and `deadlines` are never replaced. They record which keys are touched while the store's
+  the tracker is on (`_digest`).
+- Every deadline has an item in its clock's heap, at that time or earlier. Extending a deadline, as
+  web sessions do on every request, leaves the item alone. When a stale item reaches the top, it is
+  moved to the right time or dropped.
+- A heap is rebuilt before it grows past twice the number of deadlines.
+
+The main `Store` is database 0, plus the state that all databases share. It owns the stores of the
+other databases (`databases`).
+"""
+
+from __future__ import annotations
+
+import heapq
+import sys
+from collections.abc import Callable, Iterator, MutableMapping, Sequence
+from random import Random
+from typing import Any, Final, Protocol
+
+from pyraft_fast._commands.notifications.changes import KeyObservers
+from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._commands.state.agreement import OUTCOMES_LEVEL, Agreement
+from pyraft_fast._commands.state.background_jobs import BackgroundJobs
+from pyraft_fast._commands.state.codes import (
+    ABSENT,
+    HASH,
+    LIBRARY,
+    LIST,
+    PLAIN,
+    SCRIPT,
+    SET,
+    SORTED_SET,
+    WATCH,
+    freeze,
+    thaw,
+)
+from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.field_expiry import FieldExpiry
+from pyraft_fast._commands.state.interfaces import Key as Key
+from pyraft_fast._commands.state.libraries import Libraries
+from pyraft_fast._commands.state.scans import Scans
+from pyraft_fast._commands.state.script_cache import ScriptCache
+from pyraft_fast._commands.state.watches import LEVEL as WATCH_LEVEL
+from pyraft_fast._commands.state.watches import Watches
+from pyraft_fast._commands.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+    TreeNode,
+)
+from pyraft_fast._commands.types.sets import SetReply
+from pyraft_fast._limits import WARM_MAX
+from pyraft_fast._native import _digest
+from pyraft_fast._native._elements import count_between
+from pyraft_fast._native._entry import Packed
+from pyraft_fast.errors import CommandError
+
+Due = tuple[int, str, Key]
+
+_HEAP_SPARE: Final = 64
+_HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
+_BYTE_DIGESTS_LEVEL: Final = 3
+EXACT_WATCH_LEVEL: Final = 4  # from here on, `touch` and `find_source` affect watches as in Redis
+PAST_LEVEL: Final = 4  # from here on, a deadline before 1970 is not mistaken for one after it
+COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
+DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
+
+_digest.know(RedisList, _digest.RUN)
+_digest.know(LongList, _digest.BLOCKS)
+_digest.know_long(LongList)
+_digest.know(RedisSet, _digest.ITEMS)
+_digest.know(SetReply, _digest.ITEMS)
+_digest.know(SortedSet, _digest.SCORES)
+_digest.know(Stream, _digest.ITEMS)
+_digest.know(TreeNode, _digest.TREE)
+_digest.know(ExpiringHash, _digest.TREE)
+for _kind, _code in (
+    (str, PLAIN), (list, PLAIN), (dict, HASH),
+    (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
+):  # fmt: skip
+    _digest.pack_as(_kind, _code)
+
+
+def due_item(deadline: int, key: Key) -> Due:
+    """The heap item for a deadline. Ties are broken the same way on every node."""
+    return abs(deadline), key if type(key) is str else repr(key), key
+
+
+class Store:
+    """Everything a snapshot holds. Not thread-safe: the caller holds the data lock.
+
+    If `main` is given, this is another database of that store, with `number` as its number or name.
+    """
+
+    __slots__ = (
+        "_dates",
+        "_heap",
+        "_others",
+        "agreed",
+        "agreement",
+        "background_jobs",
+        "changes",
+        "channels",
+        "data",
+        "databases",
+        "deadlines",
+        "entry_ms",
+        "fields",
+        "has_expiring_fields",
+        "level",
+        "libraries",
+        "now_ms",
+        "number",
+        "outcome",
+        "removed",
+        "scans",
+        "scripts",
+        "shift_ms",
+        "tracker",
+        "ttl",
+        "version",
+        "watched",
+        "watches",
+    )  # fmt: skip
+
+    def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
+        self.number = number
+        self.tracker = _digest.KeyTracker()
+        self.outcome: _digest.Outcome = _digest.Outcome() if main is None else main.outcome
+        self.data = _digest.Keyspace(self.tracker)
+        self.deadlines = _digest.Keyspace(self.tracker)  # key -> deadline, see above
+        self.data.live_by(self.deadlines)
+        self.data.pack(WARM_MAX if main is None else main.data.warm_max)
+        self.removed = 0  # expired keys that `remove_due` has removed; digests include this
+        self.now_ms = 0
+        self.entry_ms = 0  # the time of the last entry; a read may have moved `now_ms` past it
+        self.shift_ms = 0
+        self.agreement = Agreement()  # determines what commands mean
+        self.agreed: Callable[[], None] | None = None  # called when the agreement changes
+        self.level = 1  # a copy of `agreement.level`, since commands read it often
+        self.version = 0  # the log index that `data` reflects; the same on every node
+        self.ttl = TtlView(self)
+        self.background_jobs = BackgroundJobs()
+        self.scans = Scans(self)
+        self.channels = Channels()  # this node's subscribers
+        self.changes = KeyObservers(self.channels)  # reports key changes to listeners
+        self.scripts = ScriptCache()
+        self.libraries = Libraries()  # for FCALL
+        self.watched: dict[Key, Any] = {}  # the watches on each key; `Watches` keeps it
+        self.watches = Watches(self, self.watched)
+        self.fields = FieldExpiry(self)
+        self.has_expiring_fields = False  # until then, nothing needs to ask `fields`
+        self._others: dict[int | str, Store] = {}  # the other databases, by number or name
+        if main is None:
+            self.databases = Databases(self, self._others)
+        else:
+            self.databases = main.databases
+            self.tracker.digests_bytes = main.tracker.digests_bytes
+            self.background_jobs, self.channels, self.scripts = (
+                main.background_jobs,
+                main.channels,
+                main.scripts,
+            )
+            self.changes, self.libraries = main.changes, main.libraries
+            self.watches.counts = lambda: main.watches.counts()
+        self._heap: list[Due] = []  # by the log's clock
+        self._dates: list[Due] = []  # by the wall clock
+
+    def agree(self, agreement: Agreement) -> None:
+        """Apply a new agreement to all following commands."""
+        self.agreement = agreement
+        self.level = agreement.level
+        self.shift_ms = agreement.shift_ms
+        self.outcome.is_on = self.level >= OUTCOMES_LEVEL
+        for store in [self, *self._others.values()]:
+            store.tracker.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
+        if self.agreed is not None:
+            self.agreed()
+
+    def allows(self, level: int) -> bool:
+        """Whether a read may use a feature of this level. In the log, all nodes must have it."""
+        return self.level >= level or not self.databases.enter(0).watches.counts()
+
+    def begin(self, time_ms: int) -> None:
+        """Start applying an entry stamped `time_ms`: set the time and remove expired keys.
+
+        Level 1 removes them all at once. Later levels remove at most DUE_MAX per entry and hide the
+        rest.
+        """
+        self.now_ms = self.entry_ms = time_ms
+        self.version += 1
+        self.grow()
+        for other in self._others.values():
+            other.grow()
+        if self.may_have_due():
+            count_max = DUE_MAX if self.level > 1 else sys.maxsize
+            self.databases.remove_due(count_max - self.remove_due(count_max))
+
+    def grow(self) -> None:
+        """Grow the tables in steps. Python would pause for a second with millions of keys."""
+        if len(self.data):
+            self.data.grow()
+            self.deadlines.grow()
+
+    def may_have_due(self) -> bool:
+        """A quick test of whether any database may have an expired key. Call it on database 0."""
+        time_ms, wall_ms = self.now_ms, self.now_ms + self.shift_ms
+        if self._has_item(time_ms, wall_ms):
+            return True
+        return any(other._has_item(time_ms, wall_ms) for other in self._others.values())
+
+    def _has_item(self, time_ms: int, wall_ms: int) -> bool:
+        if self._heap and self._heap[0][0] <= time_ms:
+            return True
+        if self.has_expiring_fields and self.fields.may_have_due(time_ms, wall_ms):
+            return True
+        return len(self._dates) > 0 and self._dates[0][0] <= wall_ms
+
+    def begin_read(self, time_ms: int) -> None:
+        """Start a read at `time_ms`. Expired keys are hidden, and left for the log to remove."""
+        self.now_ms = time_ms
+
+    def catch_up(self) -> None:
+        """Remove all expired keys, before a handler accesses `data` directly."""
+        self.remove_due(sys.maxsize)
+
+    def remove_due(self, count_max: int) -> int:
+        """Remove up to `count_max` expired keys and fields, and return how many were removed."""
+        count = 0
+        self.tracker.is_behind = False
+        for heap, now in ((self._heap, self.now_ms), (self._dates, self.wall_ms)):
+            while heap and heap[0][0] <= now:
+                at = self._first(heap)
+                if at is None or at > now:
+                    break
+                if count == count_max:
+                    self.tracker.is_behind = True
+                    return count
+                self._remove(heapq.heappop(heap)[2])
+                count += 1
+        if self.has_expiring_fields:
+            removed = self.fields.remove_due(count_max - count)
+            self.removed += removed
+            count += removed
+        return count
+
+    def _first(self, heap: list[Due]) -> int | None:
+        """Clear stale items from the top of a heap, and return its earliest deadline."""
+        sign = 1 if heap is self._heap else -1
+        while heap:
+            at, _, key = heap[0]
+            deadline = self.deadlines.get(key)
+            if deadline == sign * at:
+                return at
+            if deadline is not None and sign * deadline > at:
+                heapq.heapreplace(heap, due_item(deadline, key))
+            else:
+                heapq.heappop(heap)
+        return None
+
+    def _remove(self, key: Key) -> None:
+        """Remove an expired key."""
+        del self.deadlines[key]
+        had_value = self.data.kind(key) is not None
+        if had_value or key in self.data:
+            del self.data[key]  # `pop` would unpack the value first
+        if had_value:
+            self._report_expired(key)
+        self.removed += 1
+
+    def _report_expired(self, key: Key) -> None:
+        if isinstance(self.number, int):
+            self.databases.expired_keys += 1
+        self.changes.expired(key, self.number)
+
+    @property
+    def wall_ms(self) -> int:
+        """The wall-clock time of the current entry or read, in epoch milliseconds."""
+        return self.now_ms + self.shift_ms
+
+    def is_due(self, deadline: int) -> bool:
+        """Whether a deadline has passed."""
+        return (deadline if deadline >= 0 else -deadline - self.shift_ms) <= self.now_ms
+
+    def left_ms(self, deadline: int) -> int:
+        """The time remaining until a deadline."""
+        return (deadline if deadline >= 0 else -deadline - self.shift_ms) - self.now_ms
+
+    def date_ms(self, deadline: int) -> int:
+        """A deadline in epoch milliseconds."""
+        return deadline + self.shift_ms if deadline >= 0 else -deadline
+
+    def check_ttl(self, key: Key) -> bool:
+        """Whether the key has no deadline, or one in the future. Removes nothing."""
+        deadline = self.deadlines.get(key)
+        return deadline is None or not self.is_due(deadline)
+
+    def clear_ttl(self, key: Key) -> None:
+        """Remove the key's deadline, if it has one."""
+        self.deadlines.pop(key, None)
+
+    def set_ttl(self, key: Key, ts: float) -> None:
+        """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
+        deadline = round(ts * 1000) - self.shift_ms
+        self.set_deadline(key, max(0, deadline) if self.level >= PAST_LEVEL else deadline)
+
+    def set_deadline(self, key: Key, deadline: int) -> None:
+        """Set a key's deadline."""
+        old = self.deadlines.get(key)
+        self.deadlines[key] = deadline
+        if old is not None and (0 <= old <= deadline or deadline <= old < 0):
+            return  # its existing heap item is early enough
+        heap = self._heap if deadline >= 0 else self._dates
+        if len(heap) >= 2 * len(self.deadlines) + _HEAP_SPARE:
+            # Bypass the tracker, because nodes rebuild their heaps at different times.
+            is_date = deadline < 0
+            known = dict.items(self.deadlines)
+            heap[:] = [due_item(due, name) for name, due in known if (due < 0) == is_date]
+            heapq.heapify(heap)
+            return
+        heapq.heappush(heap, due_item(deadline, key))
+
+    def expire(self, key: Key, deadline: int) -> bool:
+        """Set a key's deadline, or delete it if that has passed. Returns whether it existed."""
+        if not self.has_for_write(key):
+            return False
+        if self.is_due(deadline):
+            self.delete(key)
+        else:
+            self.set_deadline(key, deadline)
+        return True
+
+    def drop_due(self, key: Key) -> None:
+        """Clean up a key that has a deadline, before a write command uses it.
+
+        This removes a value that has expired, possibly within this very entry, or a deadline whose
+        key a handler deleted directly.
+        """
+        if key not in self.data:
+            self.deadlines.pop(key, None)
+        elif not self.check_ttl(key):
+            # First, because in a program's handler deleting the value would remove it too.
+            del self.deadlines[key]
+            del self.data[key]
+            self._report_expired(key)
+
+    def find(self, key: Key) -> Any:
+        """The live value of a key, or None. For reads: changes nothing."""
+        value = self._stored(key)
+        return self.data.live(key) if type(value) is Packed else value
+
+    def peek(self, key: Key, words: Sequence[Any] = ()) -> Any:
+        """Like `find`, but may return a view of a packed collection (`_digest.PackedView`).
+
+        The caller may look up only the command's `words` after the key, and must not keep the view.
+        """
+        value = self._stored(key)
+        return self.data.peek(key, value, words) if type(value) is Packed else value
+
+    def _stored(self, key: Key) -> Any:
+        if key in self.deadlines and not self.check_ttl(key):
+            return None
+        value = self.data.get(key)  # may be packed, because mypyc compiles this to `dict.get`
+        return None if self.has_expiring_fields and self._is_over(value) else value
+
+    def _is_over(self, value: Any) -> bool:
+        return type(value) is ExpiringHash and self.fields.is_over(value)
+
+    def kind(self, key: Key) -> type | None:
+        """The type of a key's live value, or None. Unlike `find`, this unpacks nothing."""
+        if key in self.deadlines and not self.check_ttl(key):
+            return None
+        if self.has_expiring_fields and self._is_over(dict.get(self.data, key)):
+            return None
+        return self.data.kind(key)
+
+    def has(self, key: Key) -> bool:
+        """Whether a key has a live value."""
+        return self.kind(key) is not None
+
+    def has_for_write(self, key: Key) -> bool:
+        """Whether `find_for_write` finds a value, with the same effects but no unpacking."""
+        if key in self.deadlines:
+            self.drop_due(key)
+        kind = self.data.kind(key)
+        return kind is not None and (kind is str or kind is bytes or self.edit(key) is not None)
+
+    def find_for_write(self, key: Key) -> Any:
+        """The live value of a key, or None. An expired key is removed first."""
+        if key in self.deadlines:
+            self.drop_due(key)
+        return self.get_for_update(key)
+
+    def edit(self, key: Key, words: Sequence[Any] = (), new_kind: type | None = None) -> Any:
+        """Like `find_for_write`, but may return a view as `peek` does, which saves each change.
+
+        For a missing key, it may return an empty view of `new_kind`, whose first change creates the
+        key. The caller may store the command's `words` in a view, and formatted numbers.
+        """
+        if key in self.deadlines:
+            self.drop_due(key)
+        if self.has_expiring_fields:
+            self._drop_if_over(key)
+        return self.data.edit(key, words, new_kind, self.level > 1)
+
+    def get_for_update(self, key: Key) -> Any:
+        """The value at a key, expired or not, for a command that may change it in place.
+
+        Watches on the key are notified. Digests include the access only from level 2 on, because at
+        level 1 they must match those of release 0.1.
+        """
+        if self.has_expiring_fields:
+            self._drop_if_over(key)
+        return self.data.get_for_update(key, self.level > 1)
+
+    def _drop_if_over(self, key: Key) -> None:
+        if self._is_over(dict.get(self.data, key)):
+            self.fields.remove_key(key)
+
+    def find_source(self, key: Key) -> Any:
+        """Like `find_for_write`, for a key that a write only reads. Watches on it stay intact."""
+        if self.level < EXACT_WATCH_LEVEL:
+            return self.find_for_write(key)
+        if key in self.deadlines:
+            self.drop_due(key)
+        return self.find(key)
+
+    def touch(self, key: Key) -> None:
+        """End the watches on a key after a write that may have left its value as it was."""
+        if self.watched and self.level >= EXACT_WATCH_LEVEL:
+            self.watches.touched(key)
+
+    def delete(self, key: Key) -> bool:
+        """Remove a key and its deadline. Returns whether it existed and had not expired."""
+        if key in self.deadlines:
+            self.drop_due(key)
+            self.deadlines.pop(key, None)
+        if self.has_expiring_fields:
+            self._drop_if_over(key)
+        if key in self.data:
+            del self.data[key]
+            return True
+        return False
+
+    def put(self, key: Key, value: Any) -> None:
+        """Set a key to a new value without a deadline."""
+        self.data[key] = value
+        if key in self.deadlines:
+            del self.deadlines[key]
+
+    def put_whole(self, key: Key, value: Any, deadline: int | None) -> None:
+        """Set a key to a value of any type that comes from elsewhere, with its deadline."""
+        if type(value) is ExpiringHash:
+            self.clear_ttl(key)
+            self.load_thawed(key, value, deadline)
+            # A handler later in this entry must not find expired fields.
+            if self.fields.is_over(value):
+                self.fields.remove_key(key)
+            else:
+                self.fields.drop_due(key, value, self.fields.due(value))
+            return
+        self.put(key, value)
+        if deadline is not None:
+            self.set_deadline(key, deadline)
+
+    def put_result(self, key: Key, result: Any) -> int:
+        """Store a command's result, or delete the key if it is empty. Returns its length."""
+        if len(result):
+            self.put(key, result)
+        else:
+            self.delete(key)
+        return len(result)
+
+    def live_keys(self) -> list[Key]:
+        """All keys that have not expired, oldest first."""
+        if not self.has_due:
+            return list(self.data)
+        return [key for key in self.data if self.is_live(key)]
+
+    def is_live(self, key: Key) -> bool:
+        """Whether neither a key nor all of its fields have expired."""
+        if self.has_expiring_fields and self._is_over(dict.get(self.data, key)):
+            return False
+        return self.check_ttl(key)
+
+    def live_count(self) -> int:
+        """The number of keys that have not expired."""
+        over = self.fields.keys_over() if self.has_expiring_fields else ()
+        return self._count_by_deadlines() - sum(map(self.check_ttl, over))
+
+    def _count_by_deadlines(self) -> int:
+        data, now_ms, wall_ms = self.data, self.now_ms, self.wall_ms
+        if not self._has_item(now_ms, wall_ms):
+            return len(data)
+        keys: set[Key] = set()
+        if self._gather(self._heap, now_ms, keys) and self._gather(self._dates, wall_ms, keys):
+            return len(data) - sum(key in data and not self.check_ttl(key) for key in keys)
+        return len(data) - count_between(data, self.deadlines, min(-wall_ms, 0), now_ms)
+
+    def _gather(self, heap: list[Due], until_ms: int, keys: set[Key]) -> bool:
+        """Add the keys of heap items up to `until_ms`; False if a full pass would be faster."""
+        places = [0]
+        budget = len(self.deadlines) // _HEAP_WALK_COST
+        while places and budget >= 0:
+            at = places.pop()
+            if at < len(heap) and heap[at][0] <= until_ms:
+                keys.add(heap[at][2])
+                places += [2 * at + 1, 2 * at + 2]
+                budget -= 1
+        return not places
+
+    @property
+    def has_due(self) -> bool:
+        """Whether there may be an expired key that the log has not removed yet."""
+        next_ms = self.next_deadline_ms()
+        return next_ms is not None and next_ms <= self.now_ms
+
+    def next_deadline_ms(self) -> int | None:
+        """The earliest deadline of any key or field, by the log's clock, or None."""
+        at, date = self._first(self._heap), self._first(self._dates)
+        if date is not None and (at is None or date - self.shift_ms < at):
+            at = date - self.shift_ms
+        if self.has_expiring_fields:
+            return min([*self.fields.deadlines_ms(), *([] if at is None else [at])], default=None)
+        return at
+
+    def cool(self) -> bool:
+        """A background job: repack collections after a command has unpacked many of them."""
+        return self.data.cool_some(COOLED_AT_ONCE)
+
+    def clear(self) -> None:
+        """Reset everything that a snapshot holds."""
+        self.watches.clear()
+        self.agree(Agreement())
+        self.flush()
+        self.databases.clear()
+        self.scripts.clear()
+        self.libraries.clear()
+
+    def flush(self) -> None:
+        """Remove every key and deadline."""
+        self.data.clear()
+        self.deadlines.clear()
+        self._heap.clear()
+        self._dates.clear()
+        self.fields.clear()
+        self.has_expiring_fields = False
+        self.scans.clear()
+
+    def exchange(self, other: Store) -> None:
+        """Swap all keys with another database."""
+        self.data.exchange(other.data)
+        self.deadlines.exchange(other.deadlines)
+        self._heap, other._heap = other._heap, self._heap
+        self._dates, other._dates = other._dates, self._dates
+        self.fields.exchange(other.fields)
+        if self.has_expiring_fields or other.has_expiring_fields:
+            self.has_expiring_fields = other.has_expiring_fields = True
+        # Either side may have received expired keys.
+        self.tracker.is_behind = other.tracker.is_behind = True
+        self.scans.clear()
+        other.scans.clear()
+
+    def dump_items(self) -> Dump:
+        """The snapshot items of this store. They are valid only until the store changes."""
+        watches = self.watches.dump() if self.level >= WATCH_LEVEL else []
+        if self.number:
+            return Dump(self.data, self.deadlines, {}, {}, watches, None)
+        libraries = self.libraries.dump()
+        return Dump(self.data, self.deadlines, self.scripts, libraries, watches, self.databases)
+
+    def load_item(self, key: Key, code: int, value: Any, deadline: int | None) -> None:
+        """Load one item from `dump_items`. Items must be loaded in their original order.
+
+        Raises StorageError if the item is malformed.
+        """
+        if code == SCRIPT:
+            self.scripts[key] = value
+        elif code == LIBRARY:
+            self.libraries.load(key, value)
+        elif code == WATCH:
+            self.watches.load(key, value)
+        elif code != ABSENT and not self.data.load(key, code, value):
+            self.load_thawed(key, thaw(code, value), None)
+        if deadline is not None:
+            self.set_deadline(key, deadline)
+
+    def load_thawed(self, key: Key, value: Any, deadline: int | None) -> None:
+        """Like `load_item`, for a value that is already thawed."""
+        if type(value) is ExpiringHash:
+            self.data.keep(key, value)  # inside a program's handler, assigning makes a plain dict
+            self.fields.schedule(key, value)
+        else:
+            self.data[key] = value
+        if deadline is not None:
+            self.set_deadline(key, deadline)
+
+
+class Context(Protocol):
+    """The context of a built-in command. In a write, all of it is the same on every node."""
+
+    @property
+    def store(self) -> Store:
+        """The selected database."""
+
+    @property
+    def random(self) -> Random:
+        """Random numbers, seeded by the command's place in the log."""
+
+
+class Dump:
+    """Yields (key, type code, plain value, deadline in ms or None), in the order of `data`.
+
+    Iterating over it, or over its parts (`snapshot.KeyedItems`), raises a CommandError that
+    names the key if a value has no plain form.
+    """
+
+    __slots__ = ("_databases", "_libraries", "_scripts", "_watches", "data", "deadlines")
+
+    def __init__(
+        self,
+        data: dict[Any, Any],
+        deadlines: dict[Any, int],
+        scripts: dict[str, str],
+        libraries: dict[str, Any],
+        watches: list[tuple[Any, list[Any]]],
+        databases: Databases | None,
+    ) -> None:
+        self.data = data
+        self.deadlines = deadlines
+        self._scripts = scripts
+        self._libraries = libraries
+        self._watches = watches
+        self._databases = databases
+
+    def __iter__(self) -> Iterator[tuple[Any, int, Any, int | None]]:
+        deadlines = self.deadlines
+        for key, value in dict.items(self.data):  # bypass Keyspace, so packed values stay packed
+            code, plain = self.freeze(key, value)
+            yield key, code, plain, deadlines.get(key)
+        yield from self.rest()
+
+    def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
+        """The type code and plain form of a key's value. All strings share one code."""
+        try:
+            return freeze(value)
+        except CommandError as error:
+            raise CommandError(f"key {key!r}: {error}") from error
+
+    def rest(self) -> Iterator[tuple[Any, int, Any, int | None]]:
+        """Yield deadlines without a key, scripts, libraries, watches, and then the other databases.
+
+        Watches come after the keys, because loading a key would break a watch on it.
+        """
+        for key, deadline in self.deadlines.items():
+            if key not in self.data:
+                yield key, ABSENT, None, deadline
+        for sha, script in self._scripts.items():
+            yield sha, SCRIPT, script, None
+        for name, library in self._libraries.items():
+            yield name, LIBRARY, library, None
+        for watch, keys in self._watches:
+            yield watch, WATCH, keys, None
+        if self._databases is not None:
+            yield from self._databases.dump()
+
+
+class TtlView(MutableMapping[Key, float]):
+    """`node.ttl`: maps keys to expiry times in epoch seconds. Assigning sets a deadline."""
+
+    __slots__ = ("_store",)
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def __getitem__(self, key: Key) -> float:
+        return float(self._store.date_ms(self._store.deadlines[key]) / 1000)
+
+    def __setitem__(self, key: Key, ts: float) -> None:
+        self._store.set_ttl(key, ts)
+
+    def __delitem__(self, key: Key) -> None:
+        del self._store.deadlines[key]
+
+    def __iter__(self) -> Iterator[Key]:
+        deadlines = self._store.deadlines  # sorted, since snapshots do not preserve their order
+        date_ms = self._store.date_ms
+        return iter(sorted(deadlines, key=lambda key: (date_ms(deadlines[key]), str(key))))
+
+    def __len__(self) -> int:
+        return len(self._store.deadlines)
+
+    def __repr__(self) -> str:
+        return repr(dict(self))

@@ -1,0 +1,125 @@
+"""Converts a stream to and from its plain form in snapshots: `[state, groups, block ...]`.
+
+An id is two numbers: milliseconds and sequence. A block lists each entry's id, word count and
+words. A group holds its name, last id and read counter, its consumers' names and times, and its
+pending entries. Each of those is an id, a consumer's index, a delivery time and a delivery count.
+If any consumer has been active, a last list has that time for each, or 0.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from itertools import chain
+from typing import Any, Final, TypeVar
+
+from pyraft_fast._commands.types.streams import (
+    SEQUENCE_BITS,
+    SEQUENCE_MAX,
+    Consumer,
+    ConsumerGroup,
+    Stream,
+)
+
+STEP_PENDING: Final = 512  # pending entries to load between pauses
+
+ThawedT = TypeVar("ThawedT")
+
+
+def _halves(entry_id: int) -> tuple[int, int]:
+    return entry_id >> SEQUENCE_BITS, entry_id & SEQUENCE_MAX
+
+
+def _whole(ms: int, sequence: int) -> int:
+    return ms << SEQUENCE_BITS | sequence
+
+
+def freeze_stream(value: Stream) -> list[Any]:
+    """The plain form of a stream."""
+    return [*freeze_head(value), *map(_freeze_block, value.entries.blocks)]
+
+
+def freeze_head(value: Stream) -> list[Any]:
+    """The plain form without the entries: `[state, groups]`."""
+    ids = chain(_halves(value.last_id), _halves(value.deleted_id))
+    state = [*ids, value.added, value.free_entries, value.free_bytes, value.trail]
+    groups = [_freeze_group(name, group) for name, group in value.groups.items()]
+    return [state, groups]
+
+
+def _freeze_block(block: list[Any]) -> list[Any]:
+    flat: list[Any] = []
+    for entry_id, *words in block:
+        flat += (entry_id >> SEQUENCE_BITS, entry_id & SEQUENCE_MAX, len(words), *words)
+    return flat
+
+
+def _freeze_group(name: str, group: ConsumerGroup) -> list[Any]:
+    places = {one: place for place, one in enumerate(group.consumers)}
+    pending: list[int] = []
+    for entry_id in group.pending.between(0):
+        known = group.deliveries[entry_id]
+        place = places[known.consumer.name]
+        pending += (*_halves(entry_id), place, known.time_ms, known.count)
+    consumers = [part for one in group.consumers.values() for part in (one.name, one.seen_ms)]
+    active = [one.active_ms for one in group.consumers.values()]
+    return [name, *_halves(group.last_id), group.read, consumers, pending, *[active] * any(active)]
+
+
+def shift_times(plain: list[Any], ms: int) -> None:
+    """Shift all times in a plain form, for a cluster with a different log clock."""
+    for _, _, _, _, consumers, pending, *rest in plain[1]:
+        for active in rest:
+            active[:] = [time_ms and time_ms + ms for time_ms in active]
+        for times, first, step in ((consumers, 1, 2), (pending, 3, 5)):
+            times[first::step] = [time_ms + ms for time_ms in times[first::step]]
+
+
+def thaw_stream(plain: Any) -> Generator[None, None, Stream]:
+    """Build a stream from its plain form, yielding now and then so that other work can run.
+
+    Raises TypeError, ValueError or IndexError if the form is malformed.
+    """
+    value = Stream()
+    state, groups, *blocks = plain
+    ms, sequence, deleted_ms, deleted_sequence = state[:4]
+    value.last_id, value.deleted_id = _whole(ms, sequence), _whole(deleted_ms, deleted_sequence)
+    value.added, value.free_entries, value.free_bytes, value.trail = state[4:]
+    for flat in blocks:
+        block: list[Any] = []
+        at = 0
+        while at < len(flat):
+            end = at + 3 + flat[at + 2]
+            block.append((_whole(flat[at], flat[at + 1]), *flat[at + 3 : end]))
+            at = end
+        value.entries.blocks.append(block)
+        value.entries.size += len(block)
+        yield
+    for name, ms, sequence, read, consumers, pending, *rest in groups:
+        group = value.groups[name] = ConsumerGroup(_whole(ms, sequence), read)
+        yield from _thaw_group(group, consumers, pending)
+        for active in rest:
+            for consumer, time_ms in zip(group.consumers.values(), active, strict=True):
+                consumer.active_ms = time_ms
+    return value
+
+
+def _thaw_group(
+    group: ConsumerGroup, names: list[Any], pending: list[int]
+) -> Generator[None, None, None]:
+    consumers = [Consumer(names[at], names[at + 1]) for at in range(0, len(names), 2)]
+    group.consumers = {one.name: one for one in consumers}
+    for at in range(0, len(pending), 5):
+        ms, sequence, place, time_ms, count = pending[at : at + 5]
+        group.deliver(_whole(ms, sequence), consumers[place], time_ms, count)
+        if at % (5 * STEP_PENDING) == 0:
+            yield
+
+
+def at_once(steps: Generator[None, None, ThawedT]) -> ThawedT:
+    """Run a generator to its end, and return its result."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as done:
+            found: ThawedT = done.value
+            return found

@@ -1,0 +1,230 @@
+"""Reports and repairs values that a program's handlers must not leave in the data.
+
+Assigning a value that a snapshot could not restore fails immediately. If a handler puts such a
+value into a list or dict that is already stored, we find out when the handler returns. The
+container is then rolled back as far as its old contents are known, and invalid values are always
+removed.
+
+A stored container must also have a single owner. One that is referenced elsewhere, such as a
+default argument, is copied.
+
+`_digest.WriteHandler` detects these cases, and this module handles them.
+"""
+
+from __future__ import annotations
+
+import sys
+import traceback
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final
+
+from pyraft_fast._commands.state.copies import copied, copy_other
+from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
+from pyraft_fast._commands.words import raw, text
+from pyraft_fast._native import _digest
+from pyraft_fast._native._digest import StoredContainers, storable, storable_key
+
+STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
+NESTED_MAX: Final = 100  # levels of containers, as in `_digest` and `codes`
+SHOWN_MAX: Final = 128  # characters of a key or path in an error message
+SEQUENCES: Final = (list, tuple, RedisList)
+CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
+
+
+def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
+    """Wrap a program's write handler with these checks.
+
+    At level 1 the handler runs unwrapped, to match nodes of release 0.1.
+    """
+    return function if store.level < 2 else _digest.WriteHandler(function, store, CHECKER).call
+
+
+class ValueChecker:
+    """The slow paths that `_digest.WriteHandler` calls for large containers and invalid values."""
+
+    copy = staticmethod(copy_other)
+
+    def settle(self, key: Any, value: Any) -> Any:
+        """Return a storable equivalent of `value`, or raise TypeError if there is none.
+
+        Concatenation can leave a character split into escaped bytes, which are joined here.
+        """
+        if not storable_key(key, False):
+            raise TypeError(f"{kind_of_key(key)} cannot be a key of the data; use a str")
+        if type(value) is str:
+            try:
+                return text(raw(value))
+            except UnicodeEncodeError:
+                pass
+        raise TypeError(fault_of(key, value))
+
+    def mend(
+        self,
+        data: dict[Any, Any],
+        keys: Iterable[Any],
+        before: dict[Any, Any],
+        stored: StoredContainers,
+    ) -> None:
+        """Remove unstorable values from the containers at `keys`, and raise TypeError.
+
+        Values that older releases accepted are left alone, since this command is not to blame.
+        """
+        reason = ""
+        for key in keys:
+            held = before.get(key)
+            if held is None or all(map(storable, held if isinstance(held, tuple) else [held])):
+                reason = reason or fault_of(key, data[key])
+                put_back(data[key], held, stored)
+                strip(data[key])
+        if reason:
+            raise TypeError(reason)
+
+    def separate(
+        self, data: dict[Any, Any], keys: Iterable[Any], placed: dict[Any, bool],
+        stored: StoredContainers,
+        result: int, error: BaseException | None,
+    ) -> None:  # fmt: skip
+        """Copy the values at `keys` that are referenced elsewhere. `placed` were just assigned.
+
+        References from the command's words and from its result, given by id, are temporary and do
+        not count. An error's traceback keeps the handler's variables alive, so it is cleared first.
+        """
+        while error is not None:
+            traceback.clear_frames(error.__traceback__)
+            error = error.__context__
+        known = [result, *map(id, stored.words)]
+        for key in keys:
+            if isinstance(data[key], tuple) or (key in placed and has_others(data, key, known)):
+                data[key] = copied(data[key])
+            else:
+                separate(data[key], places if placed.get(key) else stored.chosen, known)
+
+
+CHECKER: Final = ValueChecker()
+
+
+def put_back(value: Any, held: Any, stored: StoredContainers) -> None:
+    """Restore a container's old contents, as far as they were saved.
+
+    For a large dict, `held` is a tuple with a partial copy, which covers every key that the
+    command's words named.
+    """
+    if isinstance(value, dict) and isinstance(held, tuple):
+        for name in stored.named(value):
+            if name not in held[0]:
+                del value[name]
+        value.update(held[0])
+    elif isinstance(value, dict) and isinstance(held, dict):
+        for name in value.keys() - held.keys():
+            del value[name]
+        dict.clear(value)  # an `ExpiringHash` keeps the deadlines of its old fields
+        value.update(held)
+    elif isinstance(value, (list, RedisList)) and held is not None:
+        value[:] = held
+    elif isinstance(value, tuple) and held is not None:
+        for part, old in zip(value, held, strict=True):
+            put_back(part, old, stored)
+
+
+# One owner per container
+
+
+def holders(container: Any, place: Any) -> int:
+    """The reference count of `container[place]`, including the reference that this call adds."""
+    return sys.getrefcount(container[place])
+
+
+ALONE: Final = holders([[]], 0)
+
+
+def has_others(container: Any, place: Any, known: Sequence[int]) -> bool:
+    """Whether `container[place]` is referenced elsewhere. `known` has an id per reference to
+    ignore.
+    """
+    return holders(container, place) - known.count(id(container[place])) > ALONE
+
+
+def separate(value: Any, chosen: Callable[[Any], Iterable[Any]], known: Sequence[int]) -> None:
+    """Replace shared containers inside `value` with copies, at the positions `chosen` selects."""
+    if not isinstance(value, (dict, list, RedisList)):
+        return
+    for place in chosen(value):
+        if isinstance(value[place], (tuple, ExpiringHash)) or has_others(value, place, known):
+            value[place] = copied(value[place])
+        else:
+            separate(value[place], chosen, known)
+
+
+def places(value: Any) -> Iterable[Any]:
+    """All keys of a dict, or all indexes of a list."""
+    return list(value) if isinstance(value, dict) else range(len(value))
+
+
+# Error messages
+
+
+def kind_of(value: Any) -> str:
+    """Describe an unstorable value."""
+    kind = type(value)
+    if kind is int:
+        return "an int of more than 64 bits"
+    if kind is str:
+        return "a str with a lone surrogate"
+    if kind in CONTAINERS:
+        return f"a {kind.__name__} that holds itself, or more than {NESTED_MAX} inside each other,"
+    return f"a value of type {kind.__name__}"
+
+
+def kind_of_key(key: Any) -> str:
+    """Describe an unstorable key."""
+    if type(key) is float:
+        return "a float that is not a number"
+    return kind_of(key) if type(key) in (int, str) else f"a {type(key).__name__}"
+
+
+def parts(value: Any) -> Iterable[tuple[Any, Any]]:
+    """A container's (position, value) pairs. The members of a set count as positions."""
+    if isinstance(value, dict):
+        return value.items()
+    if isinstance(value, SortedSet):
+        return value.scores.items()
+    if isinstance(value, RedisSet):
+        return dict.fromkeys(value.items).items()
+    return enumerate(value) if isinstance(value, SEQUENCES) else ()
+
+
+def fault_in(value: Any, place: str = "", depth: int = 0) -> str:
+    """Say which part of a value cannot be stored, and where it is."""
+    what = kind_of(value)
+    for slot, part in parts(value) if depth < NESTED_MAX else ():
+        if not (isinstance(value, SEQUENCES) or storable_key(slot)):
+            what = f"{kind_of_key(slot)} as a key"
+            break
+        if not storable(part):
+            return fault_in(part, f"{place}[{slot!r}]", depth + 1)
+    return f"{what} cannot be stored" + (f", at {place:.{SHOWN_MAX}}" if place else "")
+
+
+def fault_of(key: Any, value: Any) -> str:
+    """The error message for a value that a handler tried to store."""
+    return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}; store {STORABLE}"
+
+
+def strip(value: Any, depth: int = 0) -> bool:
+    """Remove the unstorable parts of a container, and return whether the rest is storable."""
+    if storable(value) or depth == NESTED_MAX:
+        return depth < NESTED_MAX
+    if isinstance(value, dict):
+        for name in list(value):
+            if not (storable_key(name) and strip(value[name], depth + 1)):
+                del value[name]
+    elif isinstance(value, (list, RedisList)):
+        value[:] = [part for part in value if strip(part, depth + 1)]
+    elif isinstance(value, tuple):
+        for part in value:
+            strip(part, depth + 1)
+    elif isinstance(value, (RedisSet, SortedSet)):
+        for member, part in list(parts(value)):
+            if not (storable_key(member) and storable(part)):
+                value.discard(member)
+    return storable(value)

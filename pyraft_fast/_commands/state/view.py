@@ -1,0 +1,49 @@
+"""What a handler sees of its node's data: keys, deadlines and the time."""
+
+from __future__ import annotations
+
+from collections.abc import MutableMapping
+from typing import Any
+
+from pyraft_fast._commands.state.store import Store
+
+
+class DataView:
+    """The part of a node through which handlers access the data."""
+
+    data: dict[str, Any]
+    """The state machine: key to str, RedisList, Hash, RedisSet, SortedSet or your values."""
+
+    def __init__(self) -> None:
+        self.store = Store()
+        self.data = self.store.data
+        self._deadlines = self.store.deadlines
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        # A property would refuse this too, but every handler would pay for the call.
+        if name == "data" and hasattr(self, "data"):
+            raise AttributeError("node.data cannot be replaced: change what it holds")
+        super().__setattr__(name, value)
+
+    @property
+    def ttl(self) -> MutableMapping[str, float]:
+        """The expiry times of keys that have one, in epoch seconds."""
+        return self.store.ttl
+
+    def now(self) -> float:
+        """The time of the current log entry or read, in epoch seconds. For handlers."""
+        return self.store.wall_ms / 1000
+
+    def check_ttl(self, key: str) -> bool:
+        """Whether `key` has no deadline, or one in the future."""
+        return self.store.check_ttl(key)
+
+    def clear_ttl(self, key: str) -> None:
+        """Remove the key's deadline. For write handlers."""
+        deadlines = self._deadlines
+        if key in deadlines:
+            del deadlines[key]
+
+    def set_ttl(self, key: str, ts: float) -> None:
+        """Make `key` expire at `ts`, in epoch seconds. For write handlers."""
+        self.store.set_ttl(key, ts)

@@ -1,0 +1,212 @@
+"""The replicated state behind WATCH: an EXEC runs only if none of its watched keys has changed.
+
+WATCH and EXEC are both log entries, and each node decides on the EXEC by itself. They all agree,
+because intact watches and their keys are part of the replicated state. A missing watch counts as
+broken. If there are too many watches, the oldest are dropped and their clients retry.
+
+A key changes when it is set, deleted or given a new deadline. A command that fetches a container
+may also change it in place. A small container is compared with its earlier contents, and a large
+one is assumed to have changed. A write that stores an equal value says so (`Store.touch`). Reads
+that run on one node only (`counts`) must have no effect.
+
+Each database has its own watches. A watch that spans several must be intact in all of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._commands.state.interfaces import Database, Key
+from pyraft_fast._commands.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+)
+from pyraft_fast._commands.words import Words
+from pyraft_fast._limits import WATCHES_BYTES_MAX
+from pyraft_fast.errors import StorageError
+
+LEVEL: Final = 2  # the agreement level that introduced watches
+# The names of entries at `agreement.SYSTEM_OFFSET`.
+WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
+
+KEY_BYTES: Final = 64  # the overhead charged for each key and for each watch
+COMPARED_MAX: Final = 128  # containers with more elements are not compared
+_COMPARED: Final = frozenset({dict, list, RedisList, LongList, RedisSet, SortedSet})
+_EXACT: Final = frozenset({str, bytes, int})  # types whose equal values are indistinguishable
+
+
+class Watch(NamedTuple):
+    """Identifies a watch by its node's incarnation, the start of its session, and a counter."""
+
+    incarnation: int
+    start: int
+    number: int
+
+
+class WatchEntry(NamedTuple):
+    """A client's watch, with the size of its keys and the databases they are in."""
+
+    watch: Watch
+    nbytes: int
+    databases: tuple[int, ...]
+
+
+def cost_of(keys: Iterable[Key]) -> int:
+    """How many bytes these keys count against the limits."""
+    return sum(len(key) + KEY_BYTES for key in keys)
+
+
+def held_by(value: Any) -> Any:
+    """Copy a container's contents for a later comparison; None if that would take too long."""
+    kind = type(value)
+    if kind is Stream:
+        return value.items
+    if kind is ExpiringHash and len(value) <= COMPARED_MAX:
+        fields = held_by(dict(value))
+        return None if fields is None else [fields, *map(dict, value.timetables)]
+    if kind not in _COMPARED or len(value) > COMPARED_MAX:
+        return None
+    if kind is SortedSet:
+        return dict(value.scores)
+    if not _EXACT.issuperset(map(type, value.values() if kind is dict else value)):
+        return None
+    return dict(value) if kind is dict else list(value)
+
+
+class Watches:
+    """The watches of all nodes' clients. Loop thread only."""
+
+    __slots__ = ("_before", "_by_key", "_keys", "_size", "_store", "counts", "execute")
+
+    def __init__(self, store: Database, watched: dict[Key, Any]) -> None:
+        self._store = store
+        self._keys: dict[Watch, dict[Key, None]] = {}  # the oldest first
+        self._by_key: dict[Key, dict[Watch, None]] = watched
+        self._before: dict[Key, Any] = {}  # the contents of containers when they were fetched
+        self._size = 0
+        # Whether the current command runs on every node.
+        self.counts: Callable[[], bool] = lambda: True
+        self.execute: Callable[[Any, Words], Any] | None = None  # the handler for EXEC
+
+    def __contains__(self, watch: Watch) -> bool:
+        return watch in self._keys
+
+    def add(self, watch: Watch, keys: Collection[Key], is_new: bool) -> None:
+        """Add keys to a watch. A watch that is neither new nor known stays broken."""
+        for key in keys:
+            self._settle(key)  # earlier changes must not break this watch
+        if is_new or watch in self._keys:
+            self._add(watch, keys)
+        if self._size > WATCHES_BYTES_MAX:
+            # Drop broken watches first, since nodes differ in which ones they have noticed.
+            for key in list(self._before):
+                self._compare(key)
+        while self._size > WATCHES_BYTES_MAX:
+            self.end(next(iter(self._keys)))
+
+    def _add(self, watch: Watch, keys: Collection[Key]) -> None:
+        if watch not in self._keys:
+            self._keys[watch] = {}
+            self._size += KEY_BYTES
+        known = self._keys[watch]
+        new = [key for key in dict.fromkeys(keys) if key not in known]
+        for key in new:
+            known[key] = None
+            self._by_key.setdefault(key, {})[watch] = None
+        self._size += cost_of(new)
+        self._store.tracker.watch(self._by_key, self)
+
+    def is_whole(self, watch: Watch) -> bool:
+        """Whether none of a watch's keys has changed or expired since it began.
+
+        This must not remove expired keys. A node that has already dropped the watch would not look
+        at them, and the data would diverge.
+        """
+        for key in list(self._keys.get(watch, ())):
+            self._compare(key)
+            if not self._store.check_ttl(key):
+                self.end(watch)
+        return watch in self._keys
+
+    def end(self, watch: Watch) -> None:
+        """Drop a watch, if it exists."""
+        keys = self._keys.pop(watch, None)
+        if keys is None:
+            return
+        self._size -= KEY_BYTES + cost_of(keys)
+        for key in keys:
+            watching = self._by_key[key]
+            del watching[watch]
+            if not watching:
+                del self._by_key[key]
+                self._before.pop(key, None)
+        if not self._keys:
+            self._store.tracker.watch(None, None)
+
+    def of(self, incarnation: int) -> list[Watch]:
+        """The watches of one node."""
+        return [watch for watch in self._keys if watch.incarnation == incarnation]
+
+    def keep(self, origins: Iterable[int]) -> None:
+        """Drop the watches of all nodes that are not in `origins`."""
+        stay = set(origins)
+        for watch in [one for one in self._keys if one.incarnation not in stay]:
+            self.end(watch)
+
+    # Changes to keys
+
+    def touched(self, key: Key) -> None:
+        """Called by `KeyTracker` when a key is set, deleted or given a new deadline."""
+        for watch in list(self._by_key.get(key, ())):
+            self.end(watch)
+
+    def fetched(self, key: Key, value: Any) -> None:
+        """Called by `KeyTracker` when a command fetches a container that it may change in place."""
+        if self.counts():
+            held = held_by(value)
+            if held is None or self._before.setdefault(key, held) != held:
+                self.touched(key)
+
+    def put_back(self, key: Key, value: Any) -> None:
+        """Called by `KeyTracker` when a key is assigned the object that it already holds."""
+        if key not in self._before or held_by(value) != self._before[key]:
+            self.touched(key)
+
+    def _settle(self, key: Key) -> None:
+        """Break the existing watches on a key if it has expired or changed in place."""
+        if key in self._store.deadlines:
+            self._store.drop_due(key)
+        self._compare(key)
+
+    def _compare(self, key: Key) -> None:
+        if self._has_changed(key):
+            self.touched(key)
+
+    def _has_changed(self, key: Key) -> bool:
+        """Whether a container has changed in place since a command last fetched it."""
+        before = self._before.get(key)
+        return before is not None and held_by(self._store.data.get_unpacked(key)) != before
+
+    # Snapshots
+
+    def clear(self) -> None:
+        """Drop all watches."""
+        for watch in list(self._keys):
+            self.end(watch)
+
+    def dump(self) -> list[tuple[Watch, list[Key]]]:
+        """Every intact watch with its keys, oldest first. Changes nothing."""
+        whole = [one for one in self._keys.items() if not any(map(self._has_changed, one[1]))]
+        return [(watch, list(keys)) for watch, keys in whole]
+
+    def load(self, watch: Any, keys: Any) -> None:
+        """Load one item from `dump`. Raises StorageError if it is malformed."""
+        try:
+            self._add(Watch(*watch), list(keys))
+        except TypeError as error:
+            raise StorageError(f"a watch in a snapshot is malformed: {error}") from error

@@ -1,0 +1,307 @@
+"""A stream: entries ordered by id, and the consumer groups that read them.
+
+An id is a single int, milliseconds * 2 ** 64 + sequence number. An entry is a tuple of its id
+followed by alternating fields and values.
+
+Entries are stored in blocks of the same size as in Redis, because trimming with `~` removes whole
+blocks. Block boundaries are therefore part of the state, and the same on every node.
+"""
+
+from __future__ import annotations
+
+import sys
+from bisect import bisect_left
+from typing import Any, Final
+
+from pyraft_fast._commands.types.blocks import Blocks
+from pyraft_fast._native._digest import digest, mix
+from pyraft_fast._rdb.streams import BLOCK_BYTES, BLOCK_ENTRIES, ENTRY_BYTES, WORD_BYTES
+
+SEQUENCE_BITS: Final = 64
+SEQUENCE_MAX: Final = 2**64 - 1
+ID_MAX: Final = 2**128 - 1
+UNKNOWN: Final = -1  # in place of the number of entries that a group has read
+SHOWN_MAX: Final = 8  # digests include only the start of an entry, up to this index
+
+Entry = tuple[Any, ...]
+
+
+class Consumer:
+    """A member of a group. `pending` holds the ids that it has not acknowledged."""
+
+    __slots__ = ("active_ms", "name", "pending", "seen_ms")
+
+    def __init__(self, name: str, seen_ms: int, active_ms: int = 0) -> None:
+        self.name = name
+        self.seen_ms = seen_ms  # like all times here, by the log's clock
+        self.active_ms = active_ms  # when it last got an entry; 0 if never, or before level 4
+        self.pending = Blocks()
+
+
+class Delivery:
+    """An entry that a consumer was given and has not acknowledged."""
+
+    __slots__ = ("consumer", "count", "time_ms")
+
+    def __init__(self, consumer: Consumer, time_ms: int, count: int) -> None:
+        self.consumer = consumer
+        self.time_ms = time_ms
+        self.count = count
+
+
+class ConsumerGroup:
+    """A consumer group, which distributes the entries after `last_id` among its consumers."""
+
+    __slots__ = ("consumers", "deliveries", "last_id", "pending", "read")
+
+    def __init__(self, last_id: int, read: int) -> None:
+        self.last_id = last_id
+        self.read = read  # the number of entries ever added up to `last_id`, or UNKNOWN
+        self.consumers: dict[str, Consumer] = {}
+        self.deliveries: dict[int, Delivery] = {}
+        self.pending = Blocks()  # the keys of `deliveries`, sorted
+
+    def deliver(self, entry_id: int, consumer: Consumer, time_ms: int, count: int) -> None:
+        """Make an entry pending for this consumer, taking it from any previous one."""
+        known = self.deliveries.get(entry_id)
+        if known is None:
+            self.deliveries[entry_id] = Delivery(consumer, time_ms, count)
+            self.pending.add(entry_id)
+            consumer.pending.add(entry_id)
+            return
+        if known.consumer is not consumer:
+            known.consumer.pending.discard(entry_id)
+            consumer.pending.add(entry_id)
+            known.consumer = consumer
+        known.time_ms, known.count = time_ms, count
+
+    def settle(self, entry_id: int) -> bool:
+        """Remove an entry from the pending list, and return whether it was pending."""
+        known = self.deliveries.pop(entry_id, None)
+        if known is None:
+            return False
+        self.pending.discard(entry_id)
+        known.consumer.pending.discard(entry_id)
+        return True
+
+    def remove(self, consumer: Consumer) -> int:
+        """Remove a consumer and its pending entries, and return how many it had."""
+        ids = consumer.pending.between(0)
+        for entry_id in ids:
+            del self.deliveries[entry_id]
+            self.pending.discard(entry_id)
+        del self.consumers[consumer.name]
+        return len(ids)
+
+    def copy(self) -> ConsumerGroup:
+        """A copy."""
+        twin = ConsumerGroup(self.last_id, self.read)
+        for name, one in self.consumers.items():
+            twin.consumers[name] = Consumer(name, one.seen_ms, one.active_ms)
+        for entry_id in self.pending.between(0):
+            known = self.deliveries[entry_id]
+            consumer = twin.consumers[known.consumer.name]
+            twin.deliver(entry_id, consumer, known.time_ms, known.count)
+        return twin
+
+
+class Stream:
+    """Entries by id, and groups by name."""
+
+    __slots__ = (
+        "_is_shared",
+        "added",
+        "deleted_id",
+        "entries",
+        "free_bytes",
+        "free_entries",
+        "groups",
+        "last_id",
+        "trail",
+    )  # fmt: skip
+
+    def __init__(self) -> None:
+        self.entries = Blocks()
+        self.free_entries = self.free_bytes = 0  # the space left in the last block
+        self.last_id = 0  # the last id assigned, even if its entry is gone
+        self.added = 0  # the number of entries ever added
+        self.deleted_id = 0  # the highest id deleted; trimming does not count
+        self.groups: dict[str, ConsumerGroup] = {}
+        self.trail = 0  # a running hash of changes that the length and ends do not reveal
+        self._is_shared = False  # `share_blocks` has been called; local to this node
+
+    def __len__(self) -> int:
+        return self.entries.size
+
+    @property
+    def first_id(self) -> int:
+        """The id of the first entry, or 0 if the stream is empty."""
+        blocks = self.entries.blocks
+        return int(blocks[0][0][0]) if blocks else 0
+
+    @property
+    def items(self) -> list[Any]:
+        """A short summary for digests, which differs after every change."""
+        blocks = self.entries.blocks
+        ends = [*blocks[0][0][1:SHOWN_MAX], *blocks[-1][-1][1:SHOWN_MAX]] if blocks else []
+        ids = [self.first_id, self.last_id, self.deleted_id]
+        halves = [half for one in ids for half in divmod(one, 2**SEQUENCE_BITS)]
+        return [self.entries.size, self.added, self.trail, *halves, *ends]
+
+    def record_change(self, what: str, entry_id: int = 0) -> None:
+        """Make a change to a group, or in the middle of the stream, visible to digests."""
+        self.trail = mix(self.trail ^ (entry_id & SEQUENCE_MAX), digest(what))
+
+    def add(self, entry_id: int, words: list[Any]) -> None:
+        """Append an entry, whose id must be higher than `last_id`."""
+        entries = self.entries
+        nbytes = ENTRY_BYTES + WORD_BYTES * len(words)
+        for word in words:
+            nbytes += len(word)
+        if self.free_entries > 0 and self.free_bytes > nbytes:
+            block = entries.blocks[-1]
+            before = block[-1]
+            if len(before) == len(words) + 1:  # field names usually repeat, so share the strings
+                for at in range(0, len(words), 2):
+                    if before[at + 1] == words[at]:
+                        words[at] = before[at + 1]
+            block.append((entry_id, *words))
+        else:
+            entries.blocks.append([(entry_id, *words)])
+            self.free_entries, self.free_bytes = BLOCK_ENTRIES, BLOCK_BYTES
+        self.free_entries -= 1
+        self.free_bytes -= nbytes
+        entries.size += 1
+        self.last_id = entry_id
+        self.added += 1
+
+    def delete(self, entry_id: int) -> bool:
+        """Remove an entry, and return whether it existed."""
+        at, place = self.entries.find((entry_id,))
+        blocks = self.entries.blocks
+        if at == len(blocks) or blocks[at][place][0] != entry_id:
+            return False
+        self._own(at)
+        self.entries.take(at, place)
+        if at == len(blocks):  # the last block is gone, and the one before was full
+            self.free_entries = 0
+        self.deleted_id = max(self.deleted_id, entry_id)
+        self.record_change("delete", entry_id)
+        return True
+
+    def trim(self, length: int | None, least_id: int, whole: bool, limit: int) -> int:
+        """Remove the oldest entries, down to `length` or, if that is None, up to `least_id`.
+
+        With `whole`, only whole blocks are removed. A nonzero `limit` caps the number of entries
+        removed. Returns that number.
+        """
+        entries, blocks = self.entries, self.entries.blocks
+        removed = gone = 0  # counts of entries and of blocks
+        for block in blocks:
+            if length is not None:
+                over = entries.size - removed - length
+            elif block[-1][0] < least_id:
+                over = len(block)
+            else:
+                over = bisect_left(block, (least_id,))
+            if over <= 0 or (limit and removed + len(block) > limit):
+                break
+            if over < len(block):
+                if not whole:
+                    del self._own(gone)[:over]
+                    removed += over
+                break
+            removed += len(block)
+            gone += 1
+        del blocks[:gone]
+        if not blocks:
+            self.free_entries = 0
+        entries.size -= removed
+        return removed
+
+    def entry(self, entry_id: int) -> Entry | None:
+        """The entry with this id, or None."""
+        at, place = self.entries.find((entry_id,))
+        blocks = self.entries.blocks
+        if at == len(blocks) or blocks[at][place][0] != entry_id:
+            return None
+        found: Entry = blocks[at][place]
+        return found
+
+    def behind(self, entry_id: int, count: int = sys.maxsize) -> list[Entry]:
+        """The first `count` entries with a higher id."""
+        return self.entries.between((entry_id + 1,), None, count)
+
+    # The progress of groups
+
+    def has_gap_behind(self, entry_id: int) -> bool:
+        """Whether an entry at or after this id may have been deleted, making counts unreliable."""
+        deleted_id = self.deleted_id
+        if not deleted_id or deleted_id < entry_id or not self.entries.size:
+            return False
+        return deleted_id >= self.first_id
+
+    def count_up_to(self, entry_id: int) -> int:
+        """The number of entries ever added up to an id, or UNKNOWN if that cannot be determined."""
+        if not self.added:
+            return 0
+        if entry_id == self.last_id or (not self.entries.size and entry_id < self.last_id):
+            return self.added
+        first_id = self.first_id
+        if entry_id <= first_id and (not self.deleted_id or self.deleted_id < first_id):
+            return self.added - self.entries.size + (entry_id == first_id)
+        return UNKNOWN
+
+    def lag(self, group: ConsumerGroup) -> int | None:
+        """The number of entries that a group has yet to read, or None if that is unknown."""
+        read = group.read
+        if not self.added:
+            return 0
+        if read == UNKNOWN or self.has_gap_behind(group.last_id):
+            read = self.count_up_to(group.last_id)
+        return None if read == UNKNOWN else self.added - read
+
+    def read_up_to(self, group: ConsumerGroup, entries: list[Entry]) -> None:
+        """Record that a group has received these entries, which follow its `last_id`."""
+        if group.read != UNKNOWN and not self.has_gap_behind(entries[0][0]):
+            group.read += len(entries)
+        else:
+            for entry in entries:
+                if group.read != UNKNOWN and not self.has_gap_behind(entry[0]):
+                    group.read += 1
+                else:
+                    group.read = self.count_up_to(entry[0])
+        group.last_id = entries[-1][0]
+
+    # Copies
+
+    def share_blocks(self) -> list[list[Entry]]:
+        """The blocks as they are now, for a reader that takes its time.
+
+        Copying a million entries would hold up the node. Only the last block can grow, so only it
+        is copied here. From now on, the others are copied before an entry is removed from them.
+        """
+        self._is_shared = True
+        blocks = self.entries.blocks
+        return [*blocks[:-1], blocks[-1][:]] if blocks else []
+
+    def _own(self, at: int) -> list[Entry]:
+        """Return block `at`, which may then be changed."""
+        blocks = self.entries.blocks
+        if self._is_shared:
+            blocks[at] = blocks[at][:]
+        return blocks[at]
+
+    def copy(self) -> Stream:
+        """A copy, with its groups."""
+        twin = Stream()
+        twin.entries.blocks = [block[:] for block in self.entries.blocks]
+        twin.entries.size = self.entries.size
+        twin.free_entries, twin.free_bytes = self.free_entries, self.free_bytes
+        twin.last_id, twin.added, twin.deleted_id = self.last_id, self.added, self.deleted_id
+        twin.groups = {name: group.copy() for name, group in self.groups.items()}
+        twin.trail = self.trail
+        return twin
+
+    def __repr__(self) -> str:
+        return f"Stream({self.entries.blocks!r:.1000}, groups={list(self.groups)!r})"

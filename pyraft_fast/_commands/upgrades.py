@@ -1,0 +1,115 @@
+"""The interface between typed machines and the nodes' agreement on versions.
+
+`machines.versions` and `_server.upgrades` each implement one side, and neither imports the other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+
+from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+
+MIGRATE: Final = "migrate"  # begins the name of each log entry that changes the machines' catalog
+
+
+class MachineOffer(NamedTuple):
+    """One class of a machine, as a node announces it."""
+
+    code: int  # stands for its schema and migration
+    is_usable: bool  # it fits the stored state
+
+
+NodeOffers: TypeAlias = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
+
+
+class NoPins(CommandError):
+    """The cluster cannot take pinned names yet; the plain name has the caller's meaning."""
+
+
+def early_pin(agreement: Agreement, called: str) -> RaftException:
+    """The error for a pinned write below level 3, where older nodes would not run it."""
+    name, _, wanted = called.partition("@")
+    used = agreement.commands.get(name)
+    if isinstance(used, Meaning) and used.version < int(wanted):
+        return TryAgain(
+            f"'{name}' of version {wanted} was not executed: the cluster has version {used.version}"
+        )
+    return NoPins(f"unknown command '{called}': call '{name}' until the cluster's upgrade is final")
+
+
+class MigrationHost(Protocol):
+    """What migrations need from the serving side."""
+
+    host: Any
+    loop: asyncio.AbstractEventLoop
+    folder: str
+
+    def machine_offers(self) -> Mapping[str, NodeOffers]:
+        """The machines of each node that counts; none for a node that has not spoken yet."""
+
+    def meanings(self, machine: str, version: int) -> dict[str, Any]:
+        """What the agreement must say about a machine's commands once it has this version."""
+
+    def propose(self, words: list[Any]) -> None:
+        """Put a system entry into the log."""
+
+    def save(self, saved: Future, path: str) -> bool:
+        """Write a snapshot to `path`. Returns whether it holds the data of this very moment."""
+
+    def switched(self) -> None:
+        """`is_switching` has ended."""
+
+    def overview(self) -> dict[str, Any]:
+        """The levels of the cluster and its nodes, and the versions of plain handlers."""
+
+
+class MachineVersions:
+    """What the serving side needs from a node's machines. This base class has none."""
+
+    def attach(self, cluster: MigrationHost) -> None:
+        """The node starts serving."""
+
+    def examine(self) -> NodeOffers:
+        """Compare the program with the stored state, and return what to announce."""
+        return {}
+
+    def conflicts(self) -> list[str]:
+        """Why machines cannot be used on this node, for its log."""
+        return []
+
+    def warnings(self) -> list[str]:
+        """What else in the stored state differs from the program, for the node's log."""
+        return []
+
+    def machine_of(self, command: str) -> str:
+        """The machine that has a command in any of its versions, or ""."""
+        return ""
+
+    def stored_version(self, machine: str) -> int:
+        """The version of a machine's state; 0 if it has none yet."""
+        return 0
+
+    def refusal(self, command: str, version: int = 0) -> RaftException | None:
+        """Why the stored state keeps this node from running a command, if it does."""
+        return None
+
+    @property
+    def is_due(self) -> bool:
+        """Whether all nodes are ready for a migration that has not happened yet."""
+        return False
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether the entry that changes a machine's version is on its way."""
+        return False
+
+    def drive(self, leads: bool) -> None:
+        """Start due migrations, or stop driving them. Never call it while an entry is applied."""
+
+    def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
+        """The handler of a MIGRATE entry; None if the program lacks the class that it needs."""
+        return None

@@ -1,0 +1,47 @@
+"""The `@version` decorator for a program's own write commands.
+
+Use it when a handler's behaviour changes. Declare the new version and keep the old function for a
+while, so that the command stays available during a rolling upgrade:
+
+    def price(node, words): ...                       # version 1 by default
+
+    @version(2, earlier={1: price_1})                 # in the next release of the program
+    def price(node, words): ...
+
+All nodes run version 1 until all of them have version 2. You can delete `price_1` once no log has
+an entry for it. `raft_versions_needed` in INFO lists the versions that are still needed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
+
+from pyraft_fast._commands.spec import DeclaredVersion, mark
+
+Own = Callable[[Any, Any], Any]  # a user's handler
+HandlerT = TypeVar("HandlerT", bound=Own)
+
+
+def version(
+    number: int, earlier: Mapping[int, Own] | None = None
+) -> Callable[[HandlerT], HandlerT]:
+    """Declare a write handler's version. `earlier` maps older versions to their functions.
+
+    Raises TypeError for an invalid version.
+    """
+    functions = dict(earlier or {})
+    if type(number) is not int or number < 1:
+        raise TypeError(f"a version is a positive integer, not {number!r}")
+    for old, function in functions.items():
+        if type(old) is not int or not 0 < old < number or not callable(function):
+            raise TypeError(
+                f"earlier versions are a dict of numbers below {number} and functions, not "
+                f"{old!r}: {function!r}"
+            )
+
+    def decorate(handler: HandlerT) -> HandlerT:
+        mark(handler, stated=DeclaredVersion(number, functions))
+        return handler
+
+    return decorate

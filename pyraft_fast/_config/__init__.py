@@ -1,0 +1,1 @@
+"""Settings, and the ways to give them: arguments, flags and files."""

@@ -1,0 +1,230 @@
+"""Turns a configuration file into settings.
+
+Each flag has a directive. A later line overrides an earlier one, and flags override the file. Where
+the file is silent, Redis' defaults for `port`, `bind` and `protected-mode` apply.
+"""
+
+from __future__ import annotations
+
+import difflib
+import os
+import re
+import secrets
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from pyraft_fast._commands.admin import log_level
+from pyraft_fast._config.address import (
+    ANYWHERE,
+    OPTIONAL,
+    REDIS_PORT,
+    Address,
+    is_loopback,
+    parse_address,
+    read_address,
+)
+from pyraft_fast._config.files import redis_only
+from pyraft_fast._config.files.syntax import Directive, read_directives
+from pyraft_fast._config.settings import SETTINGS, Settings, number, one_of
+from pyraft_fast._storage import names
+from pyraft_fast.errors import ConfigError
+
+# The directives of flags with one dash. All others are named like their flag, or as in CONFIG.
+SHORT_FLAGS: Final = {
+    "-i": "node-id", "-a": "address", "-e": "members", "-o": "take-over-id", "-l": "load",
+    "-loglevel": "loglevel", "-logfile": "logfile",
+}  # fmt: skip
+# directive -> the field of `Settings`, or the name of the parsed argument
+OWN: Final = {
+    **{SHORT_FLAGS.get(one.flag, one.flag[2:]): name for name, one in SETTINGS.items()},
+    **{one.config: name for name, one in SETTINGS.items() if one.config},
+    **{name: name for name in ("load", "loglevel", "logfile", "port")},
+    "tls-replication": "tls_cluster",
+}
+LISTS: Final = ("ensemble", "bind", "group_seeds")
+# Two ways to give one thing. A flag for either overrides both directives.
+PAIRS: Final = (("password", "password_file"), ("tls_key_file_pass", "tls_key_pass_file"))
+STANDARD_OUTPUT: Final = ("", "stdout", "/dev/stdout", "/dev/stderr")
+TYPO_LIKENESS_MIN: Final = 0.87  # `cluster-secret-fil` is a typo, `cluster-config-file` is not
+
+
+@dataclass
+class Configuration:
+    """A parsed file: `values` by the names in `OWN`, and `warnings` to log at the start."""
+
+    file: str
+    values: dict[str, Any] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+    lines: dict[str, Directive] = field(default_factory=dict)  # where each value comes from
+    others: list[Directive] = field(default_factory=list)  # those that only Redis has
+
+    def other(self, name: str, default: str = "") -> str:
+        """The last value of a directive that only Redis has."""
+        found = (" ".join(one.words) for one in reversed(self.others) if one.name == name)
+        return next(found, default)
+
+
+def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
+    """Read a file. The values leave out those that `flags` override. Raises ConfigError."""
+    found = Configuration(file)
+    directives = read_directives(file)
+    if not directives:  # perhaps its template has failed
+        found.warnings.append("the file has no directives, so all settings have their defaults")
+    folder = next((one.value() for one in reversed(directives) if one.name == "dir"), "")
+    for directive in directives:
+        name = OWN.get(directive.name)
+        if name is None:
+            _check_name(directive)
+            found.others.append(directive)
+        else:
+            found.values[name], found.lines[name] = _read(directive, name, folder), directive
+    values = found.values
+    # Redis has separate switches for replicas and for its cluster bus.
+    switches = {one.name: one for one in directives if OWN.get(one.name) == "tls_cluster"}
+    if any(_read(one, "tls_cluster", folder) for one in switches.values()):
+        values["tls_cluster"] = True
+    for directive in found.others:
+        redis_only.check(directive, values.get("password"))
+    if found.other("appendonly").lower() == "no" and "fsync" in values:
+        del values["fsync"]  # it has no effect in Redis either, so nobody has chosen it
+        found.others.append(found.lines["fsync"])
+    for name in [*flags, *(name for pair in PAIRS if flags.keys() & pair for name in pair)]:
+        values.pop(name, None)
+    values.setdefault("protected", True)
+    _choose_address(found, flags)
+    _name_ignored(found)
+    return found
+
+
+def _check_name(directive: Directive) -> None:
+    """Raise ConfigError for a directive that nobody has. A lone word may be a password."""
+    name = directive.name
+    is_typo = difflib.get_close_matches(name, OWN, 1, TYPO_LIKENESS_MIN)
+    if name in redis_only.IGNORED or (redis_only.is_known(name) and not is_typo):
+        return
+    word = re.split(r"[=:]", name.lstrip("-"))[0].replace("_", "-")
+    if close := difflib.get_close_matches(
+        word, [*OWN, *redis_only.IGNORED, *redis_only.REFUSED], 1, 0.8
+    ):
+        raise directive.error(f"unknown directive; did you mean `{close[0]} VALUE`?")
+    is_name = directive.words and re.fullmatch(r"[a-z][a-z-]{1,60}", name)
+    shown = f"unknown directive {name}" if is_name else "this is not a directive"
+    raise directive.error(f"{shown}; each line is `NAME VALUE`, or a comment after #")
+
+
+def _read(directive: Directive, name: str, folder: str) -> Any:
+    """Check a directive's value by the rule of its flag."""
+    if name in LISTS and any(word.startswith("#") for word in directive.words):
+        raise directive.error("put comments on lines of their own")
+    text = " ".join(directive.words) if name in LISTS else directive.value()
+    setting = SETTINGS.get(name)
+    if name == "logfile" and text in STANDARD_OUTPUT:
+        return None
+    if not text and getattr(Settings, name, "") is None:
+        return None  # as in `requirepass ""`
+    if name in ("load", "logfile") or (setting is not None and setting.value == "FILE"):
+        text = text and directive.locate(text, folder)
+    rules: dict[str, Callable[[str], Any]] = {
+        "port": number(0, 65534, "a port"), "loglevel": one_of(*log_level.LEVELS),
+    }  # fmt: skip
+    try:
+        if setting is None:
+            return rules.get(name, str)(text)
+        if not setting.value:
+            return one_of("yes", "no")(text) == "yes"
+        value = setting.read(text)
+    except ConfigError as error:
+        raise directive.error(f"{directive.name}: {error}") from None
+    return text if name == "ensemble" else value  # as with the flag
+
+
+def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
+    """Make the node's address from `bind` and `port`, unless one is given."""
+    values = found.values
+    port = values.pop("port", None)
+    given = {**values, **flags}
+    address = parse_address(given["addr"]) if given.get("addr") else None
+    if port == 0:  # only TLS
+        port = given.get("tls_port")
+        if not port:
+            raise found.lines["port"].error("port 0 needs a tls-port, since a node listens on TCP")
+        if address is not None and address.port != port:
+            raise found.lines["port"].error(
+                f"port 0 allows only TLS, so the node's address needs port {port}"
+            )
+    if address is not None:
+        if port not in (None, address.port) and "addr" not in flags:
+            raise found.lines["port"].error(f"the address has another port, {address.port}")
+        return
+    binds = (given.get("bind") or values.setdefault("bind", "0.0.0.0 -::")).split()
+    hosts = [one for one in binds if not one.startswith(OPTIONAL)] or [binds[0][1:]]
+    host = min(hosts, key=is_loopback)
+    advertised = Address("" if host in ANYWHERE else host, port or REDIS_PORT)
+    values["addr"] = read_address(str(advertised))
+
+
+def _name_ignored(found: Configuration) -> None:
+    ignored = sorted({one.name for one in found.others})
+    advised = [
+        name
+        for name in ignored
+        if name in redis_only.ADVICE and found.other(name).lower() not in ("no", "0", "")
+    ]
+    found.warnings += [f"{name} is ignored: {redis_only.ADVICE[name]}" for name in advised]
+    if rest := [name for name in ignored if name not in advised]:
+        found.warnings.append(f"these directives do not apply to a node: {', '.join(rest)}")
+    if found.values.get("fsync", "always") != "always":
+        found.warnings.append(
+            f"line {found.lines['fsync'].line} lets a power cut lose acknowledged writes; remove "
+            "it to sync every write"
+        )
+
+
+def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
+    """Keep strangers off the port for other nodes, if the file keeps them off the clients' port.
+
+    Redis has no such port, so its files never mention it. For a node on its own, this returns a
+    secret that nobody knows. Raises ConfigError for one that needs other nodes.
+    """
+    values = found.values
+    has_login = values.get("password") or values.get("password_file")
+    has_tls = values.get("tls_port") == settings.port
+    is_fenced = settings.protected and not is_loopback(settings.bind_host)
+    if (
+        settings.has_peer_auth
+        or settings.accept_unproven
+        or not (has_login or has_tls or is_fenced)
+    ):
+        return None
+    port = settings.port + 1
+    has_groups = settings.group_count > 1 or settings.group_number is not None
+    if settings.ensemble or settings.alone_in_list or has_groups:
+        raise ConfigError(
+            f"{found.file} protects port {settings.port}, but anyone could get at the data through "
+            f"port {port}, which is for nodes; give all nodes the same `cluster-secret-file`, or "
+            "add `accept-unproven yes` if a firewall protects that port"
+        )
+    found.warnings.append(
+        f"there is no `cluster-secret-file` to protect port {port}, so other nodes cannot join"
+    )
+    return secrets.token_hex(32)
+
+
+def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
+    """Warn if a new node starts in a folder from which Redis would have loaded data."""
+    try:
+        files = os.listdir(settings.folder)
+    except OSError:
+        return
+    defaults = {
+        "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof",
+        "dbfilename": "dump.rdb",
+    }  # fmt: skip
+    theirs = [found.other(name, default) for name, default in defaults.items()]
+    if not names.nids(files) and (present := [name for name in theirs if name in files]):
+        path = os.path.join(settings.folder, present[0])
+        found.warnings.append(
+            f"the node starts empty and does not load {path}; to copy those data, run "
+            f"`pyraft-fast import {path} --to {settings.addr}`"
+        )

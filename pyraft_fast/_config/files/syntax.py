@@ -1,0 +1,119 @@
+"""Splits a configuration file into directives, as Redis does, and follows `include`.
+
+Any line may hold a password, so errors name the line and do not quote it.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from pyraft_fast._config.passwords import BOM, read_text
+from pyraft_fast._limits import MIB
+from pyraft_fast.errors import ConfigError
+
+FILE_BYTES_MAX: Final = MIB
+FILES_MAX: Final = 256  # with all that are included
+# A word may end in a quoted part. Only double quotes know escapes, other than \'.
+WORD: Final = re.compile(
+    r"""\s*([^\s"']*)(?:"((?:\\.|[^"\\])*)"|'((?:\\'|\\(?!')|[^'\\])*)')?(?:\s+|$)""", re.ASCII
+)
+ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
+ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
+# Word processors and web pages put these characters in place of quotes and spaces.
+LOOKALIKES: Final = re.compile("^[\u201c\u201e\u2018].*|.*[\u201d\u2019\xa0\u200b]$")
+
+
+class Directive(NamedTuple):
+    """One line: its name in lower case, its arguments, and where it stands."""
+
+    name: str
+    words: list[str]
+    file: str
+    line: int
+
+    def error(self, text: str) -> ConfigError:
+        """An error about this line."""
+        return ConfigError(f"{self.file}, line {self.line}: {text}")
+
+    def value(self) -> str:
+        """Return the only argument. Raises ConfigError."""
+        if len(self.words) == 1:
+            return self.words[0]
+        if any(word.startswith("#") for word in self.words[1:]):
+            raise self.error(f"{self.name} takes one value; put comments on lines of their own")
+        advice = "; put quotes around one that has spaces" if self.words else ""
+        raise self.error(f"{self.name} takes one value{advice}")
+
+    def locate(self, name: str, folder: str) -> str:
+        """Find a file that this line names.
+
+        Redis looks in the folder of `dir`, a flag would look in the working directory, and people
+        expect it beside the configuration. We take the first of these places that has it.
+        """
+        name = os.path.expanduser(name)
+        places = (os.path.join(start, name) for start in (folder, "", os.path.dirname(self.file)))
+        return next((path for path in places if os.path.exists(path) or glob.glob(path)), name)
+
+
+def read_directives(file: str) -> list[Directive]:
+    """Return the directives of a file and of those that it includes. Raises ConfigError."""
+    found: list[Directive] = []
+    count = 1
+
+    def read(path: str, text: str, parents: list[str]) -> None:
+        nonlocal count
+        for directive in _parse(path, text):
+            if directive.name != "include":
+                found.append(directive)
+                continue
+            folder = next((one.value() for one in reversed(found) if one.name == "dir"), "")
+            pattern = directive.locate(directive.value(), folder)
+            is_pattern = glob.escape(pattern) != pattern and not os.path.exists(pattern)
+            for included in sorted(glob.glob(pattern)) if is_pattern else [pattern]:
+                if (real := os.path.realpath(included)) in parents:
+                    raise directive.error(f"{included} includes itself")
+                if (count := count + 1) > FILES_MAX:
+                    raise directive.error(f"more than {FILES_MAX} files are included")
+                try:
+                    inner = read_text(included, FILE_BYTES_MAX)
+                except ConfigError as error:
+                    raise directive.error(str(error)) from None
+                read(included, inner, [*parents, real])
+
+    read(file, read_text(file, FILE_BYTES_MAX), [os.path.realpath(file)])
+    return found
+
+
+def _parse(file: str, text: str) -> Iterator[Directive]:
+    if "\0" in text:
+        raise ConfigError(f"{file} is not a text file; to load data, use `pyraft-fast import`")
+    for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
+        line = line.lstrip(BOM).strip(" \t\f\v\x1a")  # each part of a joined file may have a mark
+        if not line.strip() or line.lstrip().startswith("#"):
+            continue
+        place = Directive("", [], file, number)
+        name, *words = _split(line, place)
+        yield place._replace(name=name.lower(), words=words)
+
+
+def _split(line: str, place: Directive) -> Iterator[str]:
+    at = 0
+    while at < len(line):
+        word = WORD.match(line, at)
+        if word is None:
+            raise place.error("a quote is not closed, or no space follows it")
+        plain, double, single = word.groups("")
+        if LOOKALIKES.match(plain) or (at == 0 and not plain.isascii()):
+            raise place.error("the line has typographic quotes or spaces; type plain ones")
+        data = ESCAPE.sub(_unescape, double.encode("utf-8", "surrogateescape"))
+        yield plain + data.decode("utf-8", "surrogateescape") + single.replace("\\'", "'")
+        at = word.end()
+
+
+def _unescape(escape: re.Match[bytes]) -> bytes:
+    code = escape[1]
+    return bytes([int(code[1:], 16)]) if len(code) == 3 else ESCAPED.get(code, code)

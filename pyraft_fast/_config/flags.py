@@ -1,0 +1,86 @@
+"""An argument parser that answers a mistake with one line and a suggestion."""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import re
+import sys
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, NoReturn
+
+from pyraft_fast._config.settings import SETTINGS
+
+LOCAL_ADDRESS: Final = "127.0.0.1:5010"  # for commands that are given none
+FLAG: Final = re.compile(r"--[a-zA-Z-]{1,40}|-[a-zA-Z]|-log[a-z]*")
+LISTS: Final = ("-e", "--bind", "--group-seeds")
+_PORT: Final = "give the address with -a, as in -a 127.0.0.1:6379"
+_JOIN: Final = "nodes elect their leader; join a cluster with -e HOST:PORT"
+_LOG: Final = "every write is saved in the folder of --dir, so leave it out"
+_SERVICE: Final = "a node runs in the foreground; start it with systemd or another supervisor"
+# Advice for flags of redis-server. It is derived for those named like a setting in CONFIG.
+REDIS_FLAGS: Final = {
+    **{one.config: f"use {one.flag}" for one in SETTINGS.values() if one.config},
+    **dict.fromkeys(("p", "port", "host", "unixsocket"), _PORT),
+    **dict.fromkeys(("replicaof", "slaveof"), _JOIN),
+    **dict.fromkeys(("appendonly", "appendfilename", "dbfilename", "save"), _LOG),
+    **dict.fromkeys(("daemonize", "pidfile", "supervised"), _SERVICE),
+    "aclfile": "users are stored in the cluster; create them with ACL SETUSER",
+    "cluster-enabled": "use --groups N to spread the keys, or -e to replicate them",
+    "masterauth": "nodes authenticate each other with --cluster-secret-file",
+    "sentinel": "every node answers Sentinel clients; see --sentinel-name",
+    "tls-replication": "use --tls-cluster",
+}
+
+
+def suggestion(word: str, known: Iterable[str]) -> str:
+    """Return "; did you mean ...?" with the closest known word, or "" if none is close."""
+    bare = {one.lstrip("-"): one for one in known}
+    wanted = word.lstrip("-")
+    longer = [one for one in bare if len(wanted) > 2 and one.startswith(wanted)]
+    found = longer or difflib.get_close_matches(wanted, bare, 1, 0.7)
+    return f"; did you mean {bare[found[0]]}?" if found else ""
+
+
+def join_lists(argv: Iterable[str]) -> list[str]:
+    """Make one argument of a list that was typed with spaces, as in `--bind 127.0.0.1 -::1`."""
+    words: list[str] = []
+    for word in argv:
+        flag, is_joined, _ = words[-1].partition("=") if words else ("", "", "")
+        if flag in LISTS and not re.match(r"-[a-zA-Z-]", word):
+            words[-1] += f",{word}" if is_joined else f"={word}"
+        else:
+            words.append(word)
+    return words
+
+
+class FlagParser(argparse.ArgumentParser):
+    """Reports errors without the usage. `advice` tells what to do instead of an unknown flag."""
+
+    def __init__(self, *args: Any, advice: Mapping[str, str] | None = None, **named: Any) -> None:
+        super().__init__(*args, **named)
+        self._advice = advice or {}
+
+    def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Like argparse's. Exits with status 2 for an argument that it does not know."""
+        parsed, others = self.parse_known_args(args, namespace)
+        if others:
+            self.error(self._describe(others[0], sys.argv[1:] if args is None else list(args)))
+        return parsed
+
+    def _describe(self, word: str, words: list[str]) -> str:
+        """Explain an unknown argument. Only a flag is quoted, since a value may be a password."""
+        flag = word.partition("=")[0]
+        if FLAG.fullmatch(flag):
+            advice = self._advice.get(flag.lstrip("-"))
+            hint = f"; {advice}" if advice else suggestion(flag, self._option_string_actions)
+            return f"unknown flag {flag}{hint}"
+        before = words[words.index(word) - 1] if word in words[1:] else ""
+        action = self._option_string_actions.get(before)
+        if action is not None and action.nargs == 0:  # as in Redis' `--tls-cluster yes`
+            return f"{before} takes no value"
+        return "unexpected argument (not shown, since it may be a password)"
+
+    def error(self, message: str) -> NoReturn:
+        """Print the message, and exit with status 2."""
+        self.exit(2, f"{self.prog}: {message}" + ("\n" if "?" in message else " (see --help)\n"))

@@ -1,0 +1,78 @@
+"""Reads passwords and secrets, so that they mean the same in a flag, a variable and a file.
+
+`echo` adds a line end, Notepad a byte order mark, and PowerShell's `>` writes UTF-16. None of that
+is part of a password, and neither is white space around it. Every function here raises ConfigError
+with a message that names the source and never quotes its content.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+from typing import Final
+
+from pyraft_fast._limits import KIB
+from pyraft_fast.errors import ConfigError
+
+BOM: Final = "\ufeff"
+FILE_BYTES_MAX: Final = 16 * KIB
+# UTF-32 comes first because its little-endian mark begins with that of UTF-16.
+ENCODINGS: Final = {
+    codecs.BOM_UTF32_LE: "utf-32", codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16",
+}  # fmt: skip
+# What is left of UTF-16's mark after "$(cat file)": the shell drops only the zero bytes.
+SHELL_MARKS: Final = ("\udcff\udcfe", "\udcfe\udcff")
+
+
+def trim(text: str) -> str:
+    """Remove a byte order mark and the white space around `text`."""
+    for mark in (BOM, *SHELL_MARKS):
+        text = text.removeprefix(mark)
+    return text.strip()
+
+
+def read_bytes(file: str, bytes_max: int) -> bytes:
+    """Read a file of at most `bytes_max` bytes."""
+    try:
+        with open(file, "rb") as opened:
+            data = opened.read(bytes_max + 1)
+    except OSError as error:
+        raise ConfigError(f"cannot read {file}: {error.strerror}") from None
+    if len(data) > bytes_max:
+        raise ConfigError(f"{file} is larger than {bytes_max // KIB} KiB; is it the right file?")
+    return data
+
+
+def read_text(file: str, bytes_max: int = FILE_BYTES_MAX) -> str:
+    """Read a short file in UTF-8, UTF-16 or UTF-32. Other bytes are kept, as in `sys.argv`."""
+    data = read_bytes(file, bytes_max)
+    encoding = _encoding_of(data)
+    try:
+        return data.decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")
+    except UnicodeDecodeError:
+        raise ConfigError(f"{file} is not valid {encoding.upper()}; save it as UTF-8") from None
+
+
+def _encoding_of(data: bytes) -> str:
+    for mark, encoding in ENCODINGS.items():
+        if data.startswith(mark):
+            return encoding
+    if len(data) > 1 and not any(data[1::2]):
+        return "utf-16-le"
+    if len(data) > 1 and not any(data[::2]):
+        return "utf-16-be"
+    return "utf-8"
+
+
+def read_password_file(file: str) -> str:
+    """Return the password in `file`."""
+    password = trim(read_text(file))
+    if not password:
+        raise ConfigError(f"{file} holds no password")
+    return password
+
+
+def read_password_variable(name: str) -> str | None:
+    """Return the password in an environment variable, or None if that is unset or blank."""
+    return trim(os.environ.get(name, "")) or None

@@ -1,0 +1,916 @@
+"""Every setting of a node, in one place: its name, type, default, rule and help.
+
+Each field of `Settings` is also an argument of `RaftNode`. Its `Setting` gives the flag and the
+name in CONFIG. The command line, CONFIG and the tables in docs/settings.md are generated from
+these, and the consensus process gets the same record. So a value is checked by the same rule
+wherever it comes from.
+"""
+# Annotations are values here, so this module does not postpone them.
+
+import contextlib
+import os
+import re
+import resource
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, MISSING, dataclass, field, fields
+from typing import Annotated, Any, Final, NamedTuple, get_type_hints
+
+from pyraft_fast import common
+from pyraft_fast._config.address import (
+    check_nid,
+    listed_members,
+    main_host,
+    other_members,
+    parse_address,
+    parse_binds,
+    parse_ensemble,
+    read_address,
+    split_list,
+    without_url,
+)
+from pyraft_fast._config.passwords import read_password_file, trim
+from pyraft_fast._limits import (
+    CLIENTS_MAX,
+    DATABASES_MAX,
+    ELECTION_TIMEOUT_MS_MAX,
+    FILES_KEPT,
+    GROUPS_MAX,
+    HEARTBEAT_MS_MAX,
+    HEARTBEAT_MS_MIN,
+    MEMBERS_MAX,
+    RING_BYTES,
+    SEGMENT_BYTES,
+    SLOW_LOG_MAX,
+)
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.read_level import parse_level
+
+COMMANDS_MAX: Final = 2**63 - 1
+EVENTS: Final = "g$lshzxetd"  # the classes of keyspace notifications that A stands for
+UNITS: Final = {
+    "b": 1, "k": 1000, "kb": 1 << 10, "m": 10**6, "mb": 1 << 20, "g": 10**9, "gb": 1 << 30,
+    "ki": 1 << 10, "kib": 1 << 10, "mi": 1 << 20, "mib": 1 << 20, "gi": 1 << 30, "gib": 1 << 30,
+}  # fmt: skip
+BYTES_MAX: Final = 2**63 - 1
+NO_EVICTION: Final = "noeviction"
+POLICIES: Final = (
+    "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru",
+    "allkeys-lfu", "allkeys-random", NO_EVICTION,
+)  # fmt: skip
+DIGITS_MAX: Final = 20  # longer numbers are slow to parse, and out of range anyway
+
+# A rule takes a value, or the text that people type for it, and returns the value. Its ConfigError
+# leaves out the setting's name, because only the caller knows which name was used.
+
+
+def number(least: int, most: int, unit: str) -> Callable[[object], int]:
+    """Return the rule for a whole number from `least` to `most`."""
+
+    def read(value: object) -> int:
+        found = value
+        if isinstance(value, str) and value.isascii() and len(value) <= DIGITS_MAX:
+            with contextlib.suppress(ValueError):
+                found = int(value)
+        if type(found) is not int or not least <= found <= most:
+            upward = "on" if most == COMMANDS_MAX else f"to {most}"
+            raise ConfigError(f"{_shown(value)} is not a number of {unit} from {least} {upward}")
+        return found
+
+    return read
+
+
+def memory(value: object) -> int:
+    """Read an amount of memory, such as 1000, 64mb or 2Gi. The error message is that of Redis."""
+    if type(value) is int and 0 <= value <= BYTES_MAX:
+        return value
+    text = value if isinstance(value, str) else ""
+    digits = text.rstrip("bkmgiBKMGI")
+    unit = UNITS.get(text[len(digits) :].lower() or "b")
+    if unit is None or not digits.isascii() or not digits.isdigit() or len(digits) > 19:
+        raise ConfigError("argument must be a memory value")
+    return int(digits) * unit
+
+
+def _memory_or_share(value: object) -> int | str:
+    """Read an amount of memory, or a share of `maxmemory` such as 10%, which stays text."""
+    if isinstance(value, str) and re.fullmatch(r"(100|[0-9]{1,2})%", value):
+        return value
+    try:
+        return memory(value)
+    except ConfigError:
+        raise ConfigError("argument must be a memory or percent value") from None
+
+
+def _policy(value: object) -> str:
+    if str(value).lower() not in POLICIES:
+        raise ConfigError(f"argument(s) must be one of the following: {', '.join(POLICIES)}")
+    return str(value).lower()
+
+
+def one_of(*words: str) -> Callable[[object], str]:
+    """Return the rule for a choice between `words`."""
+
+    def read(value: object) -> str:
+        word = str(value).lower()
+        if word not in words:
+            raise ConfigError(f"{_shown(value)} is not {', '.join(words[:-1])} or {words[-1]}")
+        return word
+
+    return read
+
+
+def _shown(value: object) -> str:
+    return repr(value[:100] if isinstance(value, str) else value)[:100]
+
+
+def _sync_mode(value: object) -> str:
+    """Read a sync mode; Redis calls one of them `no`."""
+    return one_of("always", "everysec", "never")("never" if value == "no" else value)
+
+
+def _event_letters(value: object) -> str:
+    """Read classes of keyspace notifications, and write them as Redis does."""
+    given = _text(value)
+    if not set(given) <= set("A" + EVENTS + "nKEm"):
+        raise ConfigError("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+    wanted = set(given.replace("A", EVENTS))
+    classes = "A" if wanted.issuperset(EVENTS) else "".join(one for one in EVENTS if one in wanted)
+    return classes + "".join(one for one in "nKEm" if one in wanted)
+
+
+def _members(value: Any) -> Any:
+    """Read a member list: the text of `-e`, or a map, which `other_members` checks."""
+    return parse_ensemble(value) if isinstance(value, str) else value
+
+
+def _election_range(value: object) -> tuple[int, int]:
+    """Read `MIN-MAX`, a pair, or one number (then MAX is twice MIN), in milliseconds."""
+    ends = value.split("-", 2) if isinstance(value, str) else value
+    read = number(1, ELECTION_TIMEOUT_MS_MAX, "milliseconds")
+    try:
+        least, *more = map(read, ends)  # type: ignore[call-overload]
+        (most,) = more or [read(2 * least)]
+    except (ConfigError, TypeError, ValueError):
+        least = most = 0
+    if least >= most:
+        raise ConfigError(
+            f"{_shown(value)} is not MIN-MAX in milliseconds, such as 300-600, with MAX no more "
+            f"than {ELECTION_TIMEOUT_MS_MAX}"
+        )
+    return least, most
+
+
+def _own_address(value: object) -> str:
+    """Read an address to listen on. The host defaults to the loopback address."""
+    return str(parse_address(without_url(_text(value)), "127.0.0.1"))
+
+
+def _addresses(value: object) -> str:
+    """Read a list of addresses, and write it with commas."""
+    return ",".join(str(parse_address(one)) for one in split_list(_text(value)))
+
+
+def _binds(value: object) -> str:
+    """Read the hosts to listen on, and write them as Redis does. "" is the advertised one."""
+    return " ".join(parse_binds(text)) if (text := _text(value)) else ""
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str):
+        raise ConfigError(f"{_shown(value)} is not a string")
+    return value
+
+
+def _folder(value: object) -> str:
+    """Read a folder, given as a string or a path object."""
+    name = _text(os.fspath(value) if isinstance(value, os.PathLike) else value)
+    if not name:
+        raise ConfigError("the name of the node's folder is empty")
+    return _in_home(name)
+
+
+def _in_home(name: str) -> str:
+    """Expand `~`, which a shell leaves alone in `--dir=~/data`, unless that path exists."""
+    return name if os.path.exists(name) else os.path.expanduser(name)
+
+
+def _file(value: object) -> str:
+    """Read a file name and make it absolute, since a program may change its directory."""
+    name = _text(os.fspath(value) if isinstance(value, os.PathLike) else value)
+    if not name:
+        raise ConfigError("the name of the file is empty")
+    return _absolute(_in_home(name))
+
+
+def _yes_no(value: object) -> bool:
+    """Read a switch, which is yes or no in CONFIG."""
+    return value if isinstance(value, bool) else one_of("yes", "no")(value) == "yes"
+
+
+def _word(value: object) -> str:
+    return "yes" if value is True else "no"
+
+
+def _password(value: object) -> str:
+    """Read a password. An empty one usually comes from a variable that was not set."""
+    if not trim(_text(value)):
+        raise ConfigError("the password is empty; leave it out to let everybody in")
+    return _text(value)
+
+
+def _sentinel_name(value: object) -> str:
+    """Read a name that Redis Sentinel would accept."""
+    name = _text(value)
+    if not re.fullmatch(r"[A-Za-z0-9._-]{1,128}", name):
+        raise ConfigError(f"{_shown(value)} is not 1 to 128 letters, digits, dots, dashes or _")
+    return name
+
+
+def _nothing() -> None:
+    """Do nothing: the default for `on_change`."""
+
+
+class Setting(NamedTuple):
+    """A setting's flag, help text and rule (`read`).
+
+    `value` is the placeholder in --help; a flag without one is a switch. `config` is the name in
+    CONFIG, or "" if it has none, and `show` formats the value there. `changes` allows CONFIG SET.
+    A `secret` is never shown.
+    """
+
+    flag: str
+    value: str
+    help: str
+    read: Callable[[Any], Any] = bool
+    config: str = ""
+    show: Callable[[Any], str] = str
+    changes: bool = False
+    secret: bool = False
+
+
+@dataclass(repr=False)  # it holds passwords
+class Settings:
+    """The arguments of `RaftNode`. Raises ConfigError for invalid values.
+
+    `folder` is made absolute, and this node is removed from `ensemble`.
+    """
+
+    nid: Annotated[
+        str,
+        Setting(
+            "-i",
+            "ID",
+            "the node's id (default: the address); HOSTNAME is the machine's name",
+            check_nid,
+        ),
+    ]
+    addr: Annotated[
+        str,
+        Setting(
+            "-a",
+            "IP:PORT",
+            "address at which clients and nodes reach this node; port + 1 is for nodes. :PORT "
+            "uses the machine's outward-facing address",
+            read_address,
+        ),
+    ]
+    ensemble: Annotated[
+        Mapping[str, str] | None,
+        Setting(
+            "-e",
+            "LIST",
+            "other members, separated by commas: [ID/]HOST:PORT (a name may resolve to several)",
+            _members,
+        ),
+    ] = None
+    peer: bool = False  # from pyraft, which used the same class for peers
+    worker: Any = None  # a Worker in place of the default handler tables
+    overwrite_peer: Annotated[
+        bool, Setting("-o", "", "take over the id when a member with another address holds it")
+    ] = False
+    _: KW_ONLY
+    expect: Annotated[
+        int | None,
+        Setting(
+            "--expect",
+            "N",
+            "number of founding nodes, if a name in -e resolves to several",
+            number(1, MEMBERS_MAX, "nodes"),
+        ),
+    ] = None
+    folder: Annotated[
+        str, Setting("--dir", "FOLDER", "folder for the log and the snapshots", _folder, "dir")
+    ] = "."
+    bind: Annotated[
+        str | None,
+        Setting(
+            "--bind",
+            "HOSTS",
+            "addresses to listen on, if not the advertised one; -::1 means ::1 if it exists",
+            _binds,
+            "bind",
+        ),
+    ] = None
+    reads: Annotated[
+        str,
+        Setting(
+            "--reads",
+            "LEVEL",
+            "how current reads are: linearizable, lease, local or max-age:MS; connections may "
+            "choose with CLIENT CONSISTENCY",
+            lambda value: str(parse_level(_text(value))),
+            "raft-reads",
+        ),
+    ] = "linearizable"
+    fsync: Annotated[
+        str,
+        Setting(
+            "--fsync",
+            "MODE",
+            "when the log is synced: always, everysec or never; the last two may lose "
+            "acknowledged writes when machines lose power",
+            _sync_mode,
+            "appendfsync",
+            lambda mode: "no" if mode == "never" else mode,
+        ),
+    ] = "always"
+    digests: Annotated[
+        str,
+        Setting(
+            "--digests",
+            "MODE",
+            "which entries nodes compare the effects of: off, sampled or all; all also holds "
+            "answers back until a majority agrees",
+            one_of("off", "sampled", "all"),
+            "raft-digests",
+        ),
+    ] = "sampled"
+    heartbeat_ms: Annotated[
+        int,
+        Setting(
+            "--heartbeat-ms",
+            "MS",
+            "time between the leader's heartbeats",
+            number(HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX, "milliseconds"),
+            "raft-heartbeat-ms",
+        ),
+    ] = 50
+    election_ms: Annotated[
+        tuple[int, int],
+        Setting(
+            "--election-ms",
+            "MIN-MAX",
+            "election timeout, drawn at random",
+            _election_range,
+            "raft-election-ms",
+            lambda ends: f"{ends[0]}-{ends[1]}",
+        ),
+    ] = (300, 600)
+    log_max: Annotated[
+        int | None,
+        Setting(
+            "--log-max",
+            "N",
+            f"commands between two snapshots (default: {common.LOG_MAX_DEFAULT}, and a log as "
+            "large as the data)",
+            number(1, COMMANDS_MAX, "commands"),
+            "raft-log-max",
+            lambda count: str(count or common.CONF_LOG_MAX),
+            changes=True,
+        ),
+    ] = None
+    password: Annotated[
+        str | None,
+        Setting(
+            "--requirepass",
+            "PASSWORD",
+            "password that clients must give; visible in ps, so prefer the next flag",
+            _password,
+            "requirepass",
+            lambda word: "(set)" if word else "",
+            secret=True,
+        ),
+    ] = None
+    password_file: Annotated[
+        str | None,
+        Setting("--requirepass-file", "FILE", "read that password from a file", _file, secret=True),
+    ] = None
+    idle_seconds_max: Annotated[
+        int,
+        Setting(
+            "--timeout",
+            "SECONDS",
+            "disconnect clients that are idle, or read nothing, for this long; 0 never does",
+            number(0, 2**31 - 1, "seconds"),
+            "timeout",
+            changes=True,
+        ),
+    ] = 0
+    clients_max: Annotated[
+        int,
+        Setting(
+            "--maxclients",
+            "N",
+            "maximum number of clients on this node; the open-file limit may lower it",
+            number(1, 2**32 - 1, "clients"),
+            "maxclients",
+            changes=True,
+        ),
+    ] = CLIENTS_MAX
+    notify_events: Annotated[
+        str,
+        Setting(
+            "--notify-keyspace-events",
+            "CLASSES",
+            "keyspace events to publish, as letters like in Redis; KEA for all",
+            _event_letters,
+            "notify-keyspace-events",
+            changes=True,
+        ),
+    ] = ""
+    memory_bytes_max: Annotated[
+        int,
+        Setting(
+            "--maxmemory",
+            "BYTES",
+            "memory that this node may use, such as 64mb or 2gb; 0 sets no limit",
+            memory,
+            "maxmemory",
+            changes=True,
+        ),
+    ] = 0
+    eviction: Annotated[
+        str,
+        Setting(
+            "--maxmemory-policy",
+            "POLICY",
+            "which keys to evict at that limit: noeviction, or allkeys- or volatile- with "
+            "lru, lfu, random or (volatile) ttl",
+            _policy,
+            "maxmemory-policy",
+            changes=True,
+        ),
+    ] = NO_EVICTION
+    eviction_samples: Annotated[
+        int,
+        Setting(
+            "--maxmemory-samples",
+            "N",
+            "keys sampled for each eviction",
+            number(1, 64, "keys"),
+            "maxmemory-samples",
+            changes=True,
+        ),
+    ] = 5
+    clients_memory_max: Annotated[
+        int | str,
+        Setting(
+            "--maxmemory-clients",
+            "BYTES",
+            "memory for the buffers of all clients, or a share of --maxmemory such as 10%; beyond "
+            "it, the largest are disconnected; 0 sets no limit",
+            _memory_or_share,
+            "maxmemory-clients",
+            changes=True,
+        ),
+    ] = 0
+    databases: Annotated[
+        int,
+        Setting(
+            "--databases",
+            "N",
+            "databases that clients may SELECT; the leader's value applies to all nodes",
+            number(1, DATABASES_MAX, "databases"),
+            "databases",
+        ),
+    ] = 16
+    sentinel_name: Annotated[
+        str,
+        Setting(
+            "--sentinel-name",
+            "NAME",
+            "master name for clients of Redis Sentinel",
+            _sentinel_name,
+            "sentinel-name",
+        ),
+    ] = "mymaster"
+    observer: Annotated[
+        bool,
+        Setting(
+            "--observer",
+            "",
+            "hold all data and serve clients, but never vote or count towards a majority",
+        ),
+    ] = False
+    replace_after_seconds: Annotated[
+        int,
+        Setting(
+            "--replace-after",
+            "SECONDS",
+            "remove a member that is silent for this long, if a new node has replaced it or the "
+            "cluster can do without it; 0 never does",
+            number(0, 2**31 - 1, "seconds"),
+            "raft-replace-after",
+        ),
+    ] = 0
+    slow_us: Annotated[
+        int,
+        Setting(
+            "--slowlog-log-slower-than",
+            "US",
+            "record commands that run for this many microseconds in SLOWLOG; -1 records none",
+            number(-1, COMMANDS_MAX // 1000, "microseconds"),
+            "slowlog-log-slower-than",
+            changes=True,
+        ),
+    ] = 10_000
+    slow_log_max: Annotated[
+        int,
+        Setting(
+            "--slowlog-max-len",
+            "N",
+            "number of entries that SLOWLOG keeps",
+            number(0, SLOW_LOG_MAX, "commands"),
+            "slowlog-max-len",
+            changes=True,
+        ),
+    ] = 128
+    latency_ms: Annotated[
+        int,
+        Setting(
+            "--latency-monitor-threshold",
+            "MS",
+            "record events that take this many milliseconds in LATENCY; 0 records none",
+            number(0, 2**31 - 1, "milliseconds"),
+            "latency-monitor-threshold",
+            changes=True,
+        ),
+    ] = 0
+    http: Annotated[
+        str | None,
+        Setting(
+            "--http",
+            "HOST:PORT",
+            "serve a status page, metrics and probes; :PORT listens on this machine only",
+            _own_address,
+            "http",
+            lambda address: address or "",
+        ),
+    ] = None
+    zookeeper_port: Annotated[
+        int | None,
+        Setting(
+            "--zookeeper-port",
+            "PORT",
+            "also serve ZooKeeper clients, usually on 2181; all nodes need this flag",
+            number(1, 65535, "a port"),
+        ),
+    ] = None
+    accept_changes: Annotated[
+        bool,
+        Setting(
+            "--accept-changes",
+            "",
+            "for a single node: replay the log even though handlers have changed, which may "
+            "change the data",
+        ),
+    ] = False
+    check_machines: Annotated[
+        bool,
+        Setting(
+            "--check-machines",
+            "",
+            "for development, on all nodes: watch commands of typed machines as they run, and "
+            "refuse those that are not deterministic",
+        ),
+    ] = False
+
+    protected: Annotated[
+        bool,
+        Setting(
+            "--protected",
+            "",
+            "refuse clients from other machines until a password is set",
+            _yes_no,
+            "protected-mode",
+            _word,
+            changes=True,
+        ),
+    ] = False
+    tls_port: Annotated[
+        int | None,
+        Setting(
+            "--tls-port",
+            "PORT",
+            "TLS port for clients; use the port of -a to require TLS, or 0 for none",
+            number(0, 65535, "a port"),
+            "tls-port",
+            lambda port: str(port or 0),
+        ),
+    ] = None
+    tls_cert_file: Annotated[
+        str | None,
+        Setting(
+            "--tls-cert-file",
+            "FILE",
+            "this node's certificate, followed by any intermediate certificates (PEM)",
+            _file,
+            "tls-cert-file",
+            lambda file: file or "",
+            changes=True,
+        ),
+    ] = None
+    tls_key_file: Annotated[
+        str | None,
+        Setting(
+            "--tls-key-file",
+            "FILE",
+            "private key of that certificate (PEM)",
+            _file,
+            "tls-key-file",
+            lambda file: file or "",
+            changes=True,
+        ),
+    ] = None
+    tls_key_file_pass: Annotated[
+        str | None,
+        Setting(
+            "--tls-key-file-pass",
+            "PASSWORD",
+            "password of that key; visible in ps, so prefer the next flag",
+            _text,
+            "tls-key-file-pass",
+            lambda word: "(set)" if word else "",
+            secret=True,
+        ),
+    ] = None
+    tls_key_pass_file: Annotated[
+        str | None,
+        Setting(
+            "--tls-key-pass-file", "FILE", "read that password from a file", _file, secret=True
+        ),
+    ] = None
+    tls_ca_cert_file: Annotated[
+        str | None,
+        Setting(
+            "--tls-ca-cert-file",
+            "FILE",
+            "certificates of the authorities that sign for clients and nodes (PEM)",
+            _file,
+            "tls-ca-cert-file",
+            lambda file: file or "",
+            changes=True,
+        ),
+    ] = None
+    tls_auth_clients: Annotated[
+        str,
+        Setting(
+            "--tls-auth-clients",
+            "WHETHER",
+            "whether clients must show a certificate: yes, no or optional",
+            one_of("yes", "no", "optional"),
+            "tls-auth-clients",
+            changes=True,
+        ),
+    ] = "yes"
+    tls_cluster: Annotated[
+        bool,
+        Setting(
+            "--tls-cluster",
+            "",
+            "use TLS between nodes, with certificates on both sides",
+            _yes_no,
+            "tls-cluster",
+            _word,
+        ),
+    ] = False
+    cluster_secret_file: Annotated[
+        str | None,
+        Setting(
+            "--cluster-secret-file",
+            "FILE",
+            "secret that authenticates nodes; the first line is used, and all lines are accepted",
+            _file,
+            "raft-cluster-secret-file",
+            lambda file: file or "",
+        ),
+    ] = None
+    accept_unproven: Annotated[
+        bool,
+        Setting(
+            "--accept-unproven",
+            "",
+            "while you introduce a secret or TLS: also talk to nodes that lack them",
+        ),
+    ] = False
+
+    group_count: Annotated[
+        int,
+        Setting(
+            "--groups",
+            "N",
+            "spread the keys over this many Raft groups, as a Redis Cluster; without --group, "
+            "run one node of each",
+            number(1, GROUPS_MAX, "groups"),
+        ),
+    ] = 1
+    group_number: Annotated[
+        int | None,
+        Setting(
+            "--group", "N", "the group of this node, from 0", number(0, GROUPS_MAX - 1, "a group")
+        ),
+    ] = None
+    group_seeds: Annotated[
+        str | None,
+        Setting(
+            "--group-seeds",
+            "LIST",
+            "nodes of group 0, through which another group joins: HOST:PORT,HOST:PORT",
+            _addresses,
+        ),
+    ] = None
+    cluster_secret: str | None = None  # instead of cluster_secret_file
+    machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
+    leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
+    services: Sequence[Any] = ()  # objects that every node starts and stops; see `Service`
+
+    # Internal
+    load: str = field(default="", init=False)  # the backup that a new cluster starts from
+    config_file: str = field(default="", init=False)  # that the settings were read from
+    alone_in_list: bool = field(default=False, init=False)  # -e listed only this node
+    hints: dict[str, str] = field(default_factory=dict, init=False)  # _commands/admin/parameters.py
+    on_change: Callable[[], None] = field(default_factory=lambda: _nothing, init=False)
+    ring_bytes: int = field(default=RING_BYTES, init=False)
+    segment_bytes: int = field(default=SEGMENT_BYTES, init=False)
+
+    def __post_init__(self) -> None:
+        if self.peer:
+            raise ConfigError("peers are not nodes here; node.get_peers() has them")
+        for name, setting in SETTINGS.items():
+            value = getattr(self, name)
+            if value is not getattr(Settings, name, MISSING):  # the default, which may be None
+                try:
+                    setattr(self, name, setting.read(value))
+                except ConfigError as error:
+                    raise ConfigError(f"{name}: {error}") from None
+        others = other_members(self.ensemble, self.nid, self.addr)
+        self.alone_in_list = bool(self.ensemble) and not others
+        self.ensemble = others
+        self.folder = _absolute(self.folder)
+        self.password = _one_password(self.password, self.password_file)
+        self.tls_key_file_pass = _one_password(self.tls_key_file_pass, self.tls_key_pass_file)
+        self._check_together()
+
+    def _check_together(self) -> None:
+        if len(self.others) > MEMBERS_MAX:
+            raise ConfigError(f"a cluster has at most {MEMBERS_MAX} members; list fewer")
+        if self.election_ms[0] <= 2 * self.heartbeat_ms:
+            raise ConfigError(
+                f"an election timeout of {self.election_ms[0]} ms is too short for heartbeats "
+                f"every {self.heartbeat_ms} ms: it must be longer than two heartbeat intervals"
+            )
+        if (self.expect or 0) > 1 and not self.ensemble:
+            raise ConfigError(
+                f"{self.expect} nodes are expected, and no other one is listed: list them with -e, "
+                "or give a name that resolves to all of them"
+            )
+        if self.zookeeper_port and self.zookeeper_port in (self.port, self.port + 1, self.tls_port):
+            raise ConfigError(
+                f"the node itself uses port {self.zookeeper_port}; choose another --zookeeper-port"
+            )
+        self.check_security()
+        if self.group_count > 1 or self.group_number is not None or self.group_seeds:
+            self._check_groups()
+
+    def _check_groups(self) -> None:
+        if self.zookeeper_port:
+            raise ConfigError("--zookeeper-port needs a cluster of one group; leave out --groups")
+        if bool(self.group_number) != bool(self.group_seeds):
+            raise ConfigError("--group-seeds and a --group other than 0 must be given together")
+        if self.group_number and (self.machines or self.leader_tasks):
+            raise ConfigError("typed machines and leader tasks can run only in group 0")
+        if self.password is not None and not self.has_secret:
+            raise ConfigError("groups with a password also need --cluster-secret-file")
+        if (self.tls_port or self.tls_cluster) and not (
+            self.tls_port == self.port and self.tls_ca_cert_file
+        ):
+            raise ConfigError(
+                "groups reach each other at the port of -a, so with TLS they need "
+                f"--tls-port {self.port} and --tls-ca-cert-file"
+            )
+
+    def check_security(self) -> None:
+        """Raise ConfigError if the settings for TLS and the secret do not fit together."""
+        if self.cluster_secret is not None and self.cluster_secret_file is not None:
+            raise ConfigError("give the cluster secret either directly or in a file, not both")
+        if self.tls_port == self.port + 1:
+            raise ConfigError(f"port {self.tls_port} is for nodes; choose another one for TLS")
+        if not (self.tls_port or self.tls_cluster):
+            return
+        if not (self.tls_cert_file and self.tls_key_file):
+            raise ConfigError("TLS needs --tls-cert-file and --tls-key-file")
+        if not self.tls_ca_cert_file and (self.tls_cluster or self.tls_auth_clients != "no"):
+            raise ConfigError(
+                "verifying certificates needs --tls-ca-cert-file; if clients need none, add "
+                "--tls-auth-clients no"
+            )
+
+    @property
+    def others(self) -> list[tuple[str, str]]:
+        """The other listed members, as (nid or "", "host:port")."""
+        return listed_members(self.ensemble or {})
+
+    @property
+    def clients_allowed(self) -> int:
+        """`clients_max`, or less if the limit of open files is too low for that."""
+        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        return min(self.clients_max, max(1, files_max - FILES_KEPT))
+
+    @property
+    def clients_bytes_max(self) -> int:
+        """`clients_memory_max` in bytes."""
+        limit = self.clients_memory_max
+        return limit if isinstance(limit, int) else self.memory_bytes_max * int(limit[:-1]) // 100
+
+    @property
+    def has_secret(self) -> bool:
+        """Whether nodes authenticate with a secret."""
+        return self.cluster_secret is not None or self.cluster_secret_file is not None
+
+    @property
+    def has_peer_auth(self) -> bool:
+        """Whether nodes authenticate at all, with a secret or with TLS."""
+        return self.has_secret or self.tls_cluster
+
+    @property
+    def commit_at_once(self) -> bool:
+        """Whether followers must learn of each commit at once, because answers wait for digests."""
+        return self.digests == "all"
+
+    @property
+    def port(self) -> int:
+        """The port for clients; port + 1 is for nodes."""
+        return parse_address(self.addr).port
+
+    @property
+    def bind_host(self) -> str:
+        """The address that all ports listen on. The ports for clients may have more."""
+        return main_host(self.binds, parse_address(self.addr).host)
+
+    @property
+    def binds(self) -> list[str]:
+        """The addresses that clients can connect to; see `parse_binds`."""
+        return (self.bind or parse_address(self.addr).host).split()
+
+    def shown(self) -> dict[str, str]:
+        """Return names and values as CONFIG GET shows them."""
+        named = {one.config: one.show(getattr(self, name)) for name, one in SETTINGS.items()}
+        del named[""]
+        named["maxclients"] = str(self.clients_allowed)
+        return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
+
+    def for_consensus(self) -> dict[str, Any]:
+        """Return everything except the clients' password, for msgpack; see `from_serving`."""
+        names = [name for name, one in SETTINGS.items() if not one.secret]
+        names += ["cluster_secret", "tls_key_file_pass", "load", "segment_bytes"]
+        return {name: getattr(self, name) for name in names}
+
+    @classmethod
+    def from_serving(cls, given: Mapping[str, Any]) -> "Settings":
+        """Rebuild and check the settings of a START frame. Raises ConfigError."""
+        own = {"load", "segment_bytes"} & set(given)
+        try:
+            settings = cls(**{name: value for name, value in given.items() if name not in own})
+        except TypeError as error:
+            raise ConfigError(f"the settings come from another version: {error}") from None
+        for name in own:
+            setattr(settings, name, given[name])
+        return settings
+
+
+SETTINGS: Final[dict[str, Setting]] = {
+    one.name: one.type.__metadata__[0]
+    for one in fields(Settings)
+    if hasattr(one.type, "__metadata__")
+}
+
+
+# Strip the `Setting` annotations, so that help(RaftNode) shows plain types.
+Settings.__init__.__annotations__ = {**get_type_hints(Settings.__init__), "return": None}
+
+
+def _one_password(text: str | None, file: str | None) -> str | None:
+    if file is None:
+        return text
+    if text is not None:
+        raise ConfigError(f"give a password either directly or in {file}, not both")
+    return read_password_file(file)
+
+
+def _absolute(folder: str) -> str:
+    try:
+        return os.path.abspath(folder)
+    except OSError as error:  # no working directory
+        raise ConfigError(
+            f"cannot resolve {folder}; the working directory cannot be found: {error.strerror}"
+        ) from None

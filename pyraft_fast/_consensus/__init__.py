@@ -1,0 +1,1 @@
+"""The consensus process: the I/O around the rules in `_raft`."""

@@ -1,0 +1,128 @@
+"""The consensus process. The serving process starts it; it is not meant to be run by hand.
+
+    python -m pyraft_fast._consensus --pipe FD --ring FD --mailbox FD --to-serving FD
+        --to-consensus FD --listen FD --lock FD
+
+It ignores SIGINT and SIGTERM, and exits when the serving process tells it to or dies. It imports no
+user code.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import signal
+import sys
+from collections.abc import Coroutine
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.node import ConsensusNode
+from pyraft_fast._consensus.parent import ParentPipe, watch_parent
+from pyraft_fast._consensus.system import OS, ConsensusSystem
+from pyraft_fast._ipc.loop import new_loop
+from pyraft_fast._ipc.scheduling_policy import has_default_policy, set_batch
+from pyraft_fast._ipc.spawn import Ends, take_ends
+from pyraft_fast._storage.lock import HeldLock
+
+GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles
+
+
+class ConsensusProcess:
+    """Connects the pipe, the ring and the wakeups to the node."""
+
+    def __init__(self, ends: Ends, parent_pid: int, system: ConsensusSystem = OS) -> None:
+        self._system = system
+        self._ends = ends
+        self._parent_pid = parent_pid
+        self._node: ConsensusNode | None = None
+        self._parent = ParentPipe(
+            self._start, self._shut_down, self._describe, ends.ring.add_received, system.exit
+        )
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def run(self) -> None:
+        """Run until the serving process asks us to stop, or dies."""
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(self._unhandled)
+        await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
+        loop.add_reader(self._ends.to_consensus, self._on_wakeup)
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(*GC_THRESHOLDS)
+        await watch_parent(self._parent_pid)
+
+    def _start(self, settings: dict[str, object]) -> ConsensusNode:
+        given = Settings.from_serving(settings)
+        node = ConsensusNode(
+            given,
+            self._parent,
+            self._ends.ring,
+            self._ends.mailbox,
+            partial(self._system.wake, self._ends.to_serving),
+            self._system,
+            self._lock(given),
+        )
+        self._node = node
+        self._spawn(self._serve(node))
+        return node
+
+    def _lock(self, settings: Settings) -> HeldLock | None:
+        return HeldLock(settings.folder, settings.nid, self._ends.lock_fd)
+
+    async def _serve(self, node: ConsensusNode) -> None:
+        await node.server.start(self._ends.listener)
+        node.begin()
+
+    def _on_wakeup(self) -> None:
+        self._system.clear(self._ends.to_consensus)
+        if self._node is not None:
+            self._node.on_wakeup()
+
+    def _shut_down(self) -> None:
+        self._spawn(self._end())
+
+    async def _end(self) -> None:
+        if self._node is not None:
+            await self._node.shut_down()
+        self._system.exit(0)
+
+    def _describe(self) -> str:
+        return "no node yet" if self._node is None else self._node.describe()
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        error = None if task.cancelled() else task.exception()
+        if error is not None:
+            self._parent.fatal(error)
+
+    def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """Treat an uncaught exception as fatal, unless it only concerns one socket."""
+        error = context.get("exception")
+        if isinstance(error, OSError | asyncio.CancelledError):
+            return
+        self._parent.fatal(error or RuntimeError(str(context.get("message", "unknown"))))
+
+
+def main() -> None:
+    """Run the process."""
+    system = replace(OS, set_batch=set_batch) if has_default_policy() else OS
+    parent_pid = os.getppid()
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    process = ConsensusProcess(take_ends(sys.argv[1:]), parent_pid, system)
+    loop = new_loop()
+    asyncio.set_event_loop(loop)
+    loop.run_until_complete(process.run())
+
+
+if __name__ == "__main__":
+    main()

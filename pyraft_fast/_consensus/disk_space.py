@@ -1,0 +1,199 @@
+"""Manage the disk space that the log and the next snapshot share.
+
+Old log can be deleted once a snapshot covers it, but that snapshot needs space too: at most the
+size of the newest one plus the log after it. The log leaves that much free. Well before space runs
+out, the node deletes older snapshots and the log kept for slow peers, and requests a snapshot.
+
+If the log runs out of space anyway, it waits for any snapshot in progress, and a little longer in
+case an operator frees space. A leader hands over in the meantime. After that the node stops with
+advice. Its files are intact, and it can be restarted once there is space.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import Final, NamedTuple, Protocol
+
+from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.throttled_log import ThrottledLog
+from pyraft_fast._consensus.transport.snapshots import SnapshotFile
+from pyraft_fast._limits import MIB, SNAPSHOTS_KEPT
+from pyraft_fast._raft.raft import Raft
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk
+from pyraft_fast.errors import RaftException, StorageError
+
+TAIL_BYTES: Final = 64 * MIB  # log kept for lagging peers although a snapshot covers it
+TAIL_BYTES_MAX: Final = 1024 * MIB  # the same for live peers that need it
+SHORT_SHARE: Final = 4  # space is short if under 1/4 is free after the next snapshot
+GAIN_SHARE: Final = 16  # a snapshot is worthwhile if it frees 1/16 of the space
+TRY_SECONDS: Final = 5.0  # how long the log yields all space to a snapshot that may not fit
+WAIT_SECONDS: Final = 15.0  # how long to wait for space if no snapshot is in progress
+WARN_SECONDS: Final = 600.0  # between warnings
+
+
+class DiskUsage(NamedTuple):
+    """Sizes in bytes: free space, the newest snapshot, and the snapshot being written."""
+
+    free: int
+    newest: int
+    written: int
+
+
+class RoomHost(Protocol):
+    """The parts of the driver that can free space."""
+
+    raft: Raft
+    snapshot: SnapshotFile | None
+
+    @property
+    def is_published(self) -> bool: ...
+    def drop_old_files(self) -> None: ...
+    def want_snapshot(self) -> None: ...
+    def log(self, level: int, text: str) -> None: ...
+    def wake(self) -> None: ...
+
+
+class DiskSpace:
+    """Checks the disk once a second and whenever the log runs out of space. Loop thread only."""
+
+    def __init__(self, driver: RoomHost, wal: Wal, folder: str, nid: str, disk: Disk) -> None:
+        self._driver = driver
+        self._disk = disk
+        self._wal = wal
+        self._folder = folder
+        self._nid = nid
+        self._loop = asyncio.get_running_loop()
+        self._found = DiskUsage(ENDLESS_BYTES, 0, 0)
+        self._is_measuring = False
+        self._measured_at = -1  # the last log index at the previous check
+        self._is_full = False  # the log has run out of space since that check
+        self._is_short = False
+        self._throttled_log = ThrottledLog(driver.log, WARN_SECONDS)
+        self._asked: dict[int, float] = {}  # time of the first snapshot request, by log start
+        self._full_at = -1  # index at which the log found no room
+        self._wait_until = 0.0
+
+    @property
+    def _usable(self) -> int:
+        return self._found.free + self._wal.size_bytes
+
+    @property
+    def tail_bytes(self) -> int:
+        """How much log is kept for peers that are a little behind."""
+        return min(TAIL_BYTES, self._usable // 8)
+
+    @property
+    def tail_bytes_max(self) -> int:
+        """The same for live peers that need it."""
+        return min(TAIL_BYTES_MAX, self._usable // 4)
+
+    @property
+    def snapshots_kept(self) -> int:
+        """How many of the newest snapshots stay."""
+        return 1 if self._is_short else SNAPSHOTS_KEPT
+
+    def check(self) -> None:
+        """Measure free space in a thread, and reclaim some if it is running short."""
+        is_news = self._is_short or self._is_full or self._wal.last != self._measured_at
+        if is_news and not self._is_measuring:
+            self._is_measuring = True
+            self._measured_at = self._wal.last
+            snapshot = self._driver.snapshot
+            path = "" if snapshot is None else snapshot.path
+            job = self._loop.run_in_executor(
+                None, _measure, self._disk, self._folder, self._nid, path
+            )
+            job.add_done_callback(self._on_measured)
+
+    def _on_measured(self, job: asyncio.Future[DiskUsage]) -> None:
+        self._is_measuring = False
+        if job.cancelled() or job.exception() is not None:
+            return  # the log writer will notice a broken disk
+        free, newest, written = self._found = job.result()
+        is_full, self._is_full = self._is_full, False
+        snapshot = self._driver.snapshot
+        first = 1 if snapshot is None else snapshot.index + 1  # the first entry not in it
+        behind = self._wal.bytes_from(first)
+        need = newest + behind
+        self._is_short = is_full or free < need + self._usable // SHORT_SHARE
+        if written:
+            self._wal.leave(max(need - written, 0))
+        elif free >= need:
+            self._wal.leave(newest, first)
+        elif free >= newest and self._may_fit(first):
+            self._wal.leave(free)
+        else:
+            self._wal.leave(0)
+        if self._is_short:
+            self._driver.drop_old_files()
+            worth = 0 if is_full else max(self._usable // GAIN_SHARE, newest // SHORT_SHARE)
+            if behind > worth and not written and (is_full or self._driver.is_published):
+                self._warn(need)
+                self._asked.setdefault(first, self._loop.time())
+                self._driver.want_snapshot()
+
+    def _may_fit(self, first: int) -> bool:
+        """Whether to keep trying a snapshot, which may be smaller than the log it replaces."""
+        self._asked = {at: time for at, time in self._asked.items() if at == first}
+        return self._loop.time() - self._asked.get(first, self._loop.time()) < TRY_SECONDS
+
+    def full(self, error: StorageError) -> StorageError | None:
+        """Handle a full disk. Returns None to retry shortly, or the error to stop with."""
+        now = self._loop.time()
+        if self._wal.last != self._full_at:  # there was progress since the last time
+            self._full_at = self._wal.last
+            self._wait_until = now + WAIT_SECONDS
+            with contextlib.suppress(RaftException):  # alone, or nobody else could lead
+                self._driver.raft.transfer(None)
+                self._driver.wake()
+        self._is_full = True
+        self.check()
+        if self._found.written or now < self._wait_until:
+            return None
+        return StorageError(
+            f"{error}. The disk is full: {_shown(self._found.free)} are free in {self._folder}, "
+            f"where this node has a log of {_shown(self._wal.size_bytes)}, and there was no room "
+            "for the snapshot that would replace it. Nothing that was acknowledged is lost. Make "
+            "room, or give the folder a larger disk, and start the node again",
+            error.errno,
+        )
+
+    def _warn(self, need: int) -> None:
+        free = self._found.free
+        free_text = f"{_shown(free)} are free in {self._folder}, and the next snapshot may need "
+        if free >= need:
+            topic = "short"
+            outlook = "It is written now to free old log; more space would make this less frequent"
+        else:
+            topic = "too little"
+            outlook = (
+                "If it finds no room, old log stays, and the node has to stop when the disk is "
+                "full: make room, or give the folder a larger disk"
+            )
+        self._throttled_log.log(logging.WARNING, f"{free_text}{_shown(need)}. {outlook}", topic)
+
+
+def _measure(disk: Disk, folder: str, nid: str, newest: str) -> DiskUsage:
+    """Measure the disk. Runs in a thread, and raises OSError."""
+    temporary = names.temporary_snapshots(disk.listdir(folder), nid)
+    written = sum(max(_size(disk, names.joined(folder, name)), 1) for name in temporary)
+    return DiskUsage(disk.free_bytes(folder), _size(disk, newest) if newest else 0, written)
+
+
+def _size(disk: Disk, path: str) -> int:
+    """Length of a file, 0 for one that is gone. Raises OSError."""
+    try:
+        fd = disk.open(path)
+    except FileNotFoundError:
+        return 0
+    try:
+        return disk.size(fd)
+    finally:
+        disk.close(fd)
+
+
+def _shown(count: int) -> str:
+    return f"{count / 1e6:.0f} MB"

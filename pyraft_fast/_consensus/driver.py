@@ -1,0 +1,651 @@
+"""The driver, which feeds events to the Raft core and carries out the resulting work.
+
+All events of one loop turn (frames, ticks, finished writes, proposals) go into the core first. Then
+a single `take()` returns the work. Messages that do not depend on the disk are sent at once. Writes
+go to the log writer, together with the messages that must wait for them. Committed entries go into
+the ring. Nothing here waits for a peer or the serving process. A leader with followers never waits
+for the disk either; other nodes write small groups in this loop, as long as the disk is fast.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final, NamedTuple
+
+from pyraft_fast._compiled import mypyc_attr
+from pyraft_fast._consensus.clock import ClusterClock
+from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._consensus.lease_notice import LeaseNotice
+from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, WriteJob
+from pyraft_fast._consensus.membership.readiness import PeerReadiness
+from pyraft_fast._consensus.membership.rollback_detector import RollbackDetector
+from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
+from pyraft_fast._consensus.resend import Resender
+from pyraft_fast._consensus.scheduler import Scheduler
+from pyraft_fast._consensus.serving_side import BatchIntake, MailboxReader, ServingSide
+from pyraft_fast._consensus.snapshot_fetch import SnapshotFetcher
+from pyraft_fast._consensus.ticker import TICK_MS, TickCounter
+from pyraft_fast._consensus.transport.digests import read_note, send_note
+from pyraft_fast._consensus.transport.frames import FrameType
+from pyraft_fast._consensus.transport.identity import (
+    REFUSED_REMOVED,
+    REMOVED_TEXT,
+    Hello,
+    Identity,
+    PeerHost,
+    Refusal,
+)
+from pyraft_fast._consensus.transport.large_messages import Transfers
+from pyraft_fast._consensus.transport.peers import LinkTarget, PeerLinks
+from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, encode_forward
+from pyraft_fast._consensus.transport.server import PeerServer
+from pyraft_fast._consensus.transport.snapshots import (
+    SnapshotFile,
+    SnapshotOffer,
+    SnapshotReceiver,
+    SnapshotSender,
+)
+from pyraft_fast._ipc.system import System
+from pyraft_fast._native import _entry
+from pyraft_fast._native._system import give_back_memory
+from pyraft_fast._native._wire import Frame, decode_message, encode_frame, encode_message
+from pyraft_fast._raft.entry import Entry
+from pyraft_fast._raft.membership import Membership
+from pyraft_fast._raft.messages import Message, MessageKind, merge_acks
+from pyraft_fast._raft.raft import Raft
+from pyraft_fast._raft.work import HardState, RaftWork, Role, SnapshotState, SoftState
+from pyraft_fast.errors import ProtocolError, StorageError
+
+TICK_SECONDS: Final = TICK_MS / 1000
+TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
+TAIL_ENTRIES_MAX: Final = 20_000  # the same, if live peers need them
+SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # after a transfer that failed
+SLOW_TICKS: Final = 100  # between rounds of housekeeping
+AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
+
+
+class DriverParts(NamedTuple):
+    """The components of a driver, including the recovered core and hard state."""
+
+    raft: Raft
+    hard: HardState
+    wal: Wal
+    disk: LogWriter
+    publisher: Publisher
+    links: PeerLinks
+    server: PeerServer
+    pool: ThreadPoolExecutor
+    snapshot: SnapshotFile | None
+    folder: str
+    mailbox: MailboxReader
+    clock: ClusterClock
+    system: System
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Driver:
+    """A running member: connects the core with the log writer, the links and the ring."""
+
+    def __init__(self, host: PeerHost, serving: ServingSide, parts: DriverParts) -> None:
+        self._host = host
+        self._me = host.identity
+        self._serving = serving
+        self.raft = parts.raft
+        self.disk = parts.disk
+        self.publisher = parts.publisher
+        self.clock = parts.clock
+        self.system = parts.system
+        self._steady_ms = parts.system.steady_ms
+        self.snapshot = parts.snapshot
+        self._damaged = ""  # the snapshot's path, if it turned out to be damaged
+        self._wal = parts.wal
+        self._hard = parts.hard
+        self._links = parts.links
+        self._server = parts.server
+        self._loop = asyncio.get_running_loop()
+        self.sender = SnapshotSender(
+            host, self._links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged,
+            parts.system.disk,
+        )  # fmt: skip
+        self.receiver = SnapshotReceiver(
+            host, self._links.send, parts.pool, parts.folder, self._snapshot_received,
+            lambda: self.snapshot_fetcher.has, parts.system.disk,
+        )  # fmt: skip
+        self.snapshot_fetcher = SnapshotFetcher(self)
+        self.last_contact: dict[str, float] = {}  # when each peer's last frame came, loop time
+        self.readiness = PeerReadiness(self.raft.ready)
+        self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
+        self._turn_due = False
+        self._followed: tuple[Membership, Membership] | None = None
+        self._soft: SoftState | None = None
+        self._reported: tuple[str, int, str, str, bool] | None = None
+        self._is_removal_unreported = False  # removed, but the last entries must be published first
+        self._resender = Resender(self.raft, self._links, serving, self._loop)
+        self._is_refused = False  # our own core has refused one of our batches
+        self._durable: list[Message] = []  # messages whose writes are now on disk
+        self._waiters: list[asyncio.Future[None]] = []
+        self._ticks = TickCounter(TICK_SECONDS, self._loop.time())
+        self._ticks_to_slow = SLOW_TICKS
+        self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
+        self._has_released = False  # freed memory could be returned to the system
+        self._notice = LeaseNotice(self.raft, self.publisher.post)
+        self._scheduler = Scheduler(self.raft.log, parts.system.set_batch)
+        self.transfers = Transfers(self.raft, self._links)
+        self.rollback_detector = RollbackDetector(self.raft)
+        self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
+        self.disk.on_full = self.disk_space.full
+        self.disk.on_reported = self._send_durable
+        self._timer = self._loop.call_at(self._ticks.sleep(1), self._tick)
+        self._update_links()
+        self.disk_space.check()
+        self.wake()
+
+    @property
+    def role(self) -> str:
+        """The node's role, as users see it."""
+        return Role.JOINING.value if self._soft is None else self._soft.role
+
+    # Events: each one goes into the core and schedules a turn
+
+    def wake(self) -> None:
+        """Schedule a turn after all events that are ready now."""
+        if not self._turn_due:
+            self._turn_due = True
+            self._loop.call_soon(self._turn)
+
+    def rest(self) -> None:
+        """Stop ticking, so that this node does not campaign after closing its links."""
+        self._timer.cancel()
+        self.wake()
+
+    def return_loan(self) -> None:
+        """Return a loan before the links close, so that no write waits for it to end."""
+        self.raft.borrower.leave(self.raft)
+        if self.raft.send_now:
+            self._turn()
+
+    def close(self) -> None:
+        """Stop processing events."""
+        self._timer.cancel()
+        self._resender.close()
+        self.sender.stop_all()
+        self.receiver.close()
+        self._turn_due = True
+
+    def _tick(self) -> None:
+        self._pass_time(self._due())
+        self._timer = self._loop.call_at(self._ticks.sleep(self._rest_ticks()), self._tick)
+
+    def _rest_ticks(self) -> int:
+        return 1 if self._notice.is_wanted else self.raft.rest_ticks()
+
+    def _due(self) -> int:
+        """Read the clocks, and return the number of ticks since the last call."""
+        self.raft.steady_ms = self._steady_ms()
+        return self._ticks.due(self._loop.time())
+
+    def _pass_time(self, count: int) -> None:
+        self.transfers.tick()
+        for _ in range(count):
+            self.raft.tick(self.clock.now())
+        if count:
+            self.wake()
+        self._ticks_to_slow -= max(count, 1)
+        if self._ticks_to_slow <= 0:
+            self._ticks_to_slow = SLOW_TICKS
+            self.sender.tick()
+            self.rollback_detector.record_progress()
+            self.readiness.expire(self._loop.time())
+            self.disk_space.check()
+            self._release_old()
+        self._notice.tick(count)
+        self._scheduler.tick(count)
+
+    def _catch_up_ticks(self) -> None:
+        """Deliver the ticks that the timer has slept through, before handling an event."""
+        if self._ticks.is_asleep:
+            count = self._due()
+            if count:
+                self._pass_time(count)
+
+    def _release_old(self) -> None:
+        """Evict entries that are a few seconds old. They can still be read from disk."""
+        log, lasts = self.raft.log, self._lasts
+        is_at_rest = log.last == lasts[-1]
+        lasts.append(log.last)
+        if log.release(min(lasts[0], self.publisher.published)):
+            self._has_released = True
+        if self._has_released and is_at_rest:
+            self._has_released = False
+            give_back_memory()
+
+    def propose(self, proposal: Proposal) -> None:
+        """Propose a batch from our serving process, or forward it to the leader.
+
+        If no node accepts it, the batch is dropped. RESEND follows when one can.
+        """
+        leader = self.raft.leader
+        if leader == self._me.nid:
+            self._is_refused = not self._propose(proposal) or self._is_refused
+        elif leader:
+            self._links.send(leader, encode_forward(proposal))
+
+    def _propose(self, proposal: Proposal) -> bool:
+        took = self.raft.propose(
+            _entry.KIND_COMMANDS,
+            proposal.payload,
+            proposal.count,
+            proposal.incarnation,
+            proposal.start,
+            proposal.batch,
+            self.clock.now(),
+        )
+        self.wake()
+        return took
+
+    def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
+        """Adjust the cluster clock as the serving process asks; see `clock`."""
+        self.clock.follows_wall = follows_wall
+        self.clock.advance(advance_ms)
+        self.clock.settle()
+        if self.raft.is_leader:
+            self.raft.observe_time(self.clock.now())  # so that later reads see the new time
+
+    def read(self, context: int, by_lease: bool) -> None:
+        """Request a read index for the serving process."""
+        self._catch_up_ticks()
+        self.raft.read(context, by_lease)
+        self._notice.asked(by_lease)
+        self.wake()
+
+    def pump(self) -> None:
+        """Publish committed entries, because there are new ones or the ring has room again."""
+        self._notice.show()
+        self.publisher.pump(self.raft.log.commit, self)
+
+    def link_up(self, nid: str) -> None:
+        """Resume everything that was waiting for the link to `nid`."""
+        if self.readiness.own_note:
+            send_note(self._links, self.raft.membership, nid, self.readiness.own_note)
+        self.sender.link_up(nid)
+        self.receiver.link_up(nid)
+        self._report_role(None)
+        if nid == self.raft.leader:
+            self._serving.resend()
+
+    def link_down(self, nid: str) -> None:
+        """Tell the core and the serving process that the link to `nid` is down."""
+        self._report_role(None)
+        self.raft.unreachable(nid)
+        self.wake()
+
+    def link_refused(self, nid: str, refusal: Refusal) -> None:
+        """If a member refused this node because it was removed, tell the core."""
+        if refusal.code == REFUSED_REMOVED:
+            member = self.raft.membership.get(nid)
+            me = self._me
+            removed = Message(
+                MessageKind.REMOVED,
+                nid,
+                me.nid,
+                self.raft.term,
+                incarnation=0 if member is None else member.incarnation,
+                to_incarnation=me.incarnation,
+            )
+            self.raft.step(removed)
+            self.wake()
+
+    def judge(self, hello: Hello) -> Refusal | None:
+        """Check a member's greeting against its history; see `rollback_detector`."""
+        nid = hello.caller.nid
+        silence = self._loop.time() - self.last_contact.get(nid, 0.0)
+        return self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
+
+    def caller_up(self, caller: Identity) -> None:
+        """Note that a node has connected, and dial it at the address it gave."""
+        self.last_contact[caller.nid] = self._loop.time()
+        self._update_links()
+        self.readiness.forget(caller.nid)
+        self._links.hint(caller.nid, caller.addr)
+
+    def peer_frame(self, caller: Identity, frame: Frame) -> None:
+        """Handle a frame from another member. Raises ProtocolError."""
+        self._catch_up_ticks()
+        self.last_contact[caller.nid] = self._loop.time()
+        if frame.type == FrameType.MESSAGE:
+            me = self._me
+            self.raft.step(decode_message(caller.nid, caller.incarnation, me.nid, frame))
+            self.wake()
+        elif frame.type == FrameType.DIGESTS:
+            note = read_note(frame)
+            if not self.readiness.received(caller.nid, note, self._loop.time()):
+                self._serving.digests(caller.nid, note)
+        elif frame.type == FrameType.FORWARD:
+            self._forwarded(caller.nid, decode_forward(frame))
+        elif frame.type == FrameType.FORWARD_REFUSED:
+            self._resender.later()
+        elif frame.type == FrameType.SNAPSHOT_OFFER:
+            self.receiver.offered(caller.nid, frame.header)
+        elif frame.type == FrameType.SNAPSHOT_ACK:
+            self.sender.acknowledged(caller.nid, frame.header)
+        elif frame.type == FrameType.SNAPSHOT_CHUNK:
+            self.receiver.chunk(caller.nid, frame)
+        elif frame.type == FrameType.SNAPSHOT_WANTED:
+            self.snapshot_fetcher.asked(caller.nid, frame.header)
+        else:
+            raise ProtocolError(f"unexpected frame of type {frame.type}")
+
+    def _forwarded(self, nid: str, proposal: Proposal) -> None:
+        if self.raft.leader != self._me.nid or not self._propose(proposal):
+            self._links.send(nid, [encode_frame(FrameType.FORWARD_REFUSED, {})])
+
+    # Effects
+
+    def _turn(self) -> None:
+        self.intake.take()
+        self._turn_due = False
+        self.raft.steady_ms = self._steady_ms()  # after the inputs, so the lease covers those reads
+        work = self.raft.take()
+        self._notice.show()  # before we send anything that invalidates the published lease
+        self._send(work.send_now)
+        if self._are_links_stale():
+            self._update_links()
+        for read in work.reads:
+            self.publisher.add_read(read.context, read.index, read.clock_ms)
+        for context in work.failed_reads:
+            self.publisher.add_failed_read(context)
+        if self.raft.borrower.is_holding(self.raft):
+            self.publisher.expect(work.commit)  # the loan is of no use until that is applied
+        self.publisher.pump(work.commit, self)
+        if (
+            work.role_change is not None
+            or work.membership is not None
+            or self._is_removal_unreported
+        ):
+            self._report_role(work.role_change)
+        if self._is_refused and self.raft.accepts:
+            self._is_refused = False
+            self._serving.resend()
+        if work.needs_disk:  # last, because writing on the loop itself blocks it
+            self._write(work)
+        for nid in work.wants_snapshot:
+            self._send_snapshot(nid)
+        if self._ticks.is_asleep and self._rest_ticks() == 1:  # the next tick has something to do
+            self._timer.cancel()
+            self._tick()
+        self._wake_waiters()
+
+    def _send(self, outgoing: Sequence[Message]) -> None:
+        for message in outgoing:
+            if not self._links.send(message.to, encode_message(message)) and message.entries:
+                self.raft.unreachable(message.to)
+                self.wake()  # others may be needed instead
+
+    def _write(self, work: RaftWork) -> None:
+        if work.snapshot is not None:
+            self._reset(work.snapshot, work.state or self._hard)
+        entries, waiting = work.entries, work.send_after_sync
+        if work.state is not None:
+            self._hard = work.state
+        if not entries and work.state is None:
+            if self.disk.is_idle:
+                self._send(waiting)
+            elif waiting:
+                self.disk.submit(AfterJob(lambda: self._durable.extend(waiting)))
+            return
+
+        def done() -> None:
+            self._durable.extend(waiting)
+            if entries:
+                self.raft.persisted(entries[-1].index, entries[-1].term)
+                if self.raft.log.commit > self.publisher.published:
+                    self.pump()  # publish now, ahead of the rest of this turn's input
+                self.wake()
+
+        records = [entry.record for entry in entries]
+        first_index = entries[0].index if entries else 0
+        # Only a leader with peers must not block: it has heartbeats and replies to handle.
+        may_wait = not self.raft.is_leader or len(self.raft.membership.members) == 1
+        self.disk.submit(WriteJob(self._hard, records, first_index, done, may_wait))
+
+    def _send_durable(self) -> None:
+        """Send the messages that were waiting for the disk, merging acknowledgements."""
+        if self._durable:
+            durable, self._durable = self._durable, []
+            self._send(merge_acks(durable))
+
+    def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
+        self.disk.submit(
+            CallJob(lambda: self._wal.reset(snapshot.index, snapshot.term, hard), lambda: None)
+        )
+
+    def _update_links(self) -> None:
+        """Keep links to all members, and to callers that we do not know as members yet."""
+        me = self._me
+        membership, certain = self.raft.membership, self.raft.committed_membership
+        self._followed = (membership, certain)
+        members = (*certain.members, *membership.members)  # leaving nodes must still be notified
+        targets = {m.nid: LinkTarget(m.nid, m.addr, m.incarnation) for m in members}
+        for nid, caller in self._server.callers().items():
+            if caller.incarnation in certain.removed:
+                self._server.drop(nid)
+                continue
+            known = targets.get(nid)
+            is_same = known is not None and known.incarnation == caller.incarnation
+            if not is_same and caller.incarnation not in membership.removed:
+                # It joined or rejoined after the end of our log, and may even be the leader now.
+                targets[nid] = LinkTarget(nid, caller.addr, caller.incarnation)
+        targets.pop(me.nid, None)
+        self._links.follow(targets.values())
+
+    def _are_links_stale(self) -> bool:
+        followed = self._followed
+        return (
+            followed is None
+            or followed[0] is not self.raft.membership
+            or followed[1] is not self.raft.committed_membership
+        )
+
+    def _report_role(self, soft: SoftState | None) -> None:
+        """Report our role to the serving process, and ask it to resend batches if necessary."""
+        before = self._soft
+        now = self._soft = soft or before
+        if now is None:
+            return
+        membership = self.raft.membership
+        addr = self.address_of(now.leader)
+        can_serve = (
+            now.role != Role.REMOVED and membership.is_complete and self._reaches_enough(now.leader)
+        )
+        reported = (now.role, now.term, now.leader, addr, can_serve)
+        self._is_removal_unreported = now.role == Role.REMOVED and not self.is_published
+        if reported != self._reported and not self._is_removal_unreported:
+            self._reported = reported
+            self._serving.role(*reported)
+        if now.role == Role.REMOVED and (before is None or before.role != now.role):
+            self._host.log(logging.WARNING, REMOVED_TEXT)
+        if before is not None and before[1:] == now[1:]:
+            return
+        self._resender.reset_backoff()
+        is_open = now.accepts if now.leader == self._me.nid else bool(now.leader)
+        if is_open and self._reaches(now.leader):
+            self._is_refused = False
+            self._resender.now()
+
+    def address_of(self, nid: str) -> str:
+        """The address of `nid`, or "". A new node knows its leader only as a caller at first."""
+        member = self.raft.membership.get(nid)
+        if member is not None:
+            return member.addr
+        caller = self._server.callers().get(nid)
+        return "" if caller is None else caller.addr
+
+    def queued_bytes(self, nid: str) -> int:
+        """Bytes that wait on the link to `nid`."""
+        return self._links.queued_bytes(nid)
+
+    def _reaches(self, nid: str) -> bool:
+        return nid == self._me.nid or self._links.is_up(nid)
+
+    def _reaches_enough(self, leader: str) -> bool:
+        """Whether the links allow a write to reach `leader`, and from there a majority.
+
+        If not, the write should wait in the serving process, where it can still be refused with the
+        guarantee that it did not run.
+        """
+        if leader != self._me.nid:
+            return bool(leader) and self._links.is_up(leader)
+        voters = self.raft.membership.voters
+        return 2 * sum(self._reaches(voter.nid) for voter in voters) > len(voters)
+
+    # Snapshots
+
+    def first_index(self) -> int:
+        """Index of the oldest entry that can be read."""
+        return self.raft.log.first
+
+    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
+        """Read entries in [lo, hi) for publishing."""
+        return self.raft.log.read(lo, hi, bytes_max)
+
+    def snapshot_place(self) -> SnapshotPlace:
+        """The newest snapshot, for a serving process that needs compacted entries."""
+        found = self.snapshot
+        if found is None:
+            return SnapshotPlace("", 0, 0)
+        return SnapshotPlace(found.path, found.index, found.term)
+
+    def snapshot_taken(self, path: str, index: int, term: int) -> None:
+        """Adopt the snapshot at `index` that the serving process has written."""
+        if self._is_better_snapshot(index, term):
+            membership = self.raft.log.membership_at(index).encode()
+            self.snapshot = SnapshotFile(path, index, term, self.raft.clock_ms, membership)
+            self._damaged = ""
+            self._host.log(logging.INFO, f"snapshot of index {index} taken: {path}")
+            self.snapshot_fetcher.serve()
+        self.drop_old_files()
+
+    def drop_old_files(self) -> None:
+        """Delete what the newest snapshot replaces: older ones, and all but a tail of the log."""
+        found = self.snapshot
+        if found is not None and found.path != self._damaged:
+            self.raft.compact(self._keep_from(found.index) - 1)
+            self.disk.compact(self.raft.log.first)  # the core may not have heard of the commit
+        self._prune()
+
+    def _prune(self) -> None:
+        kept = self.disk_space.snapshots_kept
+        self.receiver.prune(kept, self.publisher.named, self.snapshot_place().path)
+
+    @property
+    def is_published(self) -> bool:
+        """Whether all committed entries are in the ring."""
+        publisher = self.publisher
+        return publisher.published >= self.raft.log.commit and not publisher.is_blocked
+
+    def _is_better_snapshot(self, index: int, term: int) -> bool:
+        """Whether a snapshot matches our log and is newer than ours, or replaces a damaged one."""
+        known = self.snapshot
+        is_old = known is not None and index < known.index + (known.path != self._damaged)
+        return not is_old and self.raft.log.term(index) == term
+
+    def _keep_from(self, index: int) -> int:
+        """The first entry to keep for peers that lag a little or are receiving a snapshot."""
+        wal = self._wal
+        disk_space = self.disk_space
+        lowest = max(index + 1 - TAIL_ENTRIES, wal.begin_of_last(disk_space.tail_bytes, index))
+        floor = max(
+            index + 1 - TAIL_ENTRIES_MAX, wal.begin_of_last(disk_space.tail_bytes_max, index)
+        )
+        for nid, progress in self.raft.progress.items():
+            if self._links.is_up(nid):
+                lowest = min(lowest, progress.match + 1)
+        lowest = min([lowest, *(at + 1 for at in self.sender.indexes())])
+        stable = self.raft.log.stable + 1
+        return max(1, min(stable, max(lowest, floor)))
+
+    def send_frame(self, nid: str, frame: bytes) -> None:
+        """Send a frame to a member, without any guarantee of delivery."""
+        self._links.send(nid, [frame])
+
+    def log(self, level: int, text: str) -> None:
+        """Log a message."""
+        self._host.log(level, text)
+
+    def want_snapshot(self) -> None:
+        """Have the serving side write a snapshot."""
+        self._serving.want_snapshot()
+
+    def _send_snapshot(self, nid: str) -> None:
+        if self.snapshot is None or self.snapshot.path == self._damaged:
+            self._host.log(logging.WARNING, f"node {nid} needs a snapshot, and there is none yet")
+            self._serving.want_snapshot()
+            self._snapshot_ended(nid, False)
+            return
+        try:
+            self.sender.start(nid, self.snapshot)
+        except StorageError as error:
+            self.snapshot_damaged(self.snapshot.path, error)
+            self._snapshot_ended(nid, False)
+
+    def _snapshot_ended(self, nid: str, ok: bool) -> None:
+        """Report the outcome to the core. Failures are delayed, because it retries at once."""
+        if ok:
+            self._snapshot_over(nid, ok)
+        else:
+            self._loop.call_later(SNAPSHOT_AGAIN_SECONDS, self._snapshot_over, nid, ok)
+
+    @property
+    def lacks_snapshot(self) -> bool:
+        """Whether the newest snapshot is damaged or gone."""
+        return self.snapshot is not None and self.snapshot.path == self._damaged
+
+    def snapshot_damaged(self, path: str, error: BaseException) -> None:
+        """Stop relying on a snapshot. Only the newest one matters."""
+        if self.snapshot is not None and self.snapshot.path == path != self._damaged:
+            self._host.log(logging.ERROR, f"{error}; a new one will be written")
+            self._damaged = path
+
+    def _snapshot_over(self, nid: str, ok: bool) -> None:
+        self.raft.snapshot_sent(nid, ok)
+        self.wake()
+
+    def _snapshot_received(self, nid: str, offer: SnapshotOffer, path: str) -> None:
+        known = 0 if self.snapshot is None else self.snapshot.index
+        if offer.index > self.raft.log.commit:
+            self._host.log(logging.INFO, f"snapshot of index {offer.index} received from {nid}")
+            self.raft.step(_arrived(offer, nid, self._me.nid))
+            self.wake()
+        if known < offer.index <= self.raft.log.commit:  # a leader installs no snapshot
+            self.snapshot = SnapshotFile(
+                path, offer.index, offer.term, offer.time_ms, offer.membership
+            )
+            self.snapshot_fetcher.arrived()
+        self._prune()
+
+    # For `Control`
+
+    def changed(self) -> asyncio.Future[None]:
+        """A future that completes after the next turn."""
+        waiter: asyncio.Future[None] = self._loop.create_future()
+        self._waiters.append(waiter)
+        return waiter
+
+    def _wake_waiters(self) -> None:
+        if self._waiters:
+            waiters, self._waiters = self._waiters, []
+            for waiter in filter(lambda one: not one.done(), waiters):
+                waiter.set_result(None)
+
+
+def _arrived(offer: SnapshotOffer, nid: str, to_nid: str) -> Message:
+    """The message that tells the core that a received snapshot is on disk."""
+    return Message(
+        MessageKind.SNAPSHOT, nid, to_nid, 0, index=offer.index, log_term=offer.term,
+        clock_ms=offer.time_ms, membership=Membership.decode(offer.membership),
+    )  # fmt: skip

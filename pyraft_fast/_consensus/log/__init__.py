@@ -1,0 +1,1 @@
+"""The log on disk: writing it, recovering it and watching its files."""

@@ -1,0 +1,597 @@
+"""The write-ahead log: whatever was appended and synced survives any crash.
+
+This module decides when a segment is full, what is durable and which files may be deleted. It does
+not interpret entries or snapshots, and the caller decides when to sync. Its rules are:
+
+- Each group is one write, directly after the previous one, into blocks that hold durable zeros. A
+  crash therefore leaves a prefix of the groups, and a torn write can be told from corruption.
+- A new segment gets its name only after the current one is fully synced, and after its own first
+  group, which repeats the hard state, is durable. So only the last segment can be torn, and
+  deleting the oldest never loses a vote.
+- A failed write is zeroed and synced before anything else is written there. If that fails, or any
+  sync does, this process cannot write the log any more.
+- The end of each segment is reserved for groups without commands, so that a node can start and be
+  elected when the disk has no space for another segment.
+
+One writer at a time may call `append`, `stage`, `landed`, `lost`, `sync`, `seal`, `reset`,
+`compact`, `rewrite_missing` and `close`. One background thread, which may be the writer, calls
+`prepare_next` and `delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A
+lock guards the table of positions and segments. Readers hold it while they read. The writer never
+holds it during I/O, so readers wait microseconds at most.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Sequence
+from typing import Final
+
+from pyraft_fast._compiled import mypyc_attr
+from pyraft_fast._limits import FIRST_SEGMENT_BYTES, SEGMENT_BYTES
+from pyraft_fast._native._entry import KIND_COMMANDS, KIND_RESET, check_records, header, seal
+from pyraft_fast._raft.entry import Entry
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import (
+    FULL,
+    OS_DISK,
+    Disk,
+    failed,
+    read_exactly,
+    write_all,
+    write_zeros,
+)
+from pyraft_fast._storage.old_files import OldFiles
+from pyraft_fast._storage.reader import OpenSegment, read_entries
+from pyraft_fast._storage.segment_repair import is_in_place, rewrite
+from pyraft_fast._storage.segments import (
+    LogIdentity,
+    LogOnDisk,
+    Positions,
+    RecoveredLog,
+    Segment,
+    StoredHardState,
+    find_segments,
+    read_log,
+)
+from pyraft_fast._storage.spares import Spares, remove_temporary
+from pyraft_fast._storage.write_groups import HardStateView, Head, encode_group, encode_head
+from pyraft_fast.errors import StorageError, broken, check
+
+START_RANDOM_BITS: Final = 10  # random low bits of a start number
+_HEAD_BYTES_MAX = 1024  # segment record and first group of a new segment, generously
+_RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is less
+
+
+class Piece:
+    """Bytes to be written to an open segment."""
+
+    def __init__(self, fd: int, data: bytes, offset: int) -> None:
+        self.fd = fd
+        self.data = data
+        self.offset = offset
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Wal:
+    """One node's log on disk. Create it with `Wal.open`."""
+
+    def __init__(self, folder: str, identity: LogIdentity, disk: Disk, segment_bytes: int) -> None:
+        self._folder = folder
+        self._identity = identity
+        self._disk = disk
+        self._segment_bytes = segment_bytes
+        self._lock = threading.Lock()
+        self._positions = Positions(1)
+        self._files: list[OpenSegment] = []  # oldest first; the last one is written
+        self._left = (0, 0)  # see `leave`
+        self._spares = Spares(disk, folder, identity.nid, segment_bytes, self._left_bytes)
+        self._old = OldFiles(disk, self._sync_folder)
+        self._closed = False
+        self._state: HardStateView = StoredHardState(0, "", 0)
+        self._last_term = 0
+        self._start = 0
+        self._end = 0  # the write offset in the current segment
+        self._durable = 0  # the offset up to which it is synced
+        self._sealed = 0  # `_end` when the last group written was a seal
+        self._dead = ""  # why this log cannot be written any more
+
+    # Opening
+
+    @staticmethod
+    def identity(folder: str, nid: str, disk: Disk = OS_DISK) -> LogIdentity | None:
+        """The identity of the log in `folder`, or None if there is no log.
+
+        Raises StorageError or DamagedFile.
+        """
+        segments = find_segments(disk, folder, nid)
+        return segments[-1].head.identity if segments else None
+
+    @classmethod
+    def open(
+        cls,
+        folder: str,
+        nid: str,
+        *,
+        cluster: int = 0,
+        incarnation: int = 0,
+        start: int = 1,
+        disk: Disk = OS_DISK,
+        segment_bytes: int = SEGMENT_BYTES,
+    ) -> tuple[Wal, RecoveredLog]:
+        """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
+
+        A nonzero `cluster` or `incarnation` must match an existing log. `start` numbers this run,
+        and is raised if an earlier run had a higher number. Everything in `RecoveredLog`, including
+        that number, is durable on return. The caller must check that there is no gap between the
+        newest snapshot and the log. Raises StorageError or DamagedFile.
+        """
+        remove_temporary(disk, folder, nid)
+        found = read_log(disk, folder, nid)
+        if found is None:
+            check(cluster > 0 and incarnation > 0, "a new log has an identity", cluster)
+            wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes)
+            wal._start = start
+            try:
+                wal._rotate(1, 0, StoredHardState(0, "", 0), [])
+            except BaseException:
+                wal._close_files()
+                raise
+            return wal, wal._recovered(None, True)
+        identity = found.segments[0].head.identity
+        if cluster not in (0, identity.cluster) or incarnation not in (0, identity.incarnation):
+            raise StorageError(
+                f"the log in {folder} is of cluster {identity.cluster}, incarnation "
+                f"{identity.incarnation}, not of {cluster}, {incarnation}"
+            )
+        wal = cls(folder, identity, disk, segment_bytes)
+        try:
+            wal._take_over(found, start)
+        except BaseException:
+            wal._close_files()
+            raise
+        return wal, wal._recovered(found, False)
+
+    def _recovered(self, found: LogOnDisk | None, fresh: bool) -> RecoveredLog:
+        torn = found.torn if found else None
+        return RecoveredLog(
+            fresh,
+            self._identity,
+            found.state if found else StoredHardState(0, "", 0),
+            self._positions.first,
+            self._positions.last,
+            self._last_term,
+            found.reset if found else None,
+            found.configs if found else [],
+            self._start,
+            found.start if found else 0,
+            str(torn) if torn else None,
+        )
+
+    def _take_over(self, found: LogOnDisk, start: int) -> None:
+        """Open an existing log, erase its torn end, and make it all durable."""
+        for segment in found.segments:
+            newest = segment is found.segments[-1]
+            self._files.append(self._open_file(segment, newest))
+        self._positions = found.positions
+        self._state = found.state
+        self._last_term = found.last_term
+        # If the clock was set back, the random bits still distinguish two copies of this log.
+        behind = found.start + max(1, start % (1 << START_RANDOM_BITS))
+        self._start = start if start > found.start else behind
+        self._end = self._durable = found.end
+        file = self._files[-1]
+        try:
+            data = read_exactly(
+                self._disk, file.fd, file.head.size_bytes - found.durable, found.durable
+            )
+            kept = found.end - found.durable
+            # Rewrite the tail, which may exist only in memory. After a failed sync the kernel still
+            # returns bytes that never reached the disk, and considers them clean.
+            write_all(self._disk, file.fd, data[:kept], found.durable)
+            write_zeros(self._disk, file.fd, found.end, found.durable + len(data.rstrip(b"\0")))
+            self._disk.fdatasync(file.fd)
+            self._disk.fsync_dir(self._folder)
+        except OSError as error:
+            raise failed("recover", file.path, error) from error
+        self.seal()
+
+    def _open_file(self, segment: Segment, writable: bool) -> OpenSegment:
+        try:
+            fd = self._disk.open(segment.path, writable=writable)
+        except OSError as error:
+            raise failed("open", segment.path, error) from error
+        return OpenSegment(fd, segment.path, segment.head)
+
+    # Properties
+
+    @property
+    def first(self) -> int:
+        """Index of the oldest entry `read` can give. Any thread."""
+        with self._lock:
+            return self._positions.first
+
+    @property
+    def last(self) -> int:
+        """Index of the newest entry appended, durable or not. Any thread."""
+        with self._lock:
+            return self._positions.last
+
+    @property
+    def size_bytes(self) -> int:
+        """Length of all segments together. Any thread."""
+        with self._lock:
+            return sum(file.head.size_bytes for file in self._files)
+
+    @property
+    def segments(self) -> list[OpenSegment]:
+        """The open segments, oldest first. Any thread."""
+        with self._lock:
+            return list(self._files)
+
+    # Writing
+
+    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
+        """Write one group: the hard state and sealed `records` with consecutive indexes.
+
+        A record whose index is already in the log replaces that entry and all later ones. Nothing
+        is durable until `sync`. Writer thread.
+
+        Raises StorageError if the log is dead or the group was not written. In the second case the
+        log is unchanged, errno gives the reason (such as ENOSPC), and the call may be retried.
+        """
+        first_index, term = self._check(state, records)
+        size = sum(map(len, records))  # nearly the size of the group
+        if self._fits(size):
+            group, places = self._encode(state, records)
+            size = len(group)
+        if not self._fits(size):
+            is_needed = not _has_commands(records)
+            last_term = self._last_term if first_index > self._positions.last else 0
+            full = None
+            try:
+                self._rotate(first_index, last_term, self._state, [], size, is_needed)
+            except StorageError as error:
+                if error.errno not in FULL or self._dead or not is_needed:
+                    raise
+                full = error
+            group, places = self._encode(state, records)
+            if full is not None and self._end + len(group) > self._files[-1].head.size_bytes:
+                raise full
+        self._write(group)
+        self._accept(state, len(group), first_index, term, places)
+
+    def stage(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> Piece | None:
+        """Return the bytes that `append` would write, for the caller to write itself.
+
+        The caller must then call `landed` before any other writing method. Returns None if one
+        write is not enough and `append` must be used: a new segment is due, or the caller will sync
+        only this piece (`synced`) and earlier data are not durable. Writer thread.
+        """
+        first_index, term = self._check(state, records)
+        file, end = self._files[-1], self._end
+        if not self._fits(sum(map(len, records))) or (synced and self._durable < end):
+            return None
+        group, places = self._encode(state, records)
+        if not self._fits(len(group)):
+            return None
+        self._accept(state, len(group), first_index, term, places)
+        return Piece(file.fd, group, end)
+
+    def landed(self, synced: bool) -> None:
+        """Record that the staged piece is written, and durable if `synced`. Writer thread."""
+        if synced:
+            self._durable = self._end
+
+    def lost(self, error: OSError) -> StorageError:
+        """Mark the log as dead because writing the staged piece failed, and return the error."""
+        problem = failed("append to", self._files[-1].path, error)
+        self._dead = str(problem)
+        return problem
+
+    def sync(self) -> None:
+        """Make everything appended durable. Writer thread.
+
+        Raises StorageError, and keeps doing so. After a failed sync the kernel forgets which bytes
+        did not reach the disk, so a retry would succeed without proving anything. Only a restart,
+        which rewrites the tail, can recover.
+        """
+        self._check_alive()
+        if self._durable < self._end:
+            self._sync_file(self._files[-1].fd, self._files[-1].path)
+            self._durable = self._end
+
+    def seal(self) -> None:
+        """Sync, and write a group that records it, so that any earlier corruption is detectable.
+
+        Call this when the log goes idle; otherwise the next group has the same effect. Writer
+        thread. Raises StorageError.
+        """
+        if self._sealed == self._end:
+            return
+        self.sync()
+        self.append(self._state, [])
+        self.sync()
+        self._sealed = self._end
+
+    def reset(self, index: int, term: int, state: HardStateView) -> None:
+        """Drop all entries, and continue after a durable snapshot at `index`.
+
+        On return the change is durable and older segments are deleted. Writer thread. After a
+        StorageError, retry or keep using the old log.
+        """
+        self._check_alive()
+        hard = StoredHardState(state.term, state.vote, state.commit)
+        check(hard.term >= self._state.term, "terms never go back", hard, self._state)
+        record = seal(KIND_RESET, index, term, 0, 0, 0, 0, 0, b"")
+        self._rotate(index + 1, term, hard, [record])
+        self._state = hard
+        self._last_term = term
+        with self._lock:
+            self._positions.restart(index + 1)
+        self._drop_oldest(len(self._files) - 1)
+        self._old.delete_all()
+
+    def compact(self, keep_from: int) -> int:
+        """Forget the oldest segments that hold no entry from `keep_from` on; returns how many.
+
+        The segment being written stays. `delete_old` deletes the files. Writer thread. Raises
+        StorageError.
+        """
+        self._check_alive()
+        count = 0
+        with self._lock:
+            end = self._positions.last + 1
+            for file in self._files[:-1]:
+                behind = self._positions.first_behind(file.head.sequence)
+                if behind > keep_from or behind == end != self._files[-1].head.first_index:
+                    break  # still needed, or no later segment shows where the log ends
+                count += 1
+        if count:
+            self.sync()  # entries that overwrote those in these segments must be durable first
+        self._drop_oldest(count)
+        return count
+
+    def rewrite_missing(self) -> list[str]:
+        """Write the segments again that another program has taken away, and return their paths.
+
+        The newest comes first. After a crash halfway, the next start then finds a gap, and not a
+        log that merely ends too early. Writer thread. Raises StorageError.
+        """
+        self.sync()
+        paths: list[str] = []
+        for number in range(len(self._files) - 1, -1, -1):
+            file = self._files[number]
+            try:
+                if is_in_place(self._disk, file):
+                    continue
+            except OSError as error:
+                raise failed("find", file.path, error) from error
+            copy = rewrite(self._disk, self._folder, file)
+            with self._lock:
+                self._files[number] = copy
+            with contextlib.suppress(OSError):
+                self._disk.close(file.fd)
+            paths.append(file.path)
+        return paths
+
+    def bytes_from(self, index: int) -> int:
+        """The size of the segments from the one with entry `index` on, or 0 if there are none."""
+        with self._lock:
+            index = max(index, self._positions.first)
+            if index > self._positions.last:
+                return 0
+            sequence = self._positions.locate(index)[0]
+            begin = sequence - self._files[0].head.sequence
+            return sum([file.head.size_bytes for file in self._files[begin:]])
+
+    def leave(self, space_bytes: int, index: int = 0) -> None:
+        """Keep `space_bytes` of the disk free when creating segments. Any thread.
+
+        If `index` is given, the size of the log from there on is added to that.
+        """
+        self._left = (space_bytes, index)
+
+    def _left_bytes(self) -> int:
+        space_bytes, index = self._left
+        return space_bytes + (self.bytes_from(index) if index else 0)
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether this process can still write the log."""
+        return not self._dead
+
+    def begin_of_last(self, bytes_max: int, index: int) -> int:
+        """The first entry of the segments with the `bytes_max` before `index`; 0 if it is gone."""
+        with self._lock:
+            if not self._positions.first <= index <= self._positions.last:
+                return 0
+            sequence, held = self._positions.locate(index)
+            oldest = self._files[0].head.sequence
+            while sequence > oldest and held < bytes_max:
+                sequence -= 1
+                held += self._files[sequence - oldest].head.size_bytes
+            return self._positions.first_behind(sequence - 1)
+
+    def wants_upkeep(self) -> bool:
+        """Whether `prepare_next` and `delete_old` have work to do. Any thread."""
+        return self._old.are_there or self._spares.wanted()
+
+    def prepare_next(self, uncached: bool = False) -> None:
+        """Preallocate the next segment by writing and syncing zeros. Background thread.
+
+        Otherwise the writer has to do that while everyone waits. `uncached` means that groups
+        bypass the page cache, so the zeros may too. A StorageError is harmless, because the writer
+        will try again itself.
+        """
+        self._spares.prepare(uncached)
+
+    def delete_old(self) -> None:
+        """Delete the files that `compact` has left. One background thread. Raises StorageError."""
+        self._old.delete_all()
+
+    def close(self) -> None:
+        """Seal (unless the log is dead) and close. Writer thread, and nothing else may run.
+
+        Raises StorageError if the seal fails; the files are closed all the same.
+        """
+        if self._closed:
+            return
+        try:
+            if not self._dead:
+                self.seal()
+        finally:
+            self._close_files()
+
+    def _close_files(self) -> None:
+        with self._lock:
+            self._closed = True
+            self._dead = self._dead or "it is closed"
+            files, self._files = self._files, []
+        for file in files:
+            with contextlib.suppress(OSError):
+                self._disk.close(file.fd)
+        self._spares.close()
+
+    def _check_alive(self) -> None:
+        if self._dead:
+            raise StorageError(f"the log in {self._folder} cannot be written: {self._dead}")
+
+    def _check(self, state: HardStateView, records: Sequence[bytes]) -> tuple[int, int]:
+        """Validate a group, and return its first index and the term of its last record."""
+        self._check_alive()
+        if state.term < self._state.term:
+            raise broken("terms never go back", state, self._state)
+        return check_records(records, self._positions.last, self._state.commit)
+
+    def _fits(self, size: int) -> bool:
+        """Whether `size` more bytes fit in the current segment."""
+        return self._end + size <= self._limit()
+
+    def _encode(self, state: HardStateView, records: Sequence[bytes]) -> tuple[bytes, list[int]]:
+        """Encode a group for the current offset. Also returns the offsets of its records."""
+        head = self._files[-1].head
+        return encode_group(head, self._end, state, self._start, self._durable, records)
+
+    def _accept(
+        self, state: HardStateView, size: int, first_index: int, last_term: int, places: list[int]
+    ) -> None:
+        """Record a group of `size` bytes as part of the log."""
+        self._state = state
+        if places:
+            with self._lock:
+                self._positions.put(first_index, self._files[-1].head.sequence, places)
+            self._last_term = last_term
+        self._end += size
+
+    def _write(self, group: bytes) -> None:
+        """Write `group` at the end of the log. A failed write is undone before this raises."""
+        file = self._files[-1]
+        try:
+            write_all(self._disk, file.fd, group, self._end)
+        except OSError as error:
+            problem = failed("append to", file.path, error)
+            try:
+                # Erase the partial write durably before the next group overwrites it. Otherwise a
+                # crash could mix the two into something that looks corrupt.
+                write_zeros(self._disk, file.fd, self._end, self._end + len(group))
+                self._disk.fdatasync(file.fd)
+            except OSError as second:
+                self._dead = f"{problem}, and that write could not be taken back ({second})"
+            else:
+                self._durable = self._end
+            raise problem from error
+
+    def _sync_file(self, fd: int, path: str) -> None:
+        try:
+            self._disk.fdatasync(fd)
+        except OSError as error:
+            problem = failed("sync", path, error)
+            self._dead = str(problem)
+            raise problem from error
+
+    def _sync_folder(self) -> None:
+        try:
+            self._disk.fsync_dir(self._folder)
+        except OSError as error:
+            problem = failed("sync the folder", self._folder, error)
+            self._dead = str(problem)
+            raise problem from error
+
+    def _limit(self) -> int:
+        """The offset up to which the current segment accepts commands."""
+        size_bytes = self._files[-1].head.size_bytes
+        return size_bytes - min(_RESERVE_BYTES, size_bytes // 8)
+
+    def _rotate(
+        self,
+        first_index: int,
+        last_term: int,
+        state: HardStateView,
+        records: Sequence[bytes],
+        space_bytes: int = 0,
+        is_urgent: bool = False,
+    ) -> None:
+        """Switch to a new segment with space for `space_bytes`, and make it durable.
+
+        Its first group repeats `state` and holds `records`. After a StorageError the old segment is
+        still current, unless the log is dead.
+        """
+        if self._files:
+            self.sync()
+        sequence = self._files[-1].head.sequence + 1 if self._files else 1
+        usual = self._segment_bytes
+        size_bytes = usual if self._files else min(usual, FIRST_SEGMENT_BYTES)
+        least_bytes = (space_bytes + _HEAD_BYTES_MAX) * 8 // 7 + 1  # with the reserve, see `_limit`
+        spare = self._spares.take(least_bytes, size_bytes, is_urgent)
+        head = Head(self._identity, sequence, first_index, last_term, spare.size_bytes)
+        top = encode_head(head)
+        group, _ = encode_group(head, len(top), state, self._start, 0, records)
+        try:
+            write_all(self._disk, spare.fd, top + group, 0)
+            path = self._free_path(first_index, sequence)
+            self._sync_file(spare.fd, spare.path)
+            self._disk.rename(spare.path, path)
+        except OSError as error:
+            self._spares.discard(spare)
+            raise failed("begin", spare.path, error) from error
+        except StorageError:
+            self._spares.discard(spare)
+            raise
+        with self._lock:
+            self._files.append(OpenSegment(spare.fd, path, head))
+        self._end = self._durable = self._sealed = len(top) + len(group)
+        self._sync_folder()
+
+    def _free_path(self, first_index: int, sequence: int) -> str:
+        """Choose an unused path. The same first index may have been used before a truncation."""
+        name = names.segment_name(self._identity.nid, first_index)
+        is_open = any(file.head.first_index == first_index for file in self._files)
+        if is_open or name in self._disk.listdir(self._folder):  # an open one may be deleted
+            name = names.segment_name(self._identity.nid, first_index, sequence)
+        return names.joined(self._folder, name)
+
+    def _drop_oldest(self, count: int) -> None:
+        """Close the oldest `count` segments and queue them for deletion."""
+        with self._lock:
+            dropped, self._files = self._files[:count], self._files[count:]
+            for file in dropped:
+                self._positions.forget_below(self._positions.first_behind(file.head.sequence))
+                with contextlib.suppress(OSError):
+                    self._disk.close(file.fd)
+        self._old.add(file.path for file in dropped)
+
+    # Reading
+
+    def read(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`.
+
+        Returns [] if `lo` is not in the log. The entries may not be durable yet. Any thread. Raises
+        DamagedFile or StorageError.
+        """
+        with self._lock:
+            return read_entries(self._disk, self._files, self._positions, lo, hi, bytes_max)
+
+
+def _has_commands(records: Sequence[bytes]) -> bool:
+    return any(header(record).kind == KIND_COMMANDS for record in records)

@@ -1,0 +1,1 @@
+"""Joining a cluster, changing its members and keeping track of them."""

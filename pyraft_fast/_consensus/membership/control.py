@@ -1,0 +1,296 @@
+"""Control requests to the leader: membership changes, joins and leadership transfers.
+
+A request comes from the serving process, or from another node on a one-shot connection. Only the
+leader executes it; other nodes redirect to the leader. The answer is sent once the change is
+committed, or is an error that says whether to retry. A new node may use an existing member's id
+only if it clearly replaces that member.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from pyraft_fast._config.address import check_nid, parse_address
+from pyraft_fast._consensus.membership.join import PROBE_SECONDS_MAX, ask_leader, read_answer
+from pyraft_fast._consensus.membership.rollback_detector import twice
+from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask_any
+from pyraft_fast._consensus.transport.frames import ChangeArgs, ControlArgs, JoinArgs, TransferArgs
+from pyraft_fast._consensus.transport.handshake import Authenticator
+from pyraft_fast._ipc.pipe import OPS
+from pyraft_fast._raft.membership import OBSERVER, Member, Membership
+from pyraft_fast._serialization import convert
+from pyraft_fast.errors import (
+    ClusterDown,
+    MembershipError,
+    ProtocolError,
+    RaftException,
+    RunsTwice,
+    TryAgain,
+    Uncertain,
+)
+
+COMMIT_SECONDS_MAX: Final = 1.8
+FORWARD_SECONDS_MAX: Final = 2.0
+READY_SECONDS_MAX: Final = 1.0  # the part of a transfer's time that may go to an unready target
+READY_POLL_SECONDS: Final = 0.05
+TRANSFER_SECONDS_MAX: Final = 1.8
+# Requests to join. OBSERVE is separate so that release 0.1, which does not know it, cannot make
+# an observer a voter by mistake.
+JOIN: Final = "JOIN"
+OBSERVE: Final = "OBSERVE"
+
+
+class ControlHost(Protocol):
+    """What `Control` needs from the running node."""
+
+    @property
+    def cluster(self) -> int: ...
+    @property
+    def nid(self) -> str: ...
+    @property
+    def is_leader(self) -> bool: ...
+    @property
+    def is_agreed(self) -> bool:
+        """Whether the log has entries that release 0.1 cannot apply."""
+        ...
+
+    @property
+    def auth(self) -> Authenticator | None: ...
+    @property
+    def leader_nid(self) -> str: ...
+    @property
+    def leader_addr(self) -> str: ...
+    @property
+    def committed_membership(self) -> Membership: ...
+    @property
+    def commit(self) -> int: ...
+    @property
+    def membership(self) -> Membership: ...
+    def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int: ...
+    def is_unready(self, nid: str) -> bool: ...
+    def begin_transfer(self, nid: str) -> None: ...
+    async def changed(self) -> None:
+        """Return after the next turn that moved commit, role or membership."""
+        ...
+
+    def log(self, level: int, text: str) -> None: ...
+
+
+class Control:
+    """Executes control requests on the leader, and forwards them on other nodes."""
+
+    def __init__(self, member: ControlHost) -> None:
+        self._member = member
+        self._observers: set[int] = set()  # incarnations invited as observers
+
+    async def from_peer(self, op: str, args: dict[str, object]) -> dict[str, object]:
+        """Answer JOIN, OBSERVE, CHANGE or TRANSFER of another node. Raises RaftException."""
+        what = f"a {op} request"
+        if convert(args, ControlArgs, what).cluster != self._member.cluster:
+            raise MembershipError(
+                f"node {self._member.nid} belongs to a different cluster "
+                f"({self._member.cluster:016x})"
+            )
+        if not self._member.is_leader:
+            return {"redirect": self._member.leader_addr}
+        if op in (JOIN, OBSERVE):
+            try:
+                return await self._join(convert(args, JoinArgs, what), op == OBSERVE)
+            except Uncertain as error:  # a joining node can safely retry
+                raise TryAgain(str(error)) from error
+        if op == "CHANGE":
+            return await self._change(convert(args, ChangeArgs, what))
+        if op == "TRANSFER":
+            return await self._transfer(convert(args, TransferArgs, what).nid)
+        raise ProtocolError(f"unknown request {op!r:.40}")
+
+    async def change(self, op: str, nid: str, addr: str) -> None:
+        """Change the membership, via the leader if necessary. Raises RaftException."""
+        if op not in OPS:
+            raise MembershipError(f"unknown membership change {op!r}")
+        check_nid(nid)
+        if addr:
+            parse_address(addr)
+        await self.ask_leader("CHANGE", {"op": op, "nid": nid, "addr": addr, "incarnation": 0})
+
+    async def transfer(self, nid: str) -> None:
+        """Transfer leadership to `nid`, or to the best successor if "". Raises RaftException."""
+        await self.ask_leader("TRANSFER", {"nid": nid})
+
+    async def ask_leader(self, op: str, args: dict[str, object]) -> None:
+        """Have the leader, which may be this node, execute `op`. Raises RaftException."""
+        member = self._member
+        args = {"cluster": member.cluster, **args}
+        value = await self.from_peer(op, args)
+        if "redirect" not in value:
+            return
+        if not member.leader_addr:
+            raise ClusterDown("no leader is known; nothing was changed")
+        try:
+            await ask_leader(member.leader_addr, op, args, FORWARD_SECONDS_MAX, member.auth)
+        except Unanswered as error:
+            kind = TryAgain if op in (JOIN, OBSERVE) else Uncertain
+            raise kind(f"the leader may still do it: {error}") from error
+        except (Unreachable, ProtocolError) as error:
+            raise TryAgain(f"the leader cannot be reached: {error}") from error
+
+    async def _join(self, args: JoinArgs, observes: bool) -> dict[str, object]:
+        nid, addr, incarnation = check_nid(args.nid), args.addr, args.incarnation
+        parse_address(addr)
+        if self._member.is_agreed and not args.agrees:
+            raise MembershipError(
+                f"this cluster uses features that the release of node {nid} lacks: install the "
+                f"release that the other nodes run, and start node {nid} again"
+            )
+        observes = observes or incarnation in self._observers
+        known = self._member.membership.get(nid)
+        if known is None:
+            await self._check_reachable(nid, addr, incarnation)
+            await self._commit_change("observe" if observes else "add", nid, addr, incarnation)
+        elif known.incarnation == incarnation:
+            if known.addr != addr:
+                await self._check_reachable(nid, addr, incarnation)
+                await self._check_old_address(known, addr)
+                op = "observe" if observes else "address"
+                await self._commit_change(op, nid, addr, incarnation)
+            elif observes and known.role != OBSERVER:
+                await self._commit_change("observe", nid, addr, incarnation)
+            else:
+                await self._wait_for_commit(
+                    lambda: _has(self._member.committed_membership, nid, incarnation)
+                )
+        elif known.addr == addr or args.overwrite:
+            self._member.log(
+                logging.WARNING,
+                f"node {nid} at {addr} has returned without its files; it starts over as a learner",
+            )
+            op = "observe" if observes else "rejoin"
+            await self._commit_change(op, nid, addr, incarnation)
+        else:
+            raise MembershipError(
+                f"node id {nid} is taken by {known.addr}; "
+                "start with -o to replace it, or choose another id with -i"
+            )
+        return {}
+
+    async def _check_reachable(self, nid: str, addr: str, incarnation: int) -> None:
+        """Raise TryAgain unless the node is reachable at the address it advertises."""
+        auth = self._member.auth
+        advice = f"start node {nid} with -a set to the address at which others reach it"
+        try:
+            found = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, auth))
+        except (Unreachable, ProtocolError) as error:
+            text = f"node {self._member.nid} does not find it at {addr} ({error})"
+            raise TryAgain(f"{text}; {advice}") from error
+        if (found.nid, found.incarnation) != (nid, incarnation):
+            raise TryAgain(f"at {addr} there is node {found.nid}; {advice}")
+
+    async def _check_old_address(self, known: Member, addr: str) -> None:
+        """Raise RunsTwice if a node that has moved still answers at its old address."""
+        auth = self._member.auth
+        try:
+            found = read_answer(await ask_any(known.addr, "PROBE", {}, PROBE_SECONDS_MAX, auth))
+        except RaftException:
+            return
+        if found.incarnation == known.incarnation and found.addr != addr:
+            raise RunsTwice(twice(known.nid, found.addr, addr))
+
+    async def _change(self, args: ChangeArgs) -> dict[str, object]:
+        op, nid, addr, incarnation = args.op, args.nid, args.addr, args.incarnation
+        if op not in OPS:
+            raise MembershipError(f"unknown membership change {op!r}")
+        if op in ("add", "observe"):
+            await self._invite(nid, addr, op == "observe")
+        else:
+            await self._commit_change(op, nid, addr, incarnation)
+        return {}
+
+    async def _invite(self, nid: str, addr: str, observes: bool) -> None:
+        """Add a running node that is looking for a cluster, by telling it whom to ask."""
+        member = self._member
+        known = member.membership.get(nid)
+        if known is not None:
+            raise MembershipError(f"node {nid} is a member already, at {known.addr}")
+        try:
+            answer = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, member.auth))
+            if answer.nid != nid:
+                raise MembershipError(f"the node at {addr} is {answer.nid}, not {nid}")
+            if answer.removed:
+                raise MembershipError(
+                    f"node {nid} at {addr} was removed from its cluster; stop it, empty its "
+                    "folder and start it again with -e"
+                )
+            if answer.cluster:
+                raise MembershipError(f"node {nid} at {addr} belongs to a cluster already")
+            if observes:
+                self._observers.add(answer.incarnation)
+            invitation: dict[str, object] = {"addr": member.leader_addr}
+            await ask_any(addr, "INVITE", invitation, PROBE_SECONDS_MAX, member.auth)
+        except (Unreachable, ProtocolError) as error:
+            raise MembershipError(
+                f"node {nid} does not answer at {addr}; start it first, with -e naming a member"
+            ) from error
+        try:
+            await self._wait_for_commit(
+                lambda: _has(self._member.committed_membership, nid, answer.incarnation)
+            )
+        finally:
+            self._observers.discard(answer.incarnation)
+
+    async def _transfer(self, nid: str) -> dict[str, object]:
+        # A node that was just promoted is ready in a moment. One that replays its log may not be.
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        while self._member.is_unready(nid):
+            if loop.time() - began >= READY_SECONDS_MAX:
+                raise TryAgain(f"node {nid} is not ready to serve clients; nothing was changed")
+            await asyncio.sleep(READY_POLL_SECONDS)
+        await self._hand_over(nid, TRANSFER_SECONDS_MAX - (loop.time() - began))
+        return {}
+
+    async def _hand_over(self, nid: str, seconds: float) -> None:
+        async def moved() -> None:
+            while self._member.is_leader or not self._member.leader_nid:
+                await self._member.changed()
+
+        self._member.begin_transfer(nid)
+        try:
+            await asyncio.wait_for(moved(), seconds)
+        except asyncio.TimeoutError as error:
+            raise TryAgain("no node took over leadership in time") from error
+
+    async def hand_over(self, seconds: float) -> None:
+        """Transfer leadership to the best successor, if there is another voter.
+
+        Raises TryAgain if no node takes over within `seconds`.
+        """
+        if len(self._member.membership.voters) > 1:
+            await self._hand_over("", seconds)
+
+    async def _commit_change(self, op: str, nid: str, addr: str, incarnation: int) -> None:
+        member = self._member
+        index = member.propose_change(op, nid, addr, incarnation)
+        await self._wait_for_commit(lambda: member.commit >= index)
+
+    async def _wait_for_commit(self, condition: Callable[[], bool]) -> None:
+        """Wait until a commit makes `condition` true. Raises Uncertain."""
+        member = self._member
+
+        async def settled() -> None:
+            while not condition():
+                if not member.is_leader:
+                    raise Uncertain("the leadership moved; the change may still take effect")
+                await member.changed()
+
+        try:
+            await asyncio.wait_for(settled(), COMMIT_SECONDS_MAX)
+        except asyncio.TimeoutError as error:
+            raise Uncertain("no majority answered; the change may still take effect") from error
+
+
+def _has(membership: Membership, nid: str, incarnation: int) -> bool:
+    found: Member | None = membership.get(nid)
+    return found is not None and found.incarnation == incarnation

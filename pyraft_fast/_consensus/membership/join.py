@@ -1,0 +1,386 @@
+"""How a node without files joins a cluster, or creates one with the nodes on its list.
+
+The risk is ending up with two clusters instead of one. So silence is never a reason to create a
+cluster: a node keeps probing until every listed node has answered. If any of them belongs to a
+cluster, the node joins it. If all are new and report the same list, the one with the smallest id
+creates the cluster. The others see that in its next answer, and join.
+
+A host name may resolve to several nodes, with more about to appear. The list then does not say how
+many there will be, so the user has to (`expect`).
+
+Nodes that were given a backup are preferred as founders, and must all have the same backup. It is
+used only for a new cluster. A node that finds an existing cluster gets its data from there.
+
+`decide` is the rule as a pure function. `Joiner` does the probing and acts on the decision.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Annotated, Final, NamedTuple
+
+from msgspec import Meta, Struct, structs
+
+from pyraft_fast._config.address import Address
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.throttled_log import ThrottledLog
+from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask, ask_any, look_up
+from pyraft_fast._consensus.transport.frames import Incarnation, Name
+from pyraft_fast._consensus.transport.handshake import Authenticator
+from pyraft_fast._consensus.transport.identity import Identity
+from pyraft_fast._limits import MEMBERS_MAX
+from pyraft_fast._serialization import Unsigned, convert
+from pyraft_fast.errors import (
+    ClusterDown,
+    ProtocolError,
+    RaftException,
+    StartError,
+    TryAgain,
+)
+
+PROBE_SECONDS_MAX: Final = 2.0
+JOIN_SECONDS_MAX: Final = 5.0
+ROUND_SECONDS: Final = 0.2  # between rounds of probes, with jitter
+WARN_AGAIN_SECONDS: Final = 10.0  # before the same log line is repeated
+REDIRECTS_MAX: Final = 5
+WHYS_MAX: Final = 3  # connection errors shown in one log line
+
+
+class ProbeReply(Struct, frozen=True):
+    """A node's answer to a probe.
+
+    - `listing`: the ids on its list, empty until all of them have answered it.
+    - `loads`: it has a backup to load.
+    - `backup`: identifies that backup by its contents.
+    - `names`: the listed host names under which it has found other nodes.
+    - `observes`: it will not be a voter.
+
+    Release 0.1 does not send the last three.
+    """
+
+    nid: Name
+    addr: Name
+    incarnation: Incarnation
+    cluster: Unsigned
+    loads: bool
+    removed: bool
+    listing: Annotated[tuple[str, ...], Meta(max_length=256)]
+    leader_addr: Name
+    backup: Name = ""
+    names: Annotated[tuple[str, ...], Meta(max_length=256)] = ()
+    observes: bool = False
+
+    def value(self) -> dict[str, object]:
+        """The fields as they are sent."""
+        return structs.asdict(self)
+
+
+def read_answer(value: dict[str, object]) -> ProbeReply:
+    """Parse an Answer from a received map. Raises ProtocolError."""
+    return convert(value, ProbeReply, "an answer to a probe")
+
+
+class Join(NamedTuple):
+    """Join the cluster these addresses (leader first, if known) belong to."""
+
+    cluster: int
+    addresses: tuple[str, ...]
+
+
+class Bootstrap(NamedTuple):
+    """Create the cluster, for this many voters."""
+
+    voters: int
+
+
+class ProbeDelay(NamedTuple):
+    """Probe again later because of `reason`. `is_wrong` means that an operator must step in."""
+
+    reason: str
+    is_wrong: bool = False
+
+
+def listing_of(me: ProbeReply, answers: Mapping[str, ProbeReply | None]) -> tuple[str, ...]:
+    """The ids on this node's list, including its own, or nothing while any is unknown.
+
+    Observers are left out, since they play no part in creating the cluster.
+    """
+    if not answers or None in answers.values():
+        return ()
+    voting = (a.nid for a in answers.values() if a is not None and not a.observes)
+    return tuple(sorted({me.nid, *voting}))
+
+
+def decide(
+    me: ProbeReply,
+    answers: Mapping[str, ProbeReply | None],
+    given: Mapping[str, str],
+    expect: int = 0,
+    groups: Sequence[str] = (),
+) -> Join | Bootstrap | ProbeDelay:
+    """Decide what to do after a round of probes.
+
+    `answers` maps each listed address to its answer or None, and may include this node. `given`
+    maps addresses to the ids that the list specifies. `groups` are the listed names behind which
+    more nodes may appear. `expect` is the minimum number of founders, or 0 if not specified.
+    """
+    others = [a for a in answers.values() if a is not None and not _is_same(me, a)]
+    wrong = _contradiction(me, answers, given)
+    if wrong:
+        return ProbeDelay(wrong, True)
+    settled = [a for a in others if a.cluster]
+    clusters = {a.cluster for a in settled}
+    if len(clusters) > 1:
+        names = ", ".join(f"{a.nid} in {a.cluster:016x}" for a in settled)
+        return ProbeDelay(f"the listed nodes belong to different clusters: {names}", True)
+    alive = [a for a in settled if not a.removed]
+    if alive:
+        leaders = [a.leader_addr for a in alive if a.leader_addr]
+        return Join(clusters.pop(), tuple(dict.fromkeys([*leaders, *(a.addr for a in alive)])))
+    if settled:
+        reason = f"node {settled[0].nid} was removed from its cluster; empty its folder first"
+        return ProbeDelay(reason, True)
+    if me.observes:
+        return ProbeDelay("this node will have no vote, so the others must create the cluster")
+    others = [a for a in others if not a.observes]
+    if groups and not expect:
+        return ProbeDelay(
+            f"{groups[0]} may resolve to more nodes than have started; give each node the number "
+            "of founding nodes, as in --expect 3",
+            True,
+        )
+    return _may_found(me, others, answers, expect)
+
+
+def _may_found(
+    me: ProbeReply,
+    others: Sequence[ProbeReply],
+    answers: Mapping[str, ProbeReply | None],
+    expect: int,
+) -> Bootstrap | ProbeDelay:
+    silent = [address for address, answer in answers.items() if answer is None]
+    if silent:
+        return ProbeDelay(f"no answer yet from {', '.join(silent)}")
+    mine = listing_of(me, answers)
+    if not mine:
+        return ProbeDelay("the member list does not resolve to any address yet")
+    if len(mine) < expect:
+        return ProbeDelay(f"{len(mine)} of {expect} nodes are up: {', '.join(mine)}")
+    for other in others:
+        if other.listing != mine:
+            theirs = ", ".join(other.listing) or "not complete yet"
+            reason = f"node {other.nid}'s list ({theirs}) is not ours ({', '.join(mine)})"
+            return ProbeDelay(reason, bool(other.listing) and not expect)
+    loading = [a for a in (me, *others) if a.loads]
+    backups = {a.backup: a.nid for a in loading if a.backup}
+    if len(backups) > 1:
+        shown = "; ".join(f"node {nid}: {backup}" for backup, nid in sorted(backups.items()))
+        reason = f"different files were given with -l ({shown}); give all nodes the same, or one"
+        return ProbeDelay(reason, True)
+    founder = min(loading or [me, *others], key=lambda a: a.nid)
+    if founder.nid != me.nid:
+        return ProbeDelay(f"node {founder.nid} will found the cluster")
+    return Bootstrap(len(mine))
+
+
+def _is_same(me: ProbeReply, other: ProbeReply) -> bool:
+    return me.nid == other.nid and me.incarnation == other.incarnation
+
+
+def _contradiction(
+    me: ProbeReply, answers: Mapping[str, ProbeReply | None], given: Mapping[str, str]
+) -> str:
+    seen: dict[str, ProbeReply] = {}
+    for address, answer in answers.items():
+        if answer is None:
+            continue
+        if given.get(address, answer.nid) != answer.nid:
+            return f"{address} is listed as node {given[address]}, but is node {answer.nid}"
+        if answer.nid == me.nid and not _is_same(me, answer) and answer.cluster == 0:
+            return f"{answer.addr} calls itself {answer.nid} too; ids must differ"
+        earlier = seen.setdefault(answer.nid, answer)
+        if earlier.incarnation != answer.incarnation:
+            return f"{earlier.addr} and {answer.addr} are both called {answer.nid}"
+    return ""
+
+
+class Joiner:
+    """Probes the listed nodes repeatedly until this node has a cluster."""
+
+    def __init__(
+        self,
+        me: Identity,
+        settings: Settings,
+        rng: random.Random,
+        log: Callable[[int, str], None],
+        look_up: Callable[[str], Awaitable[list[Address]]] = look_up,
+        auth: Authenticator | None = None,
+    ) -> None:
+        backup = settings.load
+        self._me = ProbeReply(
+            me.nid, me.addr, me.incarnation, 0, bool(backup), False, (), "", backup,
+            observes=settings.observer,
+        )  # fmt: skip
+        self._ensemble = settings.others
+        self._expect = settings.expect or 0
+        self._overwrite_peer = settings.overwrite_peer
+        self._rng = rng
+        self._throttled_log = ThrottledLog(log, WARN_AGAIN_SECONDS)
+        self._look_up = look_up
+        self._auth = auth
+        self._silent: dict[str, str] = {}  # why each silent address did not answer
+        self._names: set[str] = set()  # listed names under which other nodes were found
+        self._groups: set[str] = set()  # listed names behind which more nodes may appear
+        self.is_backup_shared = False  # another node was started with the same backup
+
+    def answer(self) -> ProbeReply:
+        """This node's answer to probes while it is still looking."""
+        return self._me
+
+    def invite(self, address: str) -> None:
+        """Also probe `address`, where a cluster member has invited this node."""
+        entry = ("", address)
+        if entry not in self._ensemble and len(self._ensemble) < MEMBERS_MAX:
+            self._ensemble.append(entry)
+
+    async def run(self, refusal: StartError | None = None) -> Join | Bootstrap:
+        """Return Join once a cluster has accepted this node, or Found if it should create one.
+
+        Raises StartError if a cluster refuses it permanently. A node that must not take part in
+        creating a cluster passes `refusal`, which is raised once all listed nodes turn out to be
+        new. It keeps its list to itself, so that they cannot create one either.
+        """
+        while True:
+            answers, given = await self._ask_all()
+            groups = sorted(self._groups)
+            listing = listing_of(self._me, answers)
+            is_counted = bool(self._expect or not groups) and len(listing) >= self._expect
+            if refusal is not None:
+                if is_counted and listing and not any(a and a.cluster for a in answers.values()):
+                    raise refusal
+                is_counted = False
+            names = tuple(sorted(self._names))
+            self._me = structs.replace(self._me, listing=listing if is_counted else (), names=names)
+            self._compare_backups(answers)
+            verdict = decide(self._me, answers, given, self._expect, groups)
+            if isinstance(verdict, Bootstrap):
+                return verdict
+            if isinstance(verdict, Join):
+                reason = await self._join(verdict)
+                if not reason:
+                    return verdict
+                verdict = ProbeDelay(reason)
+            level = logging.WARNING if verdict.is_wrong else logging.INFO
+            why = self._why([at for at, a in answers.items() if a is None])
+            self._throttled_log.log(
+                level, f"looking for the cluster: {verdict.reason}{why}", verdict.reason
+            )
+            await asyncio.sleep(ROUND_SECONDS * self._rng.uniform(0.5, 1.5))
+
+    async def _ask_all(self) -> tuple[dict[str, ProbeReply | None], dict[str, str]]:
+        entries = list(self._ensemble)  # an invitation may come meanwhile
+        self._silent.clear()
+        rounds = await asyncio.gather(*(self._ask_entry(*entry) for entry in entries))
+        answers: dict[str, ProbeReply | None] = {}
+        given: dict[str, str] = {}
+        for (nid, _), replies in zip(entries, rounds, strict=True):
+            answers.update(replies)
+            if nid:
+                given.update(dict.fromkeys(replies, nid))
+        return answers, given
+
+    async def _ask_entry(self, nid: str, text: str) -> dict[str, ProbeReply | None]:
+        if nid == self._me.nid or text == self._me.addr:
+            return {text: self._me}
+        try:
+            addresses = await self._look_up(text)
+        except Unreachable as error:
+            self._silent[text] = str(error)
+            return {text: None}
+        replies = await asyncio.gather(*(self._probe(address, text) for address in addresses))
+        if nid:  # an entry with an id is one node, however many addresses it has
+            return {text: next((answer for answer in replies if answer is not None), None)}
+        # A machine may have both an IPv4 and an IPv6 address, and listen on only one.
+        families = {
+            ":" in at.host for at, a in zip(addresses, replies, strict=True) if a is not None
+        }
+        found: dict[str, ProbeReply | None] = {}
+        for address, answer in zip(addresses, replies, strict=True):
+            if not families or (":" in address.host) in families:
+                found[str(address)] = answer
+        self._classify_name(text, [a for a in found.values() if a is not None])
+        return found
+
+    def _classify_name(self, text: str, answers: Sequence[ProbeReply]) -> None:
+        """Record whether more nodes may appear behind the name `text`."""
+        others = [a for a in answers if not _is_same(self._me, a)]
+        if others:
+            self._names.add(text)
+        is_alone = bool(answers) and not others and len(self._ensemble) == 1
+        stands_for_both = any(text in other.names for other in others)
+        if is_alone or stands_for_both or len({a.incarnation for a in answers}) > 1:
+            self._groups.add(text)
+
+    def _compare_backups(self, answers: Mapping[str, ProbeReply | None]) -> None:
+        others = [a for a in answers.values() if a is not None and not _is_same(self._me, a)]
+        if self._me.loads and any(other.backup == self._me.backup for other in others):
+            self.is_backup_shared = True
+
+    async def _probe(self, address: Address, listed: str) -> ProbeReply | None:
+        try:
+            return read_answer(await ask(address, "PROBE", {}, PROBE_SECONDS_MAX, self._auth))
+        except RaftException as error:  # not up yet, still starting, or not a pyraft-fast node
+            self._silent[str(address)] = self._silent[listed] = str(error)
+            return None
+
+    async def _join(self, verdict: Join) -> str:
+        """Ask to be added. Returns "" on success, or else the reason for the delay."""
+        args: dict[str, object] = {
+            "cluster": verdict.cluster,
+            "nid": self._me.nid,
+            "addr": self._me.addr,
+            "incarnation": self._me.incarnation,
+            "overwrite": self._overwrite_peer,
+            "agrees": True,
+        }
+        reason = "nobody answered the request to join"
+        for address in verdict.addresses:
+            try:
+                op = "OBSERVE" if self._me.observes else "JOIN"
+                await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._auth)
+                return ""
+            except Unanswered as error:
+                reason = f"not joined yet: {error}"
+                if self._me.observes:
+                    reason += "; a leader of an older release does not support observers"
+            except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
+                reason = f"not joined yet: {error}"
+            except RaftException as error:
+                raise StartError(f"the cluster refuses this node: {error}") from error
+        return reason
+
+    def _why(self, silent: Sequence[str]) -> str:
+        whys = [self._silent[address] for address in silent if address in self._silent]
+        return f" ({'; '.join(whys[:WHYS_MAX])})" if whys else ""
+
+
+async def ask_leader(
+    address: str,
+    op: str,
+    args: dict[str, object],
+    seconds: float,
+    auth: Authenticator | None = None,
+) -> dict[str, object]:
+    """Like `ask_any`, but follow redirects to the leader."""
+    for _ in range(REDIRECTS_MAX):
+        value = await ask_any(address, op, args, seconds, auth)
+        leader = value.get("redirect")
+        if leader is None:
+            return value
+        if not isinstance(leader, str) or not leader or leader == address:
+            raise ClusterDown("no leader is known at the moment")
+        address = leader
+    raise ClusterDown("the leader moved too often to be found")

@@ -1,0 +1,245 @@
+"""Publish committed entries to the ring in order, with a snapshot where the log has a gap.
+
+The log is the source of truth, and the ring only delivers it. The publisher remembers the last
+index that the ring accepted, and continues from there when there is room. It never waits and never
+skips: the next record is always the next entry, or a snapshot that includes it. That snapshot's
+file must survive until the reader has loaded it, however long that takes. So its path is kept in
+`named`, and only one is outstanding at a time.
+
+When the reader is woken depends on who is waiting:
+
+- Entries from this node's own clients, and answers to reads, wake it at once. So do all entries
+  while this node holds a loan.
+- Other nodes' entries may wait a few milliseconds, so that a busy follower applies a hundred
+  commands at a time instead of ten. Reads are not affected, because they ask for an index.
+- If local clients wait for other nodes' writes (`BLPOP`, `SUBSCRIBE`), those wake it at once too.
+  But entries with many commands indicate load. The first of them wakes the reader, and the
+  following ones accumulate for those few milliseconds.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from pyraft_fast._native import _entry
+from pyraft_fast._serialization import packb
+from pyraft_fast.errors import broken, check
+
+READ_BYTES_MAX: Final = 4 * 1024 * 1024  # entries fetched from the log at once
+LAZY_SECONDS: Final = 0.01  # how long non-urgent entries may wait in the ring
+LAZY_BYTES_MAX: Final = 256 * 1024  # how many bytes of them may accumulate
+CROWD_MIN: Final = 8  # an entry with this many commands indicates load
+
+
+class PublishedEntry(Protocol):
+    """The parts of an entry that the publisher needs."""
+
+    @property
+    def index(self) -> int: ...
+    @property
+    def record(self) -> bytes: ...
+
+
+class RingWriter(Protocol):
+    """The writing half of the ring."""
+
+    def publish(self, record: bytes, /) -> bool:
+        """Return False if the ring is full. The caller then retries with the same object."""
+        ...
+
+    def wake_needed(self) -> bool:
+        """Whether the reader is asleep."""
+        ...
+
+    def post(self, first: int, second: int, third: int, /) -> None:
+        """Store three words that the reader can look up at any time."""
+        ...
+
+
+class EntrySource(Protocol):
+    """Where published entries come from."""
+
+    def first_index(self) -> int:
+        """Index of the oldest entry that can be read."""
+        ...
+
+    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[PublishedEntry]:
+        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`."""
+        ...
+
+    def snapshot_place(self) -> SnapshotPlace:
+        """The newest snapshot on this node's disk."""
+        ...
+
+
+@dataclass(frozen=True)
+class SnapshotPlace:
+    """The details that the serving process needs to load a snapshot."""
+
+    path: str
+    index: int
+    term: int
+
+
+class Publisher:
+    """Delivers committed entries to the serving process.
+
+    `later` schedules a call after LAZY_SECONDS. Without it, every record wakes the reader at once.
+    """
+
+    def __init__(
+        self,
+        ring: RingWriter,
+        wake: Callable[[], None],
+        later: Callable[[Callable[[], None]], object] | None,
+    ) -> None:
+        self._ring = ring
+        self._wake = wake
+        self._later = later
+        self._incarnation = 0  # identifies entries from this node's clients
+        self._published: int | None = None  # None until the first APPLIED
+        self.named = ""  # path of a snapshot that was announced and is not loaded yet
+        self._again: SnapshotPlace | None = None  # a snapshot to resume from; see `go_back`
+        self._blocked: bytes | None = None  # the record that found no room
+        self._answers: deque[bytes] = deque()  # answers to reads
+        self._lazy_bytes = 0  # published without waking the reader
+        self._is_urgent = False  # a client is waiting for a published record
+        self._awaited = 0  # the highest index that reads depend on
+        self.has_waiters = False  # clients are waiting for other nodes' writes
+        self._is_late = False  # `_wake_late` is scheduled
+        self.post = ring.post
+
+    @property
+    def published(self) -> int:
+        """The last index given to the ring, or 0 before the serving process is ready."""
+        return self._published or 0
+
+    @property
+    def is_blocked(self) -> bool:
+        """True while the ring is full."""
+        return self._blocked is not None
+
+    def begin(self, applied: int, incarnation: int) -> None:
+        """Start publishing after `applied` to the serving process, whose batches have this
+        `incarnation`.
+
+        Called again whenever that process has loaded the `named` snapshot.
+        """
+        check(self._published is None or self.named, "the serving side says twice", applied)
+        self.named = ""
+        if self._published is None:
+            self._incarnation = incarnation
+            self._published = applied
+
+    def go_back(self, place: SnapshotPlace) -> None:
+        """Resume from this snapshot, because the serving process cannot apply an entry."""
+        self._again = place
+
+    def expect(self, index: int) -> None:
+        """Wake the reader at once for entries up to `index`, because reads depend on them."""
+        self._awaited = max(self._awaited, index)
+
+    def add_read(self, context: int, index: int, clock_ms: int) -> None:
+        """Queue the answer that a read may run once `index` is applied."""
+        self.expect(index)
+        self._answers.append(
+            _entry.seal(_entry.KIND_READ, index, 0, clock_ms, 0, 0, context, 0, b"")
+        )
+
+    def add_failed_read(self, context: int) -> None:
+        """Queue the answer that a read found no leader."""
+        self._answers.append(_entry.seal(_entry.KIND_READ_FAILED, 0, 0, 0, 0, 0, context, 0, b""))
+
+    def pump(self, commit: int, source: EntrySource) -> None:
+        """Publish as much as fits, and wake the reader at most once."""
+        if self._published is None:
+            return
+        if self._blocked is None or self._put(self._blocked):
+            self._publish(commit, source)
+        if self._is_urgent or self._lazy_bytes > LAZY_BYTES_MAX or self._blocked is not None:
+            self._wake_reader()
+        elif self._lazy_bytes and not self._is_late:
+            if self.has_waiters:
+                self._wake_reader()
+            self._schedule_wake()
+
+    def _wake_reader(self) -> None:
+        self._is_urgent = False
+        self._lazy_bytes = 0
+        if self._ring.wake_needed():
+            self._wake()
+
+    def _schedule_wake(self) -> None:
+        if self._later is not None:
+            self._is_late = True
+            self._later(self._wake_late)
+
+    def _wake_late(self) -> None:
+        self._is_late = False
+        if self._lazy_bytes:
+            self._wake_reader()
+            if self.has_waiters:
+                self._schedule_wake()
+
+    def _publish(self, commit: int, source: EntrySource) -> None:
+        published = self._published
+        if published is None:
+            raise broken("publishing before the start")
+        if self._again is not None and not self.named:
+            place, self._again = self._again, None
+            self._published = published = place.index
+            self.named = place.path
+            if not self._put(_seal_snapshot(place)):
+                return
+        while published < commit:
+            if published + 1 < source.first_index():
+                if self.named:
+                    return  # wait until the previous snapshot is loaded
+                place = source.snapshot_place()
+                check(published < place.index <= commit, "no snapshot fills the gap", published)
+                self._published = published = place.index
+                self.named = place.path
+                if not self._put(_seal_snapshot(place)):
+                    return
+                continue
+            entries = source.read_entries(published + 1, commit + 1, READ_BYTES_MAX)
+            if not entries:
+                raise broken("a committed entry is not in the log", published + 1, commit)
+            for entry in entries:
+                if entry.index != published + 1:
+                    raise broken("gap in what is published", entry.index)
+                self._published = published = entry.index
+                if not self._put(entry.record):
+                    return
+        while self._answers:
+            if not self._put(self._answers.popleft()):
+                return
+
+    def _put(self, record: bytes) -> bool:
+        """Try to publish `record`. If the ring is full, keep it for next time and return False."""
+        took = self._ring.publish(record)
+        self._blocked = None if took else record
+        if not self._is_urgent:
+            head = _entry.header(record)
+            if self._is_waited_for(head):
+                self._is_urgent = True
+            else:
+                self._lazy_bytes += head.length
+        return took
+
+    def _is_waited_for(self, head: _entry.Header) -> bool:
+        return (
+            self._later is None
+            or (self.has_waiters and head.count < CROWD_MIN)
+            or head.kind != _entry.KIND_COMMANDS
+            or head.incarnation == self._incarnation
+            or head.index <= self._awaited
+        )
+
+
+def _seal_snapshot(place: SnapshotPlace) -> bytes:
+    payload = packb([place.path, place.index, place.term])
+    return _entry.seal(_entry.KIND_SNAPSHOT, place.index, place.term, 0, 0, 0, 0, 0, payload)

@@ -1,0 +1,66 @@
+"""The driver's view of the serving process: messages to it, and batches from it.
+
+A batch keeps growing in the mailbox until it is taken. The driver takes it as late as possible, so
+that the cost per batch is spread over more commands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol
+
+from pyraft_fast._consensus.transport.proposals import Proposal
+
+
+class ServingSide(Protocol):
+    """What the driver tells the serving side."""
+
+    def role(
+        self, role: str, term: int, leader_nid: str, leader_addr: str, serving_ok: bool
+    ) -> None:
+        """Report the node's current role."""
+        ...
+
+    def resend(self) -> None:
+        """Request all pending batches again, in order, because some may have been lost."""
+        ...
+
+    def digests(self, nid: str, note: bytes) -> None:
+        """Deliver a note from the divergence guard of member `nid`."""
+        ...
+
+    def want_snapshot(self) -> None:
+        """Request a new snapshot."""
+        ...
+
+
+class MailboxReader(Protocol):
+    """The consuming half of `_mailbox.Mailbox`."""
+
+    def take(self) -> tuple[int, int, int, bytes] | None:
+        """Remove and return the batch. After None, the next batch wakes this process."""
+        ...
+
+
+class BatchIntake:
+    """Proposes the batches in the mailbox on behalf of `incarnation`."""
+
+    def __init__(
+        self, mailbox: MailboxReader, incarnation: int, propose: Callable[[Proposal], None]
+    ) -> None:
+        self._mailbox = mailbox
+        self._incarnation = incarnation
+        self._propose = propose
+
+    def take(self) -> None:
+        """Propose batches until the mailbox is empty."""
+        while (batch := self._mailbox.take()) is not None:
+            self._offer(*batch)
+
+    def propose(self, start: int, number: int, count: int, payload: bytes) -> None:
+        """Propose a batch from the pipe, after any older ones in the mailbox."""
+        self.take()
+        self._offer(start, number, count, payload)
+
+    def _offer(self, start: int, number: int, count: int, payload: bytes) -> None:
+        self._propose(Proposal(self._incarnation, start, number, count, payload))

@@ -1,0 +1,79 @@
+"""A member's figures for INFO, collected without I/O."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from pyraft_fast._consensus.driver import Driver
+from pyraft_fast._consensus.log.writer import WalStats
+from pyraft_fast._consensus.transport.identity import Identity
+from pyraft_fast._raft.progress import PROBE
+
+
+def status_of(
+    driver: Driver, me: Identity, fsync: str, wal: WalStats, is_up: Callable[[str], bool]
+) -> dict[str, object]:
+    """Return the figures as one map. `is_up` tells whether the link to a peer is open.
+
+    For each peer, `lag` counts entries and `contact_ms` is the time since its last frame (-1 for
+    never). `inflight_bytes` are unacknowledged entries, and `queued_bytes` have not reached the
+    kernel yet. The clocks are the cluster time, the steady clock at the same moment, and how far
+    the wall clock is ahead of the cluster time.
+    """
+    raft = driver.raft
+    membership = raft.membership
+    return {
+        "role": driver.role,
+        "term": raft.term,
+        "leader": raft.leader,
+        "leader_addr": driver.address_of(raft.leader),
+        "commit": raft.log.commit,
+        "leader_applied": driver.readiness.applied.get(raft.leader, 0),
+        "last": raft.log.last,
+        "stable": raft.log.stable,
+        "first": raft.log.first,
+        "published": driver.publisher.published,
+        "snapshot_index": 0 if driver.snapshot is None else driver.snapshot.index,
+        "vote_hold_ms": raft.lease.hold_ms(raft),
+        "voters": [member.nid for member in membership.voters],
+        "learners": [member.nid for member in membership.learners],
+        "peers": _peers(driver, me, is_up),
+        "fsync": fsync,
+        "wal": wal._asdict(),
+        "cluster": me.cluster,
+        "incarnation": me.incarnation,
+        "clock_ms": driver.clock.now(),
+        "steady_ms": driver.system.steady_ms(),
+        "clock_shift_ms": driver.clock.shift_ms,
+        "clock_is_sure": driver.clock.is_sure,
+    }
+
+
+def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[dict[str, object]]:
+    raft = driver.raft
+    now = asyncio.get_running_loop().time()
+    peers: list[dict[str, object]] = []
+    for member in raft.membership.members:
+        if member.nid == me.nid:
+            continue
+        last_contact = driver.last_contact.get(member.nid)
+        peer: dict[str, object] = {
+            "nid": member.nid,
+            "addr": member.addr,
+            "role": member.role,
+            "up": is_up(member.nid),
+            "contact_ms": -1 if last_contact is None else int((now - last_contact) * 1000),
+        }
+        if member.nid in raft.ready:
+            peer["ready"] = raft.ready[member.nid] and is_up(member.nid)
+        progress = raft.progress.get(member.nid)
+        if progress is not None:
+            peer["match"] = progress.match
+            if progress.match or progress.state != PROBE:  # else it has not answered this leader
+                peer["lag"] = max(raft.log.last - progress.match, 0)
+            peer["state"] = progress.state
+            peer["inflight_bytes"] = progress.inflight_bytes
+            peer["queued_bytes"] = driver.queued_bytes(member.nid)
+        peers.append(peer)
+    return peers

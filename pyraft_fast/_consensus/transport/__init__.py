@@ -1,0 +1,1 @@
+"""Connections between nodes, and what travels over them."""

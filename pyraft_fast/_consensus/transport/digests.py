@@ -1,0 +1,29 @@
+"""Relay digest notes between the members' divergence guards, outside of Raft.
+
+Apart from `readiness` reports, notes are opaque bytes to this process. They use the existing links,
+never block, and are dropped if a link is down.
+"""
+
+from __future__ import annotations
+
+from pyraft_fast._consensus.transport.frames import DigestsHeader, FrameType
+from pyraft_fast._consensus.transport.peers import PeerLinks
+from pyraft_fast._limits import DIGESTS_BYTES_MAX
+from pyraft_fast._native._wire import Frame, encode_frame
+from pyraft_fast._raft.membership import Membership
+from pyraft_fast._serialization import convert
+
+
+def send_note(links: PeerLinks, membership: Membership, nid: str, note: bytes) -> None:
+    """Send a note to member `nid`, or to all members if ""."""
+    if len(note) > DIGESTS_BYTES_MAX:
+        return
+    frame = [encode_frame(FrameType.DIGESTS, {"note": note})]
+    for member in membership.members:  # there is no link to this node itself
+        if nid in ("", member.nid):
+            links.send(member.nid, frame)
+
+
+def read_note(frame: Frame) -> bytes:
+    """The note in a frame; raises ProtocolError."""
+    return convert(frame.header, DigestsHeader, "a note").note

@@ -1,0 +1,43 @@
+"""Encoding and decoding of batches that are forwarded to the leader."""
+
+from __future__ import annotations
+
+from pyraft_fast._consensus.transport.frames import Forward, FrameType
+from pyraft_fast._native import _entry
+from pyraft_fast._native._wire import Frame, encode_frame
+from pyraft_fast._serialization import convert
+from pyraft_fast.errors import ProtocolError
+
+
+class Proposal:
+    """A batch that is to become a log entry. The fields are those of the record header."""
+
+    def __init__(
+        self, incarnation: int, start: int, batch: int, count: int, payload: bytes
+    ) -> None:
+        self.incarnation = incarnation
+        self.start = start
+        self.batch = batch
+        self.count = count
+        self.payload = payload
+
+
+def encode_forward(proposal: Proposal) -> list[bytes]:
+    """Encode a proposal as a FORWARD frame."""
+    header = {
+        "origin": proposal.incarnation,
+        "start": proposal.start,
+        "batch": proposal.batch,
+        "count": proposal.count,
+        "crc": _entry.crc32c(proposal.payload),
+    }
+    return [encode_frame(FrameType.FORWARD, header, len(proposal.payload)), proposal.payload]
+
+
+def decode_forward(frame: Frame) -> Proposal:
+    """The proposal in a FORWARD frame. Raises ProtocolError."""
+    header = convert(frame.header, Forward, "a forwarded batch")
+    payload = bytes(frame.body)
+    if _entry.crc32c(payload) != header.crc:
+        raise ProtocolError("a forwarded batch does not match its checksum")
+    return Proposal(header.origin, header.start, header.batch, header.count, payload)

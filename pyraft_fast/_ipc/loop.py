@@ -1,0 +1,47 @@
+"""The event loop that both processes run on."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures.thread  # noqa: F401  # too late once a program's main thread has ended
+import signal
+import threading
+
+from pyraft_fast._ipc.os_threads import start_thread
+
+
+def new_loop() -> asyncio.AbstractEventLoop:
+    """Create a uvloop, or asyncio's own loop if uvloop is not installed."""
+    try:
+        import uvloop
+    except ImportError:
+        return asyncio.new_event_loop()
+    loop: asyncio.AbstractEventLoop = uvloop.new_event_loop()
+    return loop
+
+
+class LoopThread:
+    """Runs a new event loop in a thread of its own."""
+
+    def __init__(self, name: str) -> None:
+        self.loop = new_loop()
+        self._ended = threading.Event()
+        start_thread(self._run, name)
+
+    def _run(self) -> None:
+        # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
+        loop = self.loop
+        loop.run_forever()
+        for task in asyncio.all_tasks(loop):
+            task.cancel()
+        while asyncio.all_tasks(loop):
+            loop.run_until_complete(asyncio.sleep(0))
+        loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
+        loop.close()
+        self._ended.set()
+
+    def stop(self) -> None:
+        """Cancel the tasks, close the loop, and wait for that."""
+        self.loop.call_soon_threadsafe(self.loop.stop)
+        self._ended.wait()

@@ -1,0 +1,366 @@
+"""The messages between the two processes, and their encoding on the socket.
+
+    0 u32 length   of the payload
+    4 u8  type
+    5 payload      msgpack list of the message's fields;
+                   PROPOSE: u64 start, u64 batch, u32 count, then the raw batch
+
+Numbers are little-endian. Each message's class is its layout. Although both processes run the same
+package, input is validated: an excessive length, an unknown type, or a missing or mistyped field
+raises ProtocolError, after which the link must be closed.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias
+
+from msgspec import Struct, structs
+
+from pyraft_fast._limits import KIB, PIPE_FRAME_BYTES_MAX
+from pyraft_fast._native import _entry
+from pyraft_fast._serialization import Unsigned, convert, one_of, packb, unpackb
+from pyraft_fast.errors import ProtocolError, check
+
+PREFIX: Final = struct.Struct("<IB")
+PROPOSE_HEAD: Final = struct.Struct("<QQI")
+READ_BYTES: Final = 256 * KIB
+KEEP_BYTES: Final = 4 * READ_BYTES  # a buffer grown past this is dropped when it is empty again
+ROLES: Final = ("follower", "candidate", "leader", "learner", "joining", "removed")
+OPS: Final = ("add", "observe", "remove", "promote", "demote", "address")
+
+
+class _Message(Struct, array_like=True, forbid_unknown_fields=True):
+    """A list of fields, without extra ones."""
+
+
+# Serving process to consensus
+
+
+class Start(_Message):
+    """The first message: the node's settings, checked by the receiver."""
+
+    settings: dict[str, Any]
+
+
+class Propose(_Message):
+    """Batch number `batch` of serving session `start`: `count` encoded commands."""
+
+    start: Unsigned
+    batch: Unsigned
+    count: Unsigned
+    payload: bytes
+
+
+class ReadRequest(_Message):
+    """Request a read index. The answer comes through the ring, with the same context.
+
+    With `by_lease`, a leader that holds a lease need not ask a majority.
+    """
+
+    context: Unsigned
+    by_lease: bool = False
+
+
+class AppliedIndex(_Message):
+    """Everything up to `index` is applied, so publishing can continue from there.
+
+    Sent after READY, and again after loading a snapshot that the ring announced.
+    """
+
+    index: Unsigned
+
+
+class SnapshotTaken(_Message):
+    """A snapshot at `index` is durable at `path`, so older entries may be deleted."""
+
+    path: str
+    index: Unsigned
+    term: Unsigned
+
+
+class Fetch(_Message):
+    """Entry `index` cannot be applied here.
+
+    Fetch a snapshot that includes it from another node, and publish from there.
+    """
+
+    index: Unsigned
+
+
+class ClockUpdate(_Message):
+    """Advance the cluster clock, and say whether it follows the wall clock or the steady one."""
+
+    follows_wall: bool
+    advance_ms: Unsigned
+
+
+class HasWaiters(_Message):
+    """Whether clients wait for other nodes' writes, which makes every commit urgent."""
+
+    is_so: bool
+
+
+class ChangeRequest(_Message):
+    """Request a membership change. `addr` may be ""."""
+
+    request_id: Unsigned
+    op: Annotated[str, one_of(OPS)]
+    nid: str
+    addr: str
+
+
+class TransferRequest(_Message):
+    """Transfer leadership to `nid`, or to the best successor if ""."""
+
+    request_id: Unsigned
+    nid: str
+
+
+class StatusRequest(_Message):
+    """Request the figures for INFO."""
+
+    request_id: Unsigned
+
+
+class Digests(_Message):
+    """A best-effort note for the divergence guard of node `nid`, or of all members if ""."""
+
+    nid: str
+    note: bytes
+
+
+class Leave(_Message):
+    """Disconnect from the other nodes, after transferring leadership if `hands_over` is set.
+
+    DONE follows once all committed entries are in the ring and no more will come.
+    """
+
+    request_id: Unsigned
+    hands_over: bool
+
+
+class Shutdown(_Message):
+    """Leave if that has not happened yet, finish pending writes, and exit."""
+
+
+# Consensus to serving process
+
+
+class Ready(_Message):
+    """The log is recovered. Load the snapshot if there is one, and then send APPLIED.
+
+    `start` numbers the new serving session. `snapshot_path` is "" if there is no snapshot.
+    `cluster` and `incarnation` are 0 until a joining node has them.
+    """
+
+    cluster: Unsigned
+    nid: str
+    incarnation: Unsigned
+    start: Unsigned
+    snapshot_path: str
+    snapshot_index: Unsigned
+
+
+class RoleStatus(NamedTuple):
+    """The node's role. The leader's fields are "" if it is unknown."""
+
+    role: Annotated[str, one_of(ROLES)]
+    term: Unsigned
+    leader_nid: str
+    leader_addr: str
+    serving: bool
+
+
+class Resend(_Message):
+    """Batches may have been lost. Send all pending ones again, in order."""
+
+
+class RequestResult(_Message):
+    """The answer to CHANGE, TRANSFER, STATUS or LEAVE. `error_code` is "" on success."""
+
+    request_id: Unsigned
+    value: Any
+    error_code: str
+    error_text: str
+
+
+class DigestsFrom(_Message):
+    """A note from the guard of member `nid`."""
+
+    nid: str
+    note: bytes
+
+
+class LogLine(_Message):
+    """A log message, with a level from the logging module."""
+
+    level: Unsigned
+    text: str
+
+
+class SnapshotRequest(_Message):
+    """Write a snapshot, unless one is already being written."""
+
+
+class Fatal(_Message):
+    """The node must exit with this status, for the reason in `text`."""
+
+    exit_status: Unsigned
+    text: str
+
+
+ToConsensus: TypeAlias = (
+    Start
+    | Propose
+    | ReadRequest
+    | AppliedIndex
+    | SnapshotTaken
+    | Fetch
+    | ClockUpdate
+    | HasWaiters
+    | ChangeRequest
+    | TransferRequest
+    | StatusRequest
+    | Digests
+    | Leave
+    | Shutdown
+)
+ToServing: TypeAlias = (
+    Ready | RoleStatus | Resend | RequestResult | LogLine | Fatal | DigestsFrom | SnapshotRequest
+)
+Message: TypeAlias = ToConsensus | ToServing
+
+_PROPOSE: Final = 2
+_TYPES: Final[dict[int, type[Message]]] = {
+    1: Start,
+    _PROPOSE: Propose,
+    3: ReadRequest,
+    4: AppliedIndex,
+    5: SnapshotTaken,
+    6: ChangeRequest,
+    7: TransferRequest,
+    8: StatusRequest,
+    9: Shutdown,
+    10: Digests,
+    11: Fetch,
+    12: ClockUpdate,
+    13: Leave,
+    14: HasWaiters,
+    33: Ready,
+    34: RoleStatus,
+    35: Resend,
+    36: RequestResult,
+    37: LogLine,
+    38: Fatal,
+    39: DigestsFrom,
+    40: SnapshotRequest,
+}
+_NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
+
+
+def encode(message: Message) -> bytes:
+    """Encode a message as a frame.
+
+    Raises ProtocolError if it exceeds PIPE_FRAME_BYTES_MAX, and CommandError if a field cannot be
+    encoded.
+    """
+    if isinstance(message, Propose):
+        payload = message.payload
+        return propose_head(message.start, message.batch, message.count, len(payload)) + payload
+    fields = message if isinstance(message, RoleStatus) else structs.astuple(message)
+    payload = _entry.packb(fields) if isinstance(message, ReadRequest) else packb(fields)
+    return _prefix(_NUMBERS[type(message)], len(payload)) + payload
+
+
+def propose_head(start: int, batch: int, count: int, payload_bytes: int) -> bytes:
+    """Encode the start of a PROPOSE frame, so that the payload can follow without a copy."""
+    prefix = _prefix(_PROPOSE, PROPOSE_HEAD.size + payload_bytes)
+    return prefix + PROPOSE_HEAD.pack(start, batch, count)
+
+
+def _prefix(number: int, length: int) -> bytes:
+    if length > PIPE_FRAME_BYTES_MAX:
+        raise ProtocolError(f"a message of {length} bytes exceeds the pipe's limit")
+    return PREFIX.pack(length, number)
+
+
+class Decoder:
+    """Turns received bytes into messages, with the interface of asyncio.BufferedProtocol."""
+
+    def __init__(self, frame_bytes_max: int = PIPE_FRAME_BYTES_MAX) -> None:
+        self._frame_bytes_max = frame_bytes_max
+        self._buffer = bytearray(READ_BYTES)
+        self._start = 0  # first byte not yet handed out
+        self._end = 0  # first free byte
+        self._wanted = 0  # full size of the incomplete frame
+
+    @property
+    def pending(self) -> int:
+        """The number of undecoded bytes. Any left at the end of the stream mean a cut-off frame."""
+        return self._end - self._start
+
+    def get_buffer(self, size_hint: int = -1) -> memoryview:
+        """Return space for the next read. Report how much was filled with `buffer_updated`."""
+        size = len(self._buffer)
+        used = self._end - self._start
+        if used == 0:
+            self._start = self._end = 0
+            if size > KEEP_BYTES:
+                self._buffer = bytearray(READ_BYTES)
+        elif size - self._end < READ_BYTES // 4:
+            needed = self._wanted if self._wanted > used else 2 * used
+            fresh = bytearray(max(size, needed + READ_BYTES))
+            with memoryview(fresh) as new, memoryview(self._buffer) as old:
+                new[:used] = old[self._start : self._end]
+            self._buffer, self._start, self._end = fresh, 0, used
+        return memoryview(self._buffer)[self._end :]
+
+    def buffer_updated(self, count: int) -> None:
+        """Record that `count` bytes were written to the view from `get_buffer`."""
+        self._end += count
+        check(self._end <= len(self._buffer), "read past the pipe's buffer", count)
+
+    def feed(self, data: bytes | bytearray | memoryview) -> None:
+        """Add bytes that were received elsewhere."""
+        view, at = memoryview(data), 0
+        while at < len(view):
+            buffer = self.get_buffer()
+            count = min(len(buffer), len(view) - at)
+            buffer[:count] = view[at : at + count]
+            self.buffer_updated(count)
+            at += count
+
+    def messages(self) -> Iterator[Message]:
+        """Complete messages received so far, each once. Raises ProtocolError at a bad frame."""
+        while (message := self._next()) is not None:
+            yield message
+
+    def _next(self) -> Message | None:
+        if self._end - self._start < PREFIX.size:
+            return None
+        length, number = PREFIX.unpack_from(self._buffer, self._start)
+        if length > self._frame_bytes_max or number not in _TYPES:
+            raise ProtocolError(f"a pipe frame of type {number} claims {length} bytes")
+        begin = self._start + PREFIX.size
+        if self._end - begin < length:
+            self._wanted = PREFIX.size + length
+            return None
+        with memoryview(self._buffer) as whole, whole[begin : begin + length] as payload:
+            message = _decode(number, payload)
+        self._start = begin + length
+        self._wanted = 0
+        return message
+
+
+def _decode(number: int, payload: memoryview) -> Message:
+    if number == _PROPOSE:
+        if len(payload) < PROPOSE_HEAD.size:
+            raise ProtocolError(f"a proposal of {len(payload)} bytes")
+        start, batch, count = PROPOSE_HEAD.unpack_from(payload)
+        return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
+    kind = _TYPES[number]
+    # One per round of reads.
+    fields = _entry.unpackb(payload) if kind is ReadRequest else unpackb(payload)
+    return convert(fields, kind, kind.__name__)

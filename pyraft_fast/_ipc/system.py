@@ -1,0 +1,56 @@
+"""The operating system, as the two processes of a node see it.
+
+Each process is given an event loop, for its timers and the network, and a `System` for everything
+else. The simulator passes in its own, so the same code runs on virtual time. The fields are the
+functions themselves, so a hot path that keeps one pays nothing for the indirection.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from random import Random
+from typing import Final, NoReturn
+
+from pyraft_fast._ipc import spawn
+from pyraft_fast._native import _system
+from pyraft_fast._storage.disk import OS_DISK, Disk
+
+BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
+_STEADY_NS: Final = partial(time.clock_gettime_ns, time.CLOCK_BOOTTIME)
+
+
+def read_boot_id() -> str:
+    """The kernel's id for the current boot, or a random id if it cannot be read."""
+    try:
+        with open(BOOT_ID, encoding="ascii") as file:
+            return file.read().strip()
+    except OSError:
+        return uuid.uuid4().hex
+
+
+@dataclass(frozen=True)
+class System:
+    """Clocks, random numbers, the disk and processes. The defaults are the real ones."""
+
+    monotonic: Callable[[], float] = _system.monotonic  # seconds, without time spent suspended
+    steady_ms: Callable[[], int] = _system.steady_ms  # including that time
+    steady_ns: Callable[[], int] = _STEADY_NS
+    wall_ms: Callable[[], int] = _system.now_ms
+    cpu_seconds: Callable[[], float] = time.thread_time  # of the calling thread
+    boot_id: Callable[[], str] = read_boot_id
+    new_rng: Callable[[], Random] = Random
+    disk: Disk = OS_DISK
+    start_child: Callable[..., spawn.Child] = spawn.start_child
+    wake: Callable[[int], None] = _system.wake  # see `ring`
+    clear: Callable[[int], None] = _system.clear
+    yield_cpu: Callable[[], None] = os.sched_yield
+    set_batch: Callable[[bool], None] = lambda is_batch: None  # only for a process of our own
+    exit: Callable[[int], NoReturn] = os._exit
+
+
+OS: Final = System()

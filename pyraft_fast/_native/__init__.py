@@ -1,0 +1,1 @@
+"""The binaries and type stubs of the Cython extensions. Their sources are in `ext/`."""

@@ -1,0 +1,165 @@
+"""Run a node inside a program, using `with` or `async with`.
+
+The block starts once the node can answer commands. However the block exits, the node has shut down
+cleanly afterwards. Unless the program handles SIGTERM and SIGHUP itself, they interrupt the block
+with an exception, as Ctrl-C does, and the program exits with status 0.
+
+Slow steps run in a thread, so nothing here blocks the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import signal
+from collections.abc import AsyncIterator
+from types import TracebackType
+from typing import Final, NoReturn, TypeVar
+
+from pyraft_fast._node.lifecycle import Lifecycle
+from pyraft_fast._server.process.signals import POLL_SECONDS, on_signals, polling
+from pyraft_fast.future import Future, in_thread
+
+ENDING: Final = (signal.SIGTERM, signal.SIGHUP)  # Python already turns SIGINT into an exception
+SelfT = TypeVar("SelfT", bound="NodeContextManager")
+
+
+@dataclasses.dataclass(slots=True)
+class _WithBlock:
+    """The state of the `with` block that a program runs its node in."""
+
+    signals: contextlib.ExitStack = dataclasses.field(default_factory=contextlib.ExitStack)
+    starting: Future | None = None  # the start, which runs in another thread
+    coroutine: asyncio.Task[object] | None = None
+    is_waiting: bool = False  # the block is in `wait_stopped`
+    is_signalled: bool = False  # a signal has asked the block to exit
+
+
+class NodeContextManager(Lifecycle):
+    """The context manager methods of a node."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._with_block = _WithBlock()
+
+    # In a thread
+
+    def __enter__(self: SelfT) -> SelfT:
+        """Start the node and wait until it can answer. See `start` and `wait_ready` for errors."""
+
+        def end() -> NoReturn:
+            raise SystemExit(0)
+
+        self._with_block.signals.enter_context(on_signals(end, ENDING))
+        try:
+            self.start()
+            self.wait_ready()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Shut the node down cleanly."""
+        with self._with_block.signals.pop_all():
+            self._finish()
+
+    # In an event loop
+
+    async def __aenter__(self: SelfT) -> SelfT:
+        """Like `__enter__`, without blocking the loop. Leader tasks will run in this loop."""
+        loop = self._supervisor.loop = asyncio.get_running_loop()
+        self._with_block.coroutine = asyncio.current_task()
+        self._with_block.is_signalled = False
+
+        def end() -> None:
+            loop.call_soon_threadsafe(self._interrupt_with_block)
+
+        self._with_block.signals.enter_context(polling(loop))
+        self._with_block.signals.enter_context(on_signals(end, ENDING))
+        starting = self._with_block.starting = in_thread(
+            self._start_and_wait, f"pyraft-start-{self.nid}"
+        )
+        try:
+            await starting
+        except BaseException as error:
+            await self.__aexit__(type(error), error, None)
+            raise
+        return self
+
+    def _start_and_wait(self) -> None:
+        self.start()
+        self.wait_ready()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        """Shut the node down cleanly. A cancellation takes effect only after the shutdown."""
+        is_cancelled = isinstance(error, asyncio.CancelledError)
+        with self._with_block.signals.pop_all():
+            try:
+                await _await_shielded(in_thread(self._finish, f"pyraft-end-{self.nid}"))
+            except asyncio.CancelledError:
+                is_cancelled = True
+                if not self._with_block.is_signalled:
+                    raise
+            finally:
+                self._supervisor.loop = self._with_block.coroutine = None
+        if self._with_block.is_signalled and is_cancelled:
+            raise SystemExit(self._exit.status) from None
+
+    def _finish(self) -> None:
+        """Stop the node, which may still be starting."""
+        while self._with_block.starting is not None and not self._with_block.starting.done():
+            if (
+                self.engine.running or self.engine.remote
+            ):  # start() would overlook an earlier shutdown()
+                self.shutdown()
+            with contextlib.suppress(Exception):
+                self._with_block.starting.get(POLL_SECONDS)
+        if self.engine.running or not self._stopped.is_set():
+            self.shutdown()
+        self.join()
+
+    def _interrupt_with_block(self) -> None:
+        """React to a signal that the program does not handle itself."""
+        if self._with_block.is_waiting:
+            self.shutdown()
+        elif self._with_block.coroutine is not None:
+            self._with_block.is_signalled = True
+            self._with_block.coroutine.cancel()
+
+    @contextlib.asynccontextmanager
+    async def lifespan(self, _app: object) -> AsyncIterator[None]:
+        """Run the node with a web application: `FastAPI(lifespan=node.lifespan)`."""
+        self.is_shared = True
+        async with self:
+            yield
+
+    async def wait_stopped(self) -> int:
+        """Serve until the node stops, and return its `exit_status`.
+
+        `shutdown()` stops it. So do Ctrl-C, SIGTERM and SIGHUP, unless the program handles them.
+        """
+        loop = asyncio.get_running_loop()
+        self._with_block.is_waiting = True
+        try:
+            with polling(loop), on_signals(self.shutdown, in_asyncio=True):
+                await in_thread(self.join, f"pyraft-join-{self.nid}")
+        finally:
+            self._with_block.is_waiting = False
+        return self.exit_status
+
+
+async def _await_shielded(future: Future) -> None:
+    """Wait for `future`, deferring any cancellation until it is done."""
+    cancelled: asyncio.CancelledError | None = None
+    while not future.done():
+        try:
+            await future
+        except asyncio.CancelledError as error:
+            cancelled = error
+    if cancelled is not None:
+        raise cancelled
+    future.get(0)

@@ -1,0 +1,367 @@
+"""The lifecycle of a node: starting, stopping, exit status and logging.
+
+`embedding` builds the context managers on top of `start` and `shutdown`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+import threading
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+from pyraft_fast._commands.state.view import DataView
+from pyraft_fast._config.address import parse_address
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
+from pyraft_fast._server.process import forks, startup
+from pyraft_fast._server.process.at_exit import stop_with_program
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.exits import Exit, has_log_handler, print_error
+from pyraft_fast._server.process.signals import on_signals, wait_for_end
+from pyraft_fast._server.relay.shared_node import SharedNode
+from pyraft_fast._server.replica.roles import LETTERS
+from pyraft_fast._server.tasks.services import Services
+from pyraft_fast._server.tasks.supervisor import TaskSupervisor
+from pyraft_fast.errors import NoAnswer, RaftException, StartError
+from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines.feed import Feed
+from pyraft_fast.machines.purity.handlers import HandlerReview
+from pyraft_fast.worker.worker import Worker
+
+if TYPE_CHECKING:
+    from pyraft_fast._server.web.server import Web
+
+T = TypeVar("T")
+JOIN_SECONDS: Final = 2.0  # how long to wait for a stopping worker's threads
+HTTP_BACKLOG: Final = 64
+READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
+# Delay before the first "not ready" warning, and later ones.
+READY_WARN_SECONDS: Final = (5.0, 30.0)
+
+
+class _OpenProperty(Generic[T]):
+    """A property that gives way to an attribute, for names that programs may already use."""
+
+    def __init__(self, get: Callable[[Any], T]) -> None:
+        self._get = get
+        self.__doc__ = get.__doc__
+
+    def __get__(self, node: object, kind: object = None) -> T:
+        return self if node is None else self._get(node)  # type: ignore[return-value]
+
+
+@dataclasses.dataclass(slots=True)
+class _Run:
+    """The state of one run of a node. It is one object because nodes need few attributes."""
+
+    sharing: SharedNode | None = None
+    has_started: threading.Event = dataclasses.field(default_factory=threading.Event)  # or failed
+    with_program: threading.Thread | None = None  # stops the node when the program exits
+    services: Services = dataclasses.field(default_factory=Services)
+    ending: threading.Thread | None = None
+    is_for_all: bool = False  # the other processes of this server must not take the node over
+
+
+class Lifecycle(DataView):
+    """The methods of a node that start and stop it."""
+
+    is_shared = False
+    """Whether the processes of one web server share this node. Set it before `start`."""
+
+    nid: str
+    worker_map: dict[int, Worker]
+    engine: Engine
+    machines: Machines
+    data_lock: threading.RLock
+    settings: Settings
+    _feed: Feed  # publishes changes to machines
+    _supervisor: TaskSupervisor  # runs the leader tasks
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.logger = logging.getLogger("pyraft_fast")
+        self._exit = Exit()
+        self.shutdown_event = threading.Event()
+        self._shutdown_lock = (
+            threading.RLock()
+        )  # a signal handler may interrupt the thread that holds it
+        self._stopped = threading.Event()
+        self._stopped.set()
+        self._this_run = _Run()
+        self._web: Web | None = None
+        self._review = HandlerReview(self.log_warn)
+
+    @property
+    def state(self) -> str:
+        """`l` leader, `f` follower (or learner), `c` candidate (or not yet a member)."""
+        return LETTERS.get(self.engine.role, "c")
+
+    @_OpenProperty
+    def is_leader(self) -> bool:
+        """Whether this node leads, as far as it knows. For work, use a leader task instead."""
+        return self.state == "l"
+
+    @_OpenProperty
+    def leader(self) -> str | None:
+        """The id of the leader, or None if this node knows of none."""
+        return self.engine.leader or None
+
+    @property
+    def term(self) -> int:
+        """The current term, as last reported by the consensus process."""
+        return self.engine.term
+
+    @property
+    def shutdown_flag(self) -> bool:
+        """True from the moment the node is told to stop; background loops should test it."""
+        return self.shutdown_event.is_set()
+
+    @property
+    def exit_status(self) -> int:
+        """0, or a nonzero status if the node had to stop (see `exit_reason`).
+
+        The process exits with this status automatically. A program that reads it after a failure
+        takes over that decision.
+        """
+        self._exit.see()
+        return self._exit.status
+
+    @exit_status.setter
+    def exit_status(self, status: int) -> None:
+        self._exit.see()
+        self._exit.status = status
+
+    @property
+    def exit_reason(self) -> str:
+        """Why the node had to stop, or "" if it has not failed."""
+        return self._exit.reason
+
+    # Starting and stopping
+
+    def start(self) -> None:
+        """Start serving, and return when clients can connect. Does nothing if already running.
+
+        The node runs until it is told to stop or the program exits, and then shuts down cleanly.
+        If it `is_shared`, and another process of this server has started it, we use that one.
+        Raises StartError (port in use, folder locked, unusable files) and ConfigError.
+        """
+        if self.shutdown_flag:
+            self._stopped.wait()  # the previous shutdown is still in progress
+        if self.engine.running or self.engine.remote is not None:
+            return
+        check_host()
+        for offset, worker in self.worker_map.items():
+            self._review.watch(offset, worker)
+        is_shared = self.is_shared and self.engine.uses_folder
+        run = self._this_run = _Run(SharedNode(self, self._serve) if is_shared else None)
+        self.shutdown_event.clear()
+        self._stopped.clear()
+        self._exit.begin()
+        try:
+            if run.sharing is None or run.sharing.enter():
+                self._serve()
+        except BaseException:
+            if run.sharing is not None:
+                run.sharing.close(None)
+            self._stopped.set()  # or join() would wait forever
+            raise
+        finally:
+            run.has_started.set()
+        if not self.shutdown_flag:
+            run.with_program = stop_with_program(self.nid, self._stopped, self.shutdown)
+
+    def _serve(self) -> None:
+        """Run the node in this process."""
+        self.store.clear()
+        try:
+            self._start_web()
+            self.engine.start()
+        except BaseException:
+            self._stop_web()
+            raise
+        if self.shutdown_flag:  # shutdown() came before there was anything to stop
+            self.engine.stop()
+            self._stop_web()
+            return
+        try:
+            for offset, worker in self.worker_map.items():
+                if offset:
+                    worker.start(self)
+        except OSError as error:
+            self.shutdown()
+            raise StartError(f"worker at offset {offset} cannot listen: {error}") from None
+        try:
+            self._this_run.services.start(self, self.settings.services)
+        except Exception:
+            self.shutdown()
+            raise
+        self._supervisor.start()
+
+    def _start_web(self) -> None:
+        """Serve `--http`. This comes first, so that probes can see that the node is starting."""
+        if self.settings.http is None:
+            return
+        from pyraft_fast._server.web.server import Web  # slow to import
+
+        host, port = parse_address(self.settings.http)
+        listener = startup.listen(host, port, HTTP_BACKLOG, "for --http", "--http")
+
+        def start() -> Web:
+            web = Web(self.engine, listener)
+            forks.watch(web)
+            web.start()
+            return web
+
+        self._web = start_apart(start)
+        to_whom = ", for everyone who may call INFO" if self._web.is_public else ""
+        self.log_info(f"status page at http://{self.settings.http}/{to_whom}")
+
+    def _stop_web(self) -> None:
+        if self._web is not None:
+            self._web.stop()
+            self._web = None
+
+    def wait_ready(self, seconds: float | None = None) -> None:
+        """Wait until there is a leader and this node has applied every acknowledged write.
+
+        While it waits for other nodes, the node logs warnings. Raises StartError if it stops first,
+        and TimeoutError after `seconds`.
+        """
+        began = time.monotonic()
+        first, again = READY_WARN_SECONDS
+        warn_at = began + first
+        while not self.shutdown_flag:
+            try:
+                self.engine.catch_up().get()
+                return
+            except RaftException as error:
+                now = time.monotonic()
+                if seconds is not None and now >= began + seconds:
+                    raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
+                if now >= warn_at:
+                    warn_at = now + again
+                    self.log_warn(f"not ready yet, still waiting: {error}")
+            self.shutdown_event.wait(READY_AGAIN_SECONDS)
+        self._exit.see()
+        why = self.exit_reason or "it was told to stop"
+        raise StartError(f"node {self.nid} stopped before it was ready: {why}")
+
+    def shutdown(self) -> None:
+        """Begin to stop: hand over leadership and disconnect clients. Use `join()` to wait."""
+        with self._shutdown_lock:
+            if self.shutdown_flag:
+                return
+            self.shutdown_event.set()
+        # The serving thread gets here after a failure, or for the SHUTDOWN command.
+        self._this_run.is_for_all = self.engine.in_loop()
+        self._this_run.ending = start_thread(self._shut_down, f"pyraft-shutdown-{self.nid}", None)
+
+    def _shut_down(self) -> None:
+        run = self._this_run
+        sharing = run.sharing
+        log = self.log_debug if sharing is not None and sharing.is_relay_client else self.log_info
+        log("stopping")
+        try:
+            if sharing is not None:
+                if not run.has_started.is_set():
+                    self.engine.stop()  # it may have a long way to go
+                    run.has_started.wait()
+                sharing.stop_takeover()
+            self._supervisor.stop()
+            run.services.stop()
+            if sharing is not None:
+                sharing.withdraw()
+            extra = [worker for offset, worker in self.worker_map.items() if offset]
+            for worker in extra:
+                worker.shutdown()
+            self.engine.stop()
+            for worker in extra:
+                worker.join(JOIN_SECONDS)
+        finally:
+            self._stop_web()
+            if sharing is not None:
+                sharing.close((self._exit.status, self._exit.reason) if run.is_for_all else None)
+            self._feed.end()
+            log("stopped")
+            self._stopped.set()
+            if run.with_program is not None:
+                join_thread(run.with_program)
+
+    def join(self, timeout: float | None = None) -> bool:
+        """Wait until the node has stopped. Returns False if `timeout` seconds pass first.
+
+        While the main thread waits here, Ctrl-C, SIGTERM and SIGHUP stop the node, unless the
+        program handles them itself.
+        """
+        if not wait_for_end(self._stopped, self.shutdown, timeout):
+            return False
+        ending = self._this_run.ending
+        if ending is not None and ending is not threading.current_thread():
+            ending.join()  # returns at once, and leaves none of our threads behind
+        return True
+
+    def run(self) -> int:
+        """Start the node, wait until it has stopped, and return its `exit_status`.
+
+        In the main thread, Ctrl-C, SIGTERM and SIGHUP stop it, even during startup. Raises the same
+        errors as `start()`.
+        """
+        asked = threading.Event()
+
+        def stop() -> None:
+            asked.set()
+            self.shutdown()
+
+        with on_signals(stop):
+            try:
+                self.start()
+            except StartError as error:
+                if not asked.is_set():
+                    if threading.current_thread() is not threading.main_thread():
+                        self._exit.fail(1, str(error))  # a thread's exception sets no exit status
+                    raise
+            if asked.is_set():  # the signal came too early for start() to see it
+                self.shutdown()
+            self.join()
+        return self._exit.status
+
+    def fail(self, text: str, status: int) -> None:
+        """Stop this node because it cannot go on; see `exit_status` and `exit_reason`."""
+        if has_log_handler(self.logger, logging.ERROR):
+            self.log_error(f"this node stops: {text}")
+        else:
+            print_error(f"pyraft-fast: node {self.nid} stops: {text}")
+        self._exit.fail(status, text)
+        self.shutdown()
+
+    def shutdown_from_log(self, time_ms: int) -> None:
+        """Obey a cluster-wide shutdown in the log, unless the entry predates this start."""
+        if time_ms >= self.engine.started_ms:
+            self.engine.stop_with_all()
+            self.shutdown()
+
+    # Log lines, with pyraft's prefix
+
+    def log_debug(self, msg: str) -> None:
+        """Log a line at level DEBUG."""
+        self._log_with_prefix(logging.DEBUG, msg)
+
+    def log_info(self, msg: str) -> None:
+        """Log a line at level INFO."""
+        self._log_with_prefix(logging.INFO, msg)
+
+    def log_warn(self, msg: str) -> None:
+        """Log a line at level WARNING."""
+        self._log_with_prefix(logging.WARNING, msg)
+
+    def log_error(self, msg: str) -> None:
+        """Log a line at level ERROR."""
+        self._log_with_prefix(logging.ERROR, msg)
+
+    def _log_with_prefix(self, level: int, msg: str) -> None:
+        if self.logger.isEnabledFor(level):
+            node = f"{self.nid}-{self.term}({self.state})"
+            self.logger.log(level, "[%s] %s", node, msg, extra={"node": node})

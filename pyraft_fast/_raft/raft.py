@@ -1,0 +1,342 @@
+"""The Raft core of one node: messages, ticks and proposals go in, and work comes out.
+
+This is Raft as in Ongaro's thesis ("Consensus: Bridging Theory and Practice", 2014), with PreVote
+(9.6), leadership transfer (3.10), single-node membership changes with learners (4.1, 4.2), and
+ReadIndex and lease reads (6.4). It decides who leads and what is committed.
+
+The core does no I/O. Time is counted in ticks, the random generator is passed in, and `take()`
+returns everything that needs doing. A table maps (role, message kind) to a small handler.
+
+These invariants are checked here and at every boundary. A violation raises, and the process must
+stop:
+
+- A term has at most one leader, and terms never decrease.
+- A vote never changes within a term.
+- A committed entry is never truncated.
+- Roles change only as listed in LEGAL.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from random import Random
+from typing import Final
+
+from pyraft_fast._compiled import mypyc_attr
+from pyraft_fast._native._entry import seal
+from pyraft_fast._raft import election, follower, membership_change, removal, replication, transfer
+from pyraft_fast._raft.entry import Entry
+from pyraft_fast._raft.log import EntryLog
+from pyraft_fast._raft.membership import Membership
+from pyraft_fast._raft.messages import REPLIES, Message, MessageKind
+from pyraft_fast._raft.progress import SNAPSHOT
+from pyraft_fast._raft.state import RaftState, is_full
+from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SoftState
+
+__all__ = ["HardState", "Raft", "RaftConfig", "RaftWork", "Role", "SoftState"]
+
+Handler = Callable[[RaftState, Message], None]
+
+
+def _ignore(raft: RaftState, message: Message) -> None:
+    """Drop a late reply to a request that no longer matters."""
+
+
+_ALWAYS: Final[dict[MessageKind, Handler]] = {
+    MessageKind.PREVOTE: election.on_prevote,
+    MessageKind.VOTE: election.on_vote,
+}
+_FOLLOWING: Final[dict[MessageKind, Handler]] = {
+    **_ALWAYS,
+    MessageKind.APPEND: follower.on_append,
+    MessageKind.HEARTBEAT: follower.on_heartbeat,
+    MessageKind.LOAN: follower.on_loan,
+    MessageKind.LOAN_RECALL: follower.on_loan_recall,
+    MessageKind.READ: follower.refuse_read,
+    MessageKind.READ_REPLY: follower.on_read_reply,
+    MessageKind.TIMEOUT_NOW: election.on_timeout_now,
+}
+_HANDLERS: Final[dict[Role, dict[MessageKind, Handler]]] = {
+    Role.FOLLOWER: _FOLLOWING,
+    Role.PRE_CANDIDATE: {**_FOLLOWING, MessageKind.PREVOTE_REPLY: election.on_prevote_reply},
+    Role.CANDIDATE: {**_FOLLOWING, MessageKind.VOTE_REPLY: election.on_vote_reply},
+    Role.LEADER: {
+        **_ALWAYS,
+        MessageKind.APPEND: follower.on_second_leader,
+        MessageKind.HEARTBEAT: follower.on_second_leader,
+        MessageKind.APPEND_REPLY: replication.on_append_reply,
+        MessageKind.HEARTBEAT_REPLY: replication.on_heartbeat_reply,
+        MessageKind.LOAN_RETURN: replication.on_loan_return,
+        MessageKind.READ: replication.on_read,
+    },
+    Role.REMOVED: {},
+}
+_KINDS_MAX: Final = max(MessageKind) + 1
+TABLE: Final[dict[Role, list[Handler]]] = {
+    role: [
+        handlers.get(MessageKind(kind), _ignore) if kind else _ignore for kind in range(_KINDS_MAX)
+    ]
+    for role, handlers in _HANDLERS.items()
+}
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Raft(RaftState):
+    """One node's consensus state machine.
+
+    `membership` and `clock_ms` come from the snapshot that the log starts after. Without a snapshot
+    the membership is empty. Membership entries in the log override it.
+
+    The driver may read role, term, leader, membership, committed_membership, log (commit, first,
+    last, stable, read), progress, ticks, clock_ms, hard, is_leader and accepts.
+
+    The driver sets `steady_ms` before it passes in inputs and before `take()`. That clock must
+    never go backwards and must keep running while the machine sleeps. Only leases use it.
+    """
+
+    __slots__ = ("_membership_reported", "_soft", "table")
+
+    def __init__(
+        self,
+        config: RaftConfig,
+        log: EntryLog,
+        hard: HardState,
+        membership: Membership,
+        rng: Random,
+        clock_ms: int = 0,
+    ) -> None:
+        super().__init__(config, log, hard, membership, rng, clock_ms)
+        self.table = TABLE[Role.FOLLOWER]
+        self._soft: SoftState | None = None
+        self._membership_reported: Membership | None = None
+        self.restart_election_timer()
+        self.adopt_membership()
+        removal.notice_own_removal(self)
+
+    # Inputs
+
+    def tick(self, now_ms: int) -> None:
+        """Advance by one tick. `now_ms` is this node's estimate of the cluster time.
+
+        After a stall, do not replay the missed ticks: waiting messages must be read first.
+        """
+        self.ticks += 1
+        if self.role is Role.LEADER:
+            if now_ms > self.clock_ms:
+                self.clock_ms = now_ms
+            elif now_ms < self.clock_ms:  # run at half speed until the local clock catches up
+                self.clock_ms += self.config.tick_ms // 2
+            self.lease.ticked_ms = self.steady_ms
+            replication.tick(self)
+            transfer.tick(self)
+            membership_change.tick(self)
+            if self.lender.loans:
+                replication.expire_loans(self)
+        elif self.role is not Role.REMOVED:
+            election.tick(self)
+
+    def rest_ticks(self) -> int:
+        """How many ticks the driver may deliver at once, because only the last has any effect.
+
+        For example, once all members have all entries and know that they are committed, the leader
+        has nothing to do until its next heartbeat.
+        """
+        if self.role is Role.LEADER:
+            return replication.rest_ticks(self)
+        return election.rest_ticks(self)
+
+    def observe_time(self, now_ms: int) -> None:
+        """Advance the cluster time to at least `now_ms`."""
+        if now_ms > self.clock_ms:
+            self.clock_ms = now_ms
+
+    def step(self, message: Message) -> None:
+        """Process a message from another node, or a SNAPSHOT from this node's driver."""
+        kind, term = message.kind, message.term
+        if self.role is Role.REMOVED:
+            return
+        if kind == MessageKind.SNAPSHOT:
+            follower.install_snapshot(self, message)
+            return
+        if message.to_incarnation not in (0, self.incarnation):
+            return  # meant for another incarnation of this node
+        if self.known.get(message.sender) != message.incarnation and not self._admits(message):
+            return
+        if message.clock_ms > self.clock_ms:
+            self.clock_ms = message.clock_ms
+        if kind == MessageKind.REMOVED:
+            removal.on_removed(self, message)
+        elif term == self.term:
+            self.table[kind](self, message)
+        elif term < self.term:
+            election.on_older_term(self, message)
+        elif election.accepts_newer_term(self, message):
+            self.table[kind](self, message)
+
+    def _admits(self, message: Message) -> bool:
+        """Whether to process this message from a node outside the current membership.
+
+        Requests are accepted, because the sender may be in a newer membership (thesis section
+        4.2.3). Replies are not, because they could be mistaken for those of a member with the same
+        name; the exception is a member that is on its way out. A node whose removal is committed is
+        told so and ignored.
+        """
+        if message.incarnation in self.log.committed_membership().removed:
+            if message.kind != MessageKind.REMOVED:
+                removal.notify_removed(self, message.sender, message.incarnation)
+            return False
+        peer = self.progress.get(message.sender)
+        is_leaving = peer is not None and peer.incarnation == message.incarnation
+        return is_leaving or message.kind not in REPLIES
+
+    def propose(
+        self,
+        kind: int,
+        payload: bytes,
+        count: int,
+        incarnation: int,
+        start: int,
+        batch: int,
+        now_ms: int,
+    ) -> bool:
+        """Append an entry with these header fields.
+
+        Returns False, and appends nothing, if this node is not accepting proposals. `accepts` tells
+        when to try again.
+        """
+        if self.role is not Role.LEADER or self.transferee or self._is_full:
+            return False
+        log = self.log
+        if is_full(log, self.config.uncommitted_bytes_max):
+            self._is_full = True
+            self._is_reported = False
+            return False
+        if now_ms > self.clock_ms:
+            self.clock_ms = now_ms
+        index = log.last + 1
+        time_ms = self.clock_ms
+        record = seal(kind, index, self.term, time_ms, incarnation, start, batch, count, payload)
+        log.append(Entry(index, self.term, kind, record, time_ms))
+        if incarnation != self.incarnation:
+            replication.expect(self, incarnation, index)
+        return True
+
+    def propose_change(self, op: str, nid: str, addr: str, incarnation: int, now_ms: int) -> int:
+        """Propose a membership change, and return the index whose commit makes it final.
+
+        `op` is add (as a learner), observe, remove, promote, demote, address or rejoin (same name,
+        new incarnation). A change that is already in effect appends nothing. Raises MembershipError
+        if the change is invalid, and TryAgain if it is not possible right now.
+        """
+        if now_ms > self.clock_ms:
+            self.clock_ms = now_ms
+        return membership_change.propose(self, op, nid, addr, incarnation)
+
+    def read(self, context: int, by_lease: bool = False) -> None:
+        """Request a read index. `context` comes back in Work.reads or Work.failed_reads.
+
+        With `by_lease`, a leader that holds a lease does not ask a majority first. That is equally
+        safe while clock drift stays within bounds; see `leases`. A follower also begins to ask for
+        loans.
+        """
+        if by_lease and self.role is not Role.LEADER:
+            self.borrower.want(self)
+        (self.reads.by_lease if by_lease else self.reads.waiting).append(("", 0, context))
+
+    def transfer(self, nid: str | None) -> None:
+        """Transfer leadership to voter `nid`, or to the best successor if it is None or "".
+
+        Proposals are refused during the transfer, which is aborted after an election timeout.
+        Raises MembershipError if `nid` cannot lead, and TryAgain if no transfer is possible now.
+        """
+        transfer.start(self, nid or "")
+
+    def persisted(self, index: int, term: int) -> None:
+        """Report that the Work ending at (index, term) and all earlier ones are on disk."""
+        if self.log.persisted(index, term) and self.role is Role.LEADER:
+            replication.on_own_disk(self)
+
+    def compact(self, index: int) -> None:
+        """Forget the entries up to `index`, which a snapshot covers, as far as that is safe."""
+        self.log.compact(min(index, self.log.commit, self.log.stable))
+
+    def snapshot_sent(self, nid: str, ok: bool) -> None:
+        """Report whether the snapshot requested by Work.wants_snapshot has reached `nid`."""
+        peer = self.progress.get(nid)
+        if peer is not None and peer.state == SNAPSHOT:
+            replication.end_snapshot(self, peer, ok)
+
+    def unreachable(self, nid: str) -> None:
+        """Report that messages to `nid` were lost, to a broken link or a full queue."""
+        peer = self.progress.get(nid)
+        if peer is not None:
+            replication.on_lost_messages(peer)
+
+    def forgot(self, nid: str) -> None:
+        """Report that the files of node `nid` are older than what it has acknowledged."""
+        peer = self.progress.get(nid)
+        if peer is not None:
+            replication.forget(peer)
+
+    # Output
+
+    def take(self) -> RaftWork:
+        """Return the work accumulated since the last call. See `work` for the driver's duties."""
+        if self.role is Role.LEADER:
+            replication.replicate(self)
+        elif self.reads.waiting or self.reads.by_lease:
+            self.reads.ask_leader(self)
+        log = self.log
+        work = RaftWork(log.commit)
+        entries = log.hand_out()
+        if entries or not self._is_saved or self._snapshot is not None:
+            work.state = HardState(self.term, self.vote, log.commit)
+            work.entries = entries
+            work.snapshot, self._snapshot = self._snapshot, None
+            self._is_saved = True
+        if self.send_now:
+            work.send_now, self.send_now = self.send_now, []
+        if self.send_after_sync:
+            work.send_after_sync, self.send_after_sync = self.send_after_sync, []
+        if self.wants_snapshot:
+            work.wants_snapshot, self.wants_snapshot = self.wants_snapshot, []
+        reads = self.reads
+        if reads.done:
+            work.reads, reads.done = reads.done, []
+        if reads.failed:
+            work.failed_reads, reads.failed = reads.failed, []
+        if not self._is_reported:
+            self._add_changes(work)
+        return work
+
+    def _add_changes(self, work: RaftWork) -> None:
+        self._is_reported = True
+        membership = self.log.membership
+        if membership != self._membership_reported:
+            self._membership_reported = work.membership = membership
+        soft = SoftState(self._shown_role().value, self.term, self.leader, self.accepts)
+        if soft != self._soft:
+            self._soft = work.role_change = soft
+
+    def _shown_role(self) -> Role:
+        if self.role is Role.PRE_CANDIDATE:
+            return Role.CANDIDATE
+        if self.role is not Role.FOLLOWER or self.is_voter:
+            return self.role
+        log = self.log  # a leaving node keeps its role until the removal is committed
+        me = log.membership.get(self.nid) or log.committed_membership().get(self.nid)
+        if me is None or me.incarnation != self.incarnation:
+            return Role.JOINING
+        return Role.FOLLOWER if me.is_voter else Role.LEARNER
+
+    # Overrides of State
+
+    def move(self, role: Role) -> None:
+        super().move(role)
+        self.table = TABLE[role]
+
+    def on_membership_committed(self) -> None:
+        membership_change.on_committed(self)
+
+    def update_peers(self) -> None:
+        replication.update_peers(self)

@@ -1,0 +1,294 @@
+"""Linearizable reads on any node, without log entries (ReadIndex, thesis section 6.4).
+
+The leader notes its commit index and asks a majority whether it still leads. If so, any node that
+has applied that index may answer the read. All waiting reads share one such round. Several rounds
+may be in flight, and confirming one confirms all earlier ones. A new leader must first commit an
+entry of its own term, because until then it may not know what its predecessors committed.
+
+A lease read skips the round while the leader holds a lease (see `leases`). Followers bundle their
+reads and ask the leader. Among three voters, that request is a majority's confirmation in itself
+(`Reads.answer_voters`). A read that cannot get an index is reported as failed, so no read is
+forgotten and none is answered by a deposed leader.
+
+A follower's loan (see `loans`) is only published. A read that reaches the core could not use it,
+perhaps because a key is about to expire, and goes to the leader.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, NamedTuple
+
+from pyraft_fast._native._quorum import commit_index
+from pyraft_fast._raft.base import BaseState, compose
+from pyraft_fast._raft.leases import LeaderLease
+from pyraft_fast._raft.loans import Borrower, Lender
+from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.work import ReadState, Role
+
+ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
+
+
+class PublishedLease(NamedTuple):
+    """A published lease: nothing after `commit` is committed until `until_ms` (steady clock).
+
+    `clock_ms` is the cluster time for reads at that index. `is_sole` means that the leader is the
+    only voter, so that the lease does not depend on any clock. A loan has a `horizon_ms`, and may
+    be used only if no key expires up to that cluster time.
+    """
+
+    commit: int
+    clock_ms: int
+    until_ms: int
+    is_sole: bool
+    horizon_ms: int = 0
+
+
+NO_LEASE: Final = PublishedLease(0, 0, 0, False)
+
+
+class _Round(NamedTuple):
+    """Reads that share a confirmation. Each is (nid or "" if local, incarnation, context)."""
+
+    number: int
+    commit: int
+    clock_ms: int
+    asks: list[tuple[str, int, int]]
+
+
+class _Bundle(NamedTuple):
+    """Local reads that were sent to the leader together."""
+
+    tick: int
+    contexts: list[int]
+
+
+class Reads:
+    """A node's own pending reads and, while it leads, those of its followers."""
+
+    __slots__ = (
+        "_borrower",
+        "_bundle_number",
+        "_bundles",
+        "_lease",
+        "_lender",
+        "_rounds",
+        "_unconfirmed_ms",
+        "by_lease",
+        "clock_ms",
+        "done",
+        "failed",
+        "number",
+        "waiting",
+    )
+
+    def __init__(
+        self, lease: LeaderLease, lender: Lender, borrower: Borrower, first_bundle: int
+    ) -> None:
+        self._lease = lease
+        self._lender = lender
+        self._borrower = borrower
+        self.waiting: list[tuple[str, int, int]] = []
+        self.by_lease: list[tuple[str, int, int]] = []  # like `waiting`, but a lease is enough
+        self.done: list[ReadState] = []
+        self.failed: list[int] = []
+        self.number = 0  # of the newest round
+        self.clock_ms = 0  # the latest cluster time handed out that a majority has seen
+        self._unconfirmed_ms = 0  # the latest one handed out before a majority was known to have it
+        self._rounds: deque[_Round] = deque()
+        self._bundles: dict[int, _Bundle] = {}
+        self._bundle_number = first_bundle  # must not repeat across restarts
+
+    # Leading
+
+    def _cap(self, raft: BaseState, clock_ms: int) -> int:
+        """Cap the time of a read at the loans' horizon, and at the first uncommitted entry.
+
+        Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would
+        see the key as expired, and a later read would see it again.
+        """
+        log = raft.log
+        allowed_ms = self._lender.limit_time(clock_ms)
+        if allowed_ms < clock_ms:  # holders have the committed entries, and so their time
+            newest = log.read(log.commit, log.commit + 1, 1)
+            clock_ms = max(allowed_ms, newest[0].time_ms) if newest else allowed_ms
+        following = log.read(log.commit + 1, log.commit + 2, 1)
+        return min(clock_ms, following[0].time_ms) if following else clock_ms
+
+    def get_for_update(self, raft: BaseState) -> None:
+        """Answer requests for loans, with a time that no later read on any node is behind."""
+        until_ms = self._lease.until_ms(raft)
+        if until_ms:
+            self.clock_ms = max(self.clock_ms, self._cap(raft, self._lease.clock_ms(raft)))
+        self._lender.get_for_update(raft, until_ms, self.clock_ms)
+
+    def answer_by_lease(self, raft: BaseState) -> None:
+        """Answer lease reads at once, or queue them for a round if there is no valid lease."""
+        asks, self.by_lease = self.by_lease, []
+        shown = self.by_lease_now(raft)
+        if raft.steady_ms < shown.until_ms:
+            self._finish(raft, _Round(self.number, shown.commit, shown.clock_ms, asks))
+        else:
+            self.waiting += asks
+
+    def by_lease_now(self, raft: BaseState) -> PublishedLease:
+        """The current lease or loan, which allows reads at the commit index until it expires."""
+        if raft.role is not Role.LEADER:
+            return self._borrowed(raft)
+        until_ms = self._lease.until_ms(raft)
+        commit = raft.log.commit
+        newest = raft.log.read(commit, commit + 1, 1) if until_ms else ()
+        if not newest:
+            return NO_LEASE
+        clock_ms = max(self.clock_ms, newest[0].time_ms, self._lease.clock_ms(raft))
+        if clock_ms < self._unconfirmed_ms:
+            return NO_LEASE  # it could show a key that a follower's read has seen expire
+        clock_ms = self._cap(raft, clock_ms)
+        self.clock_ms = max(self.clock_ms, clock_ms)
+        return PublishedLease(commit, clock_ms, until_ms, not raft.voting_peers)
+
+    def answer_voters(self, raft: BaseState) -> None:
+        """Answer without a round each follower that makes a majority with this leader.
+
+        The follower was in this term when it asked, after its reads began, and the leader still is.
+        So no later leader had been elected when they began. The follower takes the answer only in
+        the same term, and by then both know its cluster time, as a majority does after a round.
+        """
+        if len(raft.voting_peers) > 2 or not raft.is_voter or raft.log.commit < raft.term_start:
+            return
+        asks, self.waiting = self.waiting, []
+        for nid, incarnation, context in asks:
+            peer = raft.progress.get(nid)
+            if peer is None or not peer.is_voter or peer.incarnation != incarnation:
+                self.waiting.append((nid, incarnation, context))
+                continue
+            clock_ms = self._unconfirmed_ms = self._cap(raft, raft.clock_ms)
+            done = _Round(self.number, raft.log.commit, clock_ms, [])
+            self._answer(raft, nid, incarnation, context, done)
+
+    def begin_round(self, raft: BaseState) -> bool:
+        """Start a round for the waiting reads. Returns whether peers must confirm it."""
+        if raft.log.commit < raft.term_start or len(self._rounds) >= ROUNDS_MAX:
+            return False
+        self.number += 1
+        asks, self.waiting = self.waiting, []
+        clock_ms = self._cap(raft, raft.clock_ms)
+        self._rounds.append(_Round(self.number, raft.log.commit, clock_ms, asks))
+        if raft.voting_peers:
+            return True
+        self.confirm(raft)
+        return False
+
+    def confirm(self, raft: BaseState) -> None:
+        """Answer the rounds that a majority has confirmed."""
+        if not self._rounds:
+            return
+        confirmed = [peer.read_round for peer in raft.voting_peers]
+        if raft.is_voter:
+            confirmed.append(self.number)
+        upto = commit_index(confirmed)
+        while self._rounds and self._rounds[0].number <= upto:
+            self._finish(raft, self._rounds.popleft())
+
+    def _finish(self, raft: BaseState, done: _Round) -> None:
+        self.clock_ms = max(self.clock_ms, done.clock_ms)
+        for nid, incarnation, context in done.asks:
+            if nid:
+                self._answer(raft, nid, incarnation, context, done)
+            else:
+                self.done.append(ReadState(context, done.commit, done.clock_ms))
+
+    def _answer(
+        self, raft: BaseState, nid: str, incarnation: int, context: int, done: _Round | None
+    ) -> None:
+        peer = raft.progress.get(nid)
+        if done and peer is not None:
+            peer.awaits = max(peer.awaits, done.commit)
+        raft.send_now.append(
+            compose(
+                raft,
+                MessageKind.READ_REPLY,
+                nid,
+                incarnation,
+                index=done.commit if done else 0,
+                flag=done is not None,
+                context=context,
+                clock_ms=done.clock_ms if done else raft.clock_ms,
+            )
+        )
+
+    # Following
+
+    def _borrowed(self, raft: BaseState) -> PublishedLease:
+        loan = self._borrower
+        if not loan.covers_commit(raft):
+            return NO_LEASE
+        return PublishedLease(raft.log.commit, loan.clock_ms, loan.until_ms, False, loan.horizon_ms)
+
+    def ask_leader(self, raft: BaseState) -> None:
+        """Send the waiting reads to the leader, one bundle per kind. Without one, they fail."""
+        asks, self.waiting = self.waiting, []
+        self._ask(raft, asks, by_lease=False)
+        asks, self.by_lease = self.by_lease, []
+        self._ask(raft, asks, by_lease=True)
+
+    def _ask(self, raft: BaseState, asks: list[tuple[str, int, int]], by_lease: bool) -> None:
+        contexts = [context for nid, _, context in asks if not nid]
+        if not contexts:
+            return
+        if not raft.leader or raft.leader == raft.nid:
+            self.failed += contexts
+            return
+        self._bundle_number += 1
+        self._bundles[self._bundle_number] = _Bundle(raft.ticks, contexts)
+        raft.send_now.append(
+            compose(
+                raft,
+                MessageKind.READ,
+                raft.leader,
+                raft.known.get(raft.leader, 0),
+                flag=by_lease,
+                context=self._bundle_number,
+            )
+        )
+
+    def on_reply(self, message: Message) -> None:
+        """Complete or fail the bundle that the leader has answered."""
+        bundle = self._bundles.pop(message.context, None)
+        if bundle is None:
+            return
+        if not message.flag:
+            self.failed += bundle.contexts
+            return
+        for context in bundle.contexts:
+            self.done.append(ReadState(context, message.index, message.clock_ms))
+
+    def expire(self, before_tick: int) -> None:
+        """Fail bundles sent before `before_tick`, whose request or reply may have been lost."""
+        while self._bundles:
+            number = next(iter(self._bundles))
+            if self._bundles[number].tick >= before_tick:
+                return
+            self.failed += self._bundles.pop(number).contexts
+
+    # Any role
+
+    def refuse(self, raft: BaseState, message: Message) -> None:
+        """Refuse a READ because this node is not the leader."""
+        self._answer(raft, message.sender, message.incarnation, message.context, None)
+
+    def fail_all(self, raft: BaseState) -> None:
+        """Fail all reads after a change of leader, except local ones that have not started."""
+        asks = [ask for done in self._rounds for ask in done.asks]
+        asks += [ask for ask in self.waiting + self.by_lease if ask[0]]
+        self._rounds.clear()
+        self.waiting = [ask for ask in self.waiting if not ask[0]]
+        self.by_lease = [ask for ask in self.by_lease if not ask[0]]
+        for nid, incarnation, context in asks:
+            if nid:
+                self._answer(raft, nid, incarnation, context, None)
+            else:
+                self.failed.append(context)
+        for bundle in self._bundles.values():
+            self.failed += bundle.contexts
+        self._bundles.clear()

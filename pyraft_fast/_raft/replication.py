@@ -1,0 +1,427 @@
+"""The leader's half of replication: what it sends, and what the replies commit.
+
+The leader pipelines entries to each peer, up to a window, and counts its own disk like any other.
+An entry of the current term is committed once a majority has it on disk (`advance_commit`). If a
+peer's log differs, each round trip skips a whole term (`_on_rejection`). `follower` has the other
+half.
+
+Heartbeats are never held back. They carry the commit index, the clocks and the newest read round. A
+leader that has not heard from a majority for an election timeout steps down (thesis section 6.2).
+"""
+
+from __future__ import annotations
+
+from pyraft_fast._limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
+from pyraft_fast._native._quorum import commit_index
+from pyraft_fast._raft import transfer
+from pyraft_fast._raft.base import compose
+from pyraft_fast._raft.log import UNKNOWN
+from pyraft_fast._raft.membership import OBSERVER
+from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
+from pyraft_fast._raft.state import RaftState
+
+# Sending
+
+
+def update_peers(raft: RaftState) -> None:
+    """Bring `raft.progress` in line with the current membership.
+
+    A leaving member keeps receiving entries until its removal is committed, because it has clients
+    too.
+    """
+    membership = raft.log.membership
+    certain = raft.log.committed_membership()
+    leaving = [
+        member._replace(role=OBSERVER)
+        for member in certain.members
+        if membership.get(member.nid) is None
+    ]
+    peers: dict[str, Progress] = {}
+    for member in (*membership.members, *leaving):
+        if member.nid == raft.nid:
+            continue
+        peer = raft.progress.get(member.nid)
+        if peer is None or peer.incarnation != member.incarnation:
+            peer = Progress(member.nid, member.incarnation, raft.log.last + 1, raft.ticks)
+        peer.is_voter = member.is_voter
+        peers[member.nid] = peer
+    raft.progress = peers
+    raft.voting_peers = [peer for peer in peers.values() if peer.is_voter]
+    raft.reads.confirm(raft)  # a smaller majority may have answered already
+
+
+def replicate(raft: RaftState) -> None:
+    """Send each peer what it lacks, as far as flow control allows."""
+    log = raft.log
+    if not raft.is_term_durable:
+        return  # after a restart, we could reuse this term for different entries
+    reads = raft.reads
+    if raft.lender.requests:
+        reads.get_for_update(raft)
+    if raft.lender.loans:
+        raft.lender.recall(raft)
+    if reads.by_lease:
+        reads.answer_by_lease(raft)
+    if reads.waiting:
+        reads.answer_voters(raft)
+    if reads.waiting and reads.begin_round(raft):
+        for peer in raft.voting_peers:
+            send_heartbeat(raft, peer, True)
+    commit = log.commit
+    notifies_all = raft.sends_commit or raft.config.commit_at_once
+    raft.sends_commit = False
+    for peer in raft.progress.values():
+        state = peer.state
+        if state == REPLICATE:
+            if peer.next <= log.last or peer.must_check:
+                _fill_window(raft, peer)
+            sent = peer.commit_sent
+            is_awaited = notifies_all or peer.has_waiters or sent < peer.awaits
+            if is_awaited and sent < commit and sent < peer.match:
+                send_heartbeat(raft, peer, False)
+        elif state == PROBE and not peer.is_paused:
+            _probe(raft, peer)
+
+
+def part_from(raft: RaftState, peer: Progress) -> None:
+    """Send a removed node the log up to its removal, unless it lags far behind.
+
+    This lets its clients learn the outcome of their commands. These are the last messages it gets,
+    so only their size is limited and not their number.
+    """
+    config = raft.config
+    while (
+        peer.state == REPLICATE
+        and transfer.is_alive(raft, peer)
+        and peer.inflight_bytes < config.inflight_bytes_max
+    ):
+        _send_append(raft, peer, config.append_bytes_max)
+        if peer.next > raft.log.config_index:
+            return
+
+
+def expect(raft: RaftState, incarnation: int, index: int) -> None:
+    """Note that a peer's clients are waiting for entry `index`, so its commit is urgent.
+
+    The other peers learn of the commit with the next entries or after a tick. That saves a busy
+    leader a message and a busy follower a turn.
+    """
+    for peer in raft.progress.values():
+        if peer.incarnation == incarnation:
+            peer.awaits = index
+
+
+def _fill_window(raft: RaftState, peer: Progress) -> None:
+    config = raft.config
+    last = raft.log.last
+    while (
+        peer.next <= last
+        and peer.inflight < config.inflight_messages_max
+        and peer.inflight_bytes < config.inflight_bytes_max
+    ):
+        if not _send_append(raft, peer, config.append_bytes_max):
+            return
+    if peer.must_check:
+        peer.must_check = False
+        _send_append(raft, peer, 0)
+
+
+def _probe(raft: RaftState, peer: Progress) -> None:
+    """Send one message, and pause until the peer replies.
+
+    The message is kept small, because every heartbeat reply may trigger another probe.
+    """
+    if _send_append(raft, peer, min(PROBE_BYTES_MAX, raft.config.append_bytes_max)):
+        peer.is_paused = True
+
+
+def _send_append(raft: RaftState, peer: Progress, bytes_max: int) -> bool:
+    """Send entries starting at `peer.next`. Returns False if the peer needs a snapshot."""
+    log = raft.log
+    begin = peer.next
+    previous = begin - 1
+    term = log.term(previous)
+    entries = log.read(begin, begin + APPEND_ENTRIES_MAX, bytes_max) if bytes_max else ()
+    if term == UNKNOWN or (bytes_max and not entries and begin <= log.last):
+        peer.move(SNAPSHOT)
+        raft.wants_snapshot.append(peer.nid)
+        return False
+    if entries and peer.state == PROBE and entries[0].size > PROBE_BYTES_MAX:
+        entries = ()  # hold back a large entry until we know where the logs match
+    last = previous
+    if entries:
+        last = entries[-1].index
+        size = entries[0].size if len(entries) == 1 else sum([entry.size for entry in entries])
+        if peer.state == REPLICATE:
+            peer.sent(last, size)
+    peer.commit_sent = log.commit if log.commit < last else last
+    raft.send_now.append(
+        compose(
+            raft,
+            MessageKind.APPEND,
+            peer.nid,
+            peer.incarnation,
+            index=previous,
+            log_term=term,
+            commit=log.commit,
+            entries=entries,
+        )
+    )
+    return True
+
+
+def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
+    """Send the clocks, the read round, and a commit index that the peer is known to hold.
+
+    A peer that is being probed gets 0. In the weaker sync modes it may have lost entries that it
+    accepted, and have older ones in their place.
+    """
+    commit = min(peer.match, raft.log.commit) if peer.state == REPLICATE else 0
+    peer.commit_sent = commit
+    raft.send_now.append(
+        compose(
+            raft,
+            MessageKind.HEARTBEAT,
+            peer.nid,
+            peer.incarnation,
+            index=raft.lease.given_up,
+            commit=commit,
+            flag=must_answer,
+            hint=raft.steady_ms,
+            context=raft.reads.number,
+        )
+    )
+
+
+def tick(raft: RaftState) -> None:
+    """Send heartbeats when they are due, or step down if no majority responds."""
+    raft.sends_commit = True
+    raft.heartbeat_elapsed += 1
+    if raft.heartbeat_elapsed < raft.config.heartbeat_ticks:
+        return
+    raft.heartbeat_elapsed = 0
+    if raft.ticks - _majority_contact_tick(raft) >= raft.config.election_ticks_max:
+        raft.become_follower(raft.term, "")
+        return
+    if not raft.is_term_durable:
+        return  # do not reveal a term until our own vote is on disk
+    raft.lender.on_heartbeat_due(raft)
+    for peer in raft.progress.values():
+        send_heartbeat(raft, peer, True)
+
+
+def rest_ticks(raft: RaftState) -> int:
+    """See `Raft.rest_ticks`."""
+    log = raft.log
+    if log.commit < log.last or raft.transferee:
+        return 1
+    for peer in raft.progress.values():
+        is_even = peer.state == REPLICATE and peer.match == log.last == peer.commit_sent
+        if not is_even:
+            return 1
+    if not raft.progress:
+        return raft.config.election_ticks_min  # alone: nobody waits for a heartbeat
+    return max(1, raft.config.heartbeat_ticks - raft.heartbeat_elapsed)
+
+
+def _majority_contact_tick(raft: RaftState) -> int:
+    """The latest tick since which we have heard from a majority."""
+    ticks = [peer.contact_tick for peer in raft.voting_peers]
+    if raft.is_voter:
+        ticks.append(raft.ticks)
+    return int(commit_index(ticks))
+
+
+# Replies
+
+
+def on_append_reply(raft: RaftState, message: Message) -> None:
+    """Handle a peer's acknowledgement or rejection of an APPEND."""
+    peer = raft.progress.get(message.sender)
+    if peer is None:
+        return
+    peer.contact_tick = peer.answered_tick = raft.ticks
+    if not message.flag:
+        _on_rejection(raft, peer, message)
+        return
+    peer.has_waiters = message.hint != 0
+    index = message.index
+    if index > raft.log.last:
+        return  # committed there but lost here; that node will stop (see `commit_check`)
+    is_news = index > peer.match
+    if is_news:
+        peer.accepted(index)
+    if peer.state == REPLICATE:
+        if not is_news:
+            return
+    elif index == peer.match and index >= raft.log.first - 1:
+        if peer.state == SNAPSHOT:
+            peer.move(PROBE)
+        peer.move(REPLICATE)
+    if is_news and peer.is_voter:
+        advance_commit(raft)
+        if raft.transferee == peer.nid:
+            transfer.prompt_successor(raft)  # it may have caught up with this answer
+
+
+def _on_rejection(raft: RaftState, peer: Progress, message: Message) -> None:
+    """Move `peer.next` back after a rejected APPEND, skipping whole terms (paper section 5.3).
+
+    For example, with each entry shown as its term:
+
+        index     1  2  3  4  5  6  7  8  9
+        leader    1  1  3  3  3  5  5  5  5
+        follower  1  1  2  2  2  2
+                     ^           ^        ^
+                  agreed       hint    refused
+
+    The leader sends what follows index 9. The follower rejects that, and hints at its last entry
+    that could match: index 6, of term 2. Terms never decrease, so all its earlier entries have a
+    term of at most 2, and the leader's entries 3 to 6 cannot match them. The next APPEND therefore
+    follows index 2 and succeeds. Going back one entry at a time would take seven rejections.
+
+    The follower chooses its hint in the same way, which helps when its terms are the higher ones:
+
+        index     1  2  3  4  5  6  7
+        leader    1  1  2  2  2  2  5
+        follower  1  1  2  4  4  4
+                        ^        ^
+                      hint    refused
+    """
+    refused = message.index
+    if peer.state == SNAPSHOT:
+        return
+    if peer.state == REPLICATE:
+        if refused < peer.match:
+            return  # stale: the peer has matched a later index since
+        peer.move(PROBE)
+        if refused == peer.match:
+            return  # probably stale, too; if not, the probe will be rejected
+    elif refused != peer.next - 1:
+        return
+    hint = min(message.hint, refused - 1)
+    if refused <= peer.match:
+        # The peer has lost entries that it acknowledged. Lowering `match` is always safe.
+        peer.match = min(peer.match, hint)
+    agreed = raft.log.find_agreement(hint, message.log_term, 0)
+    peer.next = max(peer.match, min(refused - 1, agreed)) + 1
+    peer.is_paused = False
+
+
+def on_own_disk(raft: RaftState) -> None:
+    """React to entries reaching the leader's own disk."""
+    if not raft.is_term_durable and raft.log.stable >= raft.term_start:
+        raft.is_term_durable = True
+    if raft.is_voter:
+        advance_commit(raft)
+
+
+def advance_commit(raft: RaftState) -> None:
+    """Commit the highest entry that a majority has on disk, if it is from the current term.
+
+    A majority is not enough for an entry from an earlier term (thesis section 3.6.2). Here A leads
+    term 4, and each entry is shown as its term:
+
+        index  1  2  3          index  1  2  3
+        A      1  2  4          A      1  2  4
+        B      1  2             B      1  2  4
+        C      1  3             C      1  3
+        commit stays 1          commit becomes 3
+
+    On the left, A and B both have entry 2. But if A fails, C can win B's vote, because its last
+    term is higher, and overwrite that entry. On the right, B would refuse to vote for C. Entry 3 is
+    safe, and so is everything before it.
+
+    Followers that hold a loan must have the entry too.
+    """
+    matches = [peer.match for peer in raft.voting_peers]
+    if raft.is_voter:
+        matches.append(raft.log.stable)
+    index = raft.lender.limit_commit(raft, commit_index(matches))
+    if index > raft.log.commit and index >= raft.term_start:
+        raft.commit_to(index)
+
+
+def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
+    """Note that a peer is alive: resume probing, extend the lease and confirm read rounds."""
+    peer = raft.progress.get(message.sender)
+    if peer is None:
+        return
+    peer.contact_tick = peer.answered_tick = raft.ticks
+    peer.is_paused = False
+    if peer.state == REPLICATE:
+        # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the
+        # peer's log has shrunk.
+        is_stalled = peer.match < peer.next - 1 and peer.match == peer.stalled_at
+        peer.must_check = peer.must_check or is_stalled or message.index < peer.match
+    peer.stalled_at = peer.match
+    if peer.answered_ms < message.hint <= raft.steady_ms:
+        peer.answered_ms = message.hint
+        peer.clock_ms = message.clock_ms
+    if message.log_term:
+        raft.lender.requests[peer.nid] = message
+    if peer.is_voter and message.context > peer.read_round:
+        peer.read_round = message.context
+        raft.reads.confirm(raft)
+
+
+def on_loan_return(raft: RaftState, message: Message) -> None:
+    """Stop waiting for a holder that has returned its loans."""
+    raft.lender.on_return(message)
+    _after_loans(raft)
+
+
+def expire_loans(raft: RaftState) -> None:
+    """Stop waiting for holders whose loans have ended."""
+    if raft.lender.expire(raft):
+        _after_loans(raft)
+
+
+def _after_loans(raft: RaftState) -> None:
+    advance_commit(raft)
+    transfer.prompt_successor(raft)
+
+
+def on_partial_message(raft: RaftState, nid: str, incarnation: int) -> None:
+    """Count progress on a partly transferred message as a sign of life from that node.
+
+    Heartbeats may be stuck behind a large message. That should neither start an election nor make
+    the leader step down.
+    """
+    if raft.known.get(nid) != incarnation:
+        return
+    peer = raft.progress.get(nid)
+    if raft.is_leader and peer is not None:
+        peer.contact_tick = raft.ticks
+    elif raft.leader == nid:
+        raft.election_elapsed = 0
+
+
+def on_lost_messages(peer: Progress) -> None:
+    """Resend everything after `peer.match` once the peer responds again."""
+    if peer.state == REPLICATE:
+        peer.move(PROBE)
+    if peer.state == PROBE:
+        peer.is_paused = True
+
+
+def forget(peer: Progress) -> None:
+    """Stop counting the peer's acknowledgements, because it has lost those entries."""
+    peer.match = 0
+    peer.move(PROBE)
+
+
+def end_snapshot(raft: RaftState, peer: Progress, ok: bool) -> None:
+    """Probe the peer after a snapshot transfer. If that failed, wait for a sign of life first."""
+    peer.move(PROBE)
+    if ok:
+        peer.next = raft.log.last + 1
+    peer.is_paused = not ok
+
+
+def on_read(raft: RaftState, message: Message) -> None:
+    """Queue another node's request for a read index."""
+    reads = raft.reads
+    asks = reads.by_lease if message.flag else reads.waiting
+    asks.append((message.sender, message.incarnation, message.context))

@@ -1,0 +1,169 @@
+"""The interface between the Raft core and its driver: configuration in, work out.
+
+In each turn, the driver passes its inputs to Raft, calls `take()`, and carries out the Work:
+
+1. Send `send_now`. These messages may be reordered or lost.
+2. Write `snapshot` (the log restarts after it), and then `state` together with `entries`. An entry
+   whose index is already on disk replaces that entry and all later ones.
+3. Once this and all earlier Works are synced, send `send_after_sync`. If there were entries, call
+   `persisted(index, term)` for the last one.
+
+Works must be written and reported in the order they were taken. The driver may take many more while
+the disk is busy. `commit`, `reads` and the remaining fields can be used at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final, NamedTuple
+
+from pyraft_fast._limits import (
+    APPEND_BYTES_MAX,
+    INFLIGHT_BYTES_MAX,
+    INFLIGHT_MESSAGES_MAX,
+    UNCOMMITTED_BYTES_MAX,
+)
+from pyraft_fast._raft.entry import Entry
+from pyraft_fast._raft.membership import Membership
+from pyraft_fast._raft.messages import Message
+
+
+class Role(str, Enum):
+    """A node's role in its term.
+
+    LEARNER and JOINING exist only for display: they describe a follower that has no vote, or is not
+    a member yet.
+    """
+
+    FOLLOWER = "follower"
+    PRE_CANDIDATE = "pre-candidate"
+    CANDIDATE = "candidate"
+    LEADER = "leader"
+    LEARNER = "learner"
+    JOINING = "joining"
+    REMOVED = "removed"
+
+
+class RaftConfig(NamedTuple):
+    """The settings of one node. Times are in ticks, and message limits are per peer.
+
+    - A node campaigns after hearing no leader for a random number of ticks between
+      `election_ticks_min` and `election_ticks_max`. A leader steps down after hearing no majority
+      for `election_ticks_max`.
+    - `tick_ms` is the length of a tick. The cluster clock and leases depend on it.
+    - With `commit_at_once`, peers learn of every commit immediately. Otherwise that applies only to
+      commits their clients wait for, and the rest follow with the next entries or tick.
+    - A leader with `uncommitted_bytes_max` of uncommitted entries refuses proposals until half of
+      them are committed.
+    """
+
+    nid: str
+    incarnation: int
+    heartbeat_ticks: int = 5
+    election_ticks_min: int = 30
+    election_ticks_max: int = 60
+    append_bytes_max: int = APPEND_BYTES_MAX
+    inflight_messages_max: int = INFLIGHT_MESSAGES_MAX
+    inflight_bytes_max: int = INFLIGHT_BYTES_MAX
+    tick_ms: int = 10
+    uncommitted_bytes_max: int = UNCOMMITTED_BYTES_MAX
+    commit_at_once: bool = False
+
+    @property
+    def lease_ms(self) -> int:
+        """How long a lease lasts after the heartbeat was sent, on the leader's clock.
+
+        Start with the followers' promise. Subtract three ticks, because ticks are coarse and a late
+        timer counts two at once. Then subtract a fifth for clock drift. By default that gives (30 -
+        3) * 10 ms * 0.8 = 216 ms.
+        """
+        ticks = self.election_ticks_min
+        return max(0, (ticks - 3) * 8) * self.tick_ms // 10
+
+
+class HardState(NamedTuple):
+    """The state that must survive a crash. `vote` is a nid, or "" for none.
+
+    `commit` is only a hint: it may lag, and is never trusted beyond the end of the log.
+    """
+
+    term: int = 0
+    vote: str = ""
+    commit: int = 0
+
+
+class SoftState(NamedTuple):
+    """The state that users see, reported whenever it changes.
+
+    `leader` is a nid or "". `accepts` means that this node leads and accepts proposals. When either
+    changes, earlier proposals may have been lost and must be sent again.
+    """
+
+    role: str
+    term: int
+    leader: str
+    accepts: bool
+
+
+class ReadState:
+    """A read may be answered from a state that has applied `index`, at cluster time `clock_ms`."""
+
+    def __init__(self, context: int, index: int, clock_ms: int) -> None:
+        self.context = context
+        self.index = index
+        self.clock_ms = clock_ms
+
+
+@dataclass(slots=True)
+class SnapshotState:
+    """A snapshot, already on disk, after which the log restarts."""
+
+    index: int
+    term: int
+    membership: Membership
+
+
+class RaftWork:
+    """The driver's tasks for the latest inputs. The module docstring gives the order.
+
+    `state` is None if it needs no saving. Entries up to `commit` may be published. `role_change`
+    and `membership` (the one in force) are None if unchanged. `wants_snapshot` lists the peers that
+    need a snapshot; report each outcome with `Raft.snapshot_sent`.
+    """
+
+    __slots__ = (
+        "commit",
+        "entries",
+        "failed_reads",
+        "membership",
+        "reads",
+        "role_change",
+        "send_after_sync",
+        "send_now",
+        "snapshot",
+        "state",
+        "wants_snapshot",
+    )
+
+    def __init__(self, commit: int) -> None:
+        self.state: HardState | None = None
+        self.entries: Sequence[Entry] = NOTHING
+        self.snapshot: SnapshotState | None = None
+        self.send_now: Sequence[Message] = NOTHING
+        self.send_after_sync: Sequence[Message] = NOTHING
+        self.commit = commit
+        self.reads: Sequence[ReadState] = NOTHING
+        self.failed_reads: Sequence[int] = NOTHING
+        self.role_change: SoftState | None = None
+        self.membership: Membership | None = None
+        self.wants_snapshot: Sequence[str] = NOTHING
+
+    @property
+    def needs_disk(self) -> bool:
+        """Whether there is anything to write, or to send after pending writes."""
+        return bool(self.entries or self.state or self.snapshot or self.send_after_sync)
+
+
+NOTHING: Final[tuple[()]] = ()

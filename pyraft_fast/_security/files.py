@@ -1,0 +1,41 @@
+"""Checks the certificate and secret files that settings name, before a node relies on them."""
+
+from __future__ import annotations
+
+from pyraft_fast._config.passwords import trim
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._security.certificates import DATES, TRUST, Contexts, NodeContexts
+from pyraft_fast._security.secrets import read_secret
+from pyraft_fast.errors import ConfigError
+
+
+def check_files(settings: Settings) -> list[str]:
+    """Return the warnings for a node that starts. Raises ConfigError for unusable files."""
+    warnings = []
+    if settings.password is not None and settings.password != trim(settings.password):
+        warnings.append(
+            "the password has a line end, spaces or a byte order mark around it; clients may log "
+            "in with or without them"
+        )
+    if settings.has_secret:
+        read_secret(settings.cluster_secret, settings.cluster_secret_file)
+    if settings.tls_cluster:
+        contexts = NodeContexts(settings)
+        warnings += contexts.flaws.values()
+        if contexts.is_server_only and not settings.has_secret:
+            warnings.append(
+                f"{settings.tls_cert_file} is for servers only, so any server with a certificate "
+                "from the same authority can act as a node; give all nodes the same "
+                "--cluster-secret-file"
+            )
+    elif settings.tls_port:
+        # Here the authority is the one of the clients, and need not have signed for this node.
+        warnings += [text for kind, text in Contexts(settings).flaws.items() if kind != TRUST]
+    return warnings
+
+
+def check_change(wanted: Settings) -> None:
+    """Raise ConfigError unless a running node can switch to these TLS settings."""
+    wanted.check_security()
+    if wanted.tls_port and (flaw := Contexts(wanted).flaws.get(DATES)):
+        raise ConfigError(flaw)

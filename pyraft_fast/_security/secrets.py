@@ -1,0 +1,81 @@
+"""The secret that the nodes of a cluster share, and the codes that prove a node knows it.
+
+Each side draws a nonce and receives an HMAC of both nonces. The code also covers the caller, the
+called node and which of them made it, so it cannot be passed to a third node or sent back.
+
+A secret may have several lines. A node uses the first and accepts all of them, which lets an
+operator rotate the secret while any two nodes always have one line in common.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from pyraft_fast._config.passwords import BOM, read_text, trim
+from pyraft_fast.errors import ConfigError
+
+NONCE_BYTES: Final = 32
+CODE_BYTES: Final = 32  # of SHA-256
+CHARACTERS_MIN: Final = 16
+LINES_MAX: Final = 8
+CALLING: Final = "calling"
+CALLED: Final = "called"
+
+
+class Secret(NamedTuple):
+    """The keys that a node accepts, and those it tries, in order, when it calls another node."""
+
+    accepted: list[bytes]
+    offered: list[bytes]
+
+    def check_successor(self, new: Secret) -> None:
+        """Raise ConfigError if `new` looks like a half-written copy of this secret."""
+        for key in set(new.accepted) - set(self.accepted):
+            if any(old.startswith(key) for old in set(self.accepted) - set(new.accepted)):
+                raise ConfigError("its file is incomplete: it ends in the middle of a secret")
+
+
+def read_secret(text: str | None, file: str | None) -> Secret:
+    """Read a secret from `text`, or else from `file`. Raises ConfigError."""
+    if text is None and file is not None:
+        text = read_text(file)
+    where = "the cluster secret" if file is None else file
+    lines = [line.strip() for line in (text or "").splitlines() if trim(line)]
+    found = [_encode(trim(line)) for line in lines]
+    if not found:
+        raise ConfigError(f"{where} is empty; make a secret with: openssl rand -hex 32")
+    if min(map(len, found)) < CHARACTERS_MIN:
+        raise ConfigError(
+            f"{where} has a secret of fewer than {CHARACTERS_MIN} characters, which could be "
+            "guessed; make one with: openssl rand -hex 32"
+        )
+    if len(found) > LINES_MAX:
+        raise ConfigError(f"{where} has more than {LINES_MAX} lines")
+    # Release 0.2 takes a byte order mark as part of the secret, and may still run on a peer.
+    marked = [_encode(lines[0])] if lines[0].startswith(BOM) else []
+    return Secret(found + marked, found[:1] + marked)
+
+
+def _encode(text: str) -> bytes:
+    return text.encode("utf-8", "surrogateescape")
+
+
+def code_of(key: bytes, side: str, nonces: Sequence[bytes], *fields: object) -> bytes:
+    """Return the code of `side` for both nonces (the caller's first) and the fields."""
+    parts = [b"pyraft-fast link", side.encode(), *nonces]
+    parts += [_encode(str(field)) for field in fields]
+    text = b"".join(len(part).to_bytes(4, "little") + part for part in parts)
+    return hmac.digest(key, text, "sha256")
+
+
+def key_of(
+    keys: Sequence[bytes], code: bytes, side: str, nonces: Sequence[bytes], *fields: object
+) -> bytes | None:
+    """Return the key that `code` was made with, or None if it is none of `keys`."""
+    found = None
+    for key in keys:  # try them all, so that timing reveals nothing
+        if hmac.compare_digest(code_of(key, side, nonces, *fields), code):
+            found = key
+    return found

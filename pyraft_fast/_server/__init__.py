@@ -1,0 +1,1 @@
+"""The serving process, which talks to clients and holds the data."""

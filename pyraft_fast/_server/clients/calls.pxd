@@ -1,0 +1,22 @@
+cimport cython
+
+from pyraft_fast._server.replica.reader cimport Reader
+from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._commands.gate cimport Caller, Gate
+
+
+cdef class CallQueue:
+    cdef public Reader reader
+    cdef public Py_ssize_t count
+    cdef public object held
+    cdef object _rows
+    cdef object _retry_later
+    cdef Caller _program
+    cdef Caller _borrower
+    cdef Caller _resuming
+
+    @cython.locals(row=Row, gate=Gate, is_sent=bint)
+    cpdef bint send_lent(self, call, double now) except -1
+    cdef bint _try(self, call) except -1
+    cdef _queue(self, call, Row row)
+    cdef _write(self, call, offset)

@@ -1,0 +1,208 @@
+"""Commands that the program itself sends, each as if on a connection of its own."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.gate import WAIT, Caller
+from pyraft_fast._commands.state.copies import handed_out
+from pyraft_fast._limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.reader import NOOP_SCORE_MIN, Reader
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import NIL_ARRAY
+
+NO_ANSWER: Final = object()
+
+
+def too_many_calls() -> TryAgain:
+    """The program's form of back-pressure. With a client, we stop reading its socket instead."""
+    return TryAgain(
+        "too many commands of this process are waiting for their answers; this one was not "
+        "executed: wait for some of them, then try it again"
+    )
+
+
+def _late_answer(value: Any) -> Any:
+    return None if value is NIL_ARRAY else handed_out(value)
+
+
+class Call(Origin):
+    """One in-process command and the future of its answer."""
+
+    __slots__ = ("calls", "future", "offset", "value", "words")
+
+    def __init__(self, words: list[Any], offset: int, future: Future) -> None:
+        super().__init__()
+        self.words = words
+        self.offset = offset
+        self.future = future
+        self.calls: CallQueue | None = None  # while it counts there
+        self.value: Any = NO_ANSWER
+
+    def deliver(self, value: Any, source: Any) -> None:
+        """Keep the answer until no handler runs, because the future runs the user's callbacks."""
+        self.value = handed_out(value)  # copy it now: the next command may change the data
+
+    def proceed(self) -> None:
+        if self.reads and self.calls is not None:
+            self.calls.reader.run_reads(self)
+        if self.value is not NO_ANSWER:
+            value, self.value = self.value, NO_ANSWER
+            if self.calls is None or self.calls.lets_go(self, value):
+                self.finish(value)
+
+    def finish(self, value: Any) -> None:
+        """Give the future its answer, or let it follow the future that the handler returned."""
+        self.value = NO_ANSWER
+        if self.calls is not None:
+            self.calls.count -= 1
+            self.calls = None
+        if isinstance(value, Future):
+            self.future.follow(value, _late_answer)
+        else:
+            self.future.set(None if value is NIL_ARRAY else value)
+
+    def release(self, answer: Any) -> None:
+        self.finish(answer)
+
+    def lapse(self, error: RaftException) -> None:
+        self.finish(error)
+
+
+class CallQueue:
+    """Takes calls through the gate, in their order. Loop thread only, except for `send_lent`."""
+
+    def __init__(self, rows: Rows, reader: Reader, retry_later: Callable[[], None]) -> None:
+        self.reader = reader
+        self.count = 0  # of unanswered reads and writes
+        self.held: deque[Call] = deque()  # the gate told them to wait
+        self._rows = rows
+        self._retry_later = retry_later
+        self._program = Caller(LEADERLESS_SECONDS_MAX)
+        self._borrower = Caller()
+        self._resuming = Caller()
+        self._resuming.is_resuming = True
+
+    def submit(self, call: Call) -> None:
+        """Run a command of the program."""
+        if self.held:
+            self.retry()
+        else:
+            self._program.deadline = 0.0
+        if self._try(call):
+            return
+        if len(self.held) >= CALLS_MAX:
+            call.finish(too_many_calls())
+        else:
+            self.held.append(call)
+            self._retry_later()
+
+    def send_lent(self, call: Call, now: float) -> bool:
+        """Propose a plain write from the thread that calls it; see `Proposer.get_for_update`.
+
+        On any obstacle it returns False, and `submit` has to decide. That includes all cases in
+        which the gate would look at the data or run the program's validators.
+        """
+        reader, words = self.reader, call.words
+        row = self._rows.for_calls.get(words[0]) if words and type(words[0]) is str else None
+        if row is None or not row.write or row.prepare is not None or row.unwrap is not None:
+            return False
+        gate = reader.gate
+        if row.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
+            return False
+        if gate.admit(self._borrower, row, words) is not None:
+            return False
+        call.calls, is_sent = self, False  # the answer may come before this thread goes on
+        self.count += 1
+        try:
+            is_sent = reader.proposer.send_lent(call, words, now)
+            row.stats.calls += is_sent
+        except CommandError:
+            pass
+        finally:
+            if not is_sent:
+                call.calls = None
+                self.count -= 1
+        return is_sent
+
+    def lets_go(self, call: Call, value: Any) -> bool:
+        """Whether a call may have its answer now. If it is the last one, lend the proposer."""
+        reader = self.reader
+        if reader.holder is not None and reader.holder.hold(call, value):
+            return False
+        if self.count == 1 and not self.held and reader.gate.closed is None:
+            reader.proposer.get_for_update()
+        return True
+
+    def retry(self) -> None:
+        """Ask the gate again about the calls that wait."""
+        while self.held:
+            call = self.held.popleft()
+            if not self._try(call):
+                self.held.appendleft(call)
+                self._retry_later()
+                return
+            self.reader.backdate(self._program.waits_since)
+
+    def _try(self, call: Call) -> bool:
+        words = call.words
+        row: Any = self._rows.find_at(call.offset, words[0]) if words else None
+        verdict = self.reader.gate.admit(self._program, None if row is None else row.whole, words)
+        if verdict is WAIT:
+            return False
+        if verdict is not None:
+            (self._rows.unknown if row is None else row.stats).refuse(verdict)
+            call.finish(verdict)
+            return True
+        row = row.chosen_by(words)
+        if row.whole is not row and call.future.is_abandoned:  # it would take a job for nobody
+            call.finish(None)
+        elif not (row.write or row.read):
+            call.finish(handed_out(self.reader.run_alone(call, row, words)))
+        elif self.count >= CALLS_MAX:
+            call.finish(too_many_calls())
+        else:
+            self._queue(call, row)
+        return True
+
+    def resume(self, call: Call, row: Row) -> None:
+        """Run a read or write on behalf of a command that was admitted before."""
+        verdict = self.reader.gate.admit(self._resuming, row, call.words)
+        if verdict is None:
+            self._queue(call, row)
+        else:
+            call.finish(verdict)
+
+    def _queue(self, call: Call, row: Row) -> None:
+        reader = self.reader
+        if row.write and reader.proposer.full:
+            call.finish(too_many_calls())
+            return
+        row.stats.calls += 1
+        call.calls = self
+        self.count += 1
+        if call.read_mode is None:
+            call.read_mode = reader.read_queue.default
+        if not row.write:
+            reader.read(call, row, call.words)
+            call.settle()  # a local read is answered already
+        elif call.offset > 0 or not reader.write_noop(call, row, call.words):
+            self._write(call, row.offset)
+
+    def write_last(self, call: Call) -> None:
+        """Write an entry that completes an admitted command, even while the node stops."""
+        call.calls = self
+        self.count += 1
+        self._write(call, call.offset)
+
+    def _write(self, call: Call, offset: int) -> None:
+        try:
+            self.reader.proposer.write(call, call.words, offset)
+        except CommandError as error:
+            call.finish(error)

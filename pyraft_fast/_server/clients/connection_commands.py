@@ -1,0 +1,509 @@
+"""Commands that concern only their own connection.
+
+Each takes the connection and the words, and returns a reply value. Most affect later commands, so
+they run only after all earlier commands of the connection are answered.
+
+Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any, Final
+
+from pyraft_fast._commands.acl.commands import COMMANDS as ACL
+from pyraft_fast._commands.admin import copies
+from pyraft_fast._commands.admin.info import REDIS_VERSION
+from pyraft_fast._commands.admin.passwords import authenticate, greet, is_plain, valid_name
+from pyraft_fast._commands.blocking import Unblocked
+from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
+from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.words import integer, positive
+from pyraft_fast._config.address import address_of
+from pyraft_fast._server.clients import (
+    monitor,
+    rdb_export,
+    replicas,
+    subscriptions,
+    tracking,
+    tracking_commands,
+    transactions,
+)
+from pyraft_fast._server.clients.client_memory import unsent_bytes
+from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
+from pyraft_fast._server.clients.transactions import Transaction
+from pyraft_fast._server.replica.reads import ReadMode
+from pyraft_fast._server.replica.row import NOWHERE
+from pyraft_fast._server.sharding.commands import COMMANDS as LINKS
+from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
+from pyraft_fast.read_level import parse_level
+from pyraft_fast.worker import base_worker
+
+SERVER_NAME: Final = "redis"  # what client libraries expect to see in HELLO
+NO_CLIENT_ID: Final = "client-id should be greater than 0"
+
+OK: Final = Status("OK")
+COMMANDS: Final = Commands("connection")
+for _name in ("ping", "echo", "readonly", "readwrite"):  # these can run out of order
+    COMMANDS[_name] = base_worker.COMMANDS[_name]
+
+for _name, _spec in copies.COMMANDS.items():
+    COMMANDS[_name] = replace(_spec, function=replicas.wait)
+
+COMMANDS.update(subscriptions.COMMANDS)
+COMMANDS.update(monitor.COMMANDS)
+COMMANDS.update(LINKS)
+COMMANDS.update(rdb_export.COMMANDS)
+
+Words = list[str]
+
+
+@COMMANDS.connection(
+    "HELLO [protover] [AUTH username password] [SETNAME name]", "6.0.0", "Handshake.",
+    before_auth=True, fast=True, harmless=True,
+)  # fmt: skip
+def hello(connection: Connection, words: Words) -> Any:
+    """If any option is refused, none takes effect."""
+    permissions = connection.front.permissions
+    return permissions.identify(connection, words, lambda: _greet(connection, words))
+
+
+def _greet(connection: Connection, words: Words) -> Map:
+    permissions = connection.front.permissions
+    wanted = greet(words, permissions.users, connection.caller.is_authenticated)
+    if wanted.user is not None:
+        permissions.become(connection, wanted.user)
+    connection.proto = wanted.proto or connection.proto
+    subscriptions.limit(connection)
+    if wanted.name is not None:
+        connection.name = wanted.name
+    return Map(
+        {
+            "server": SERVER_NAME,
+            "version": REDIS_VERSION,
+            "proto": connection.proto,
+            "id": connection.id,
+            "mode": connection.front.gate.mode,
+            "role": "master",
+            "modules": [],
+        }
+    )
+
+
+@COMMANDS.connection(
+    "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True,
+    fast=True, harmless=True,
+)  # fmt: skip
+def auth(connection: Connection, words: Words) -> Any:
+    permissions = connection.front.permissions
+
+    def enter() -> Status:
+        permissions.become(connection, authenticate(words, permissions.users))
+        return OK
+
+    return permissions.identify(connection, words, enter)
+
+
+def acl(connection: Connection, words: Words) -> Any:
+    """Answer ACL WHOAMI, which needs the connection. Pass other subcommands to the node."""
+    if len(words) == 2 and words[1].lower() == "whoami":
+        return connection.caller.user.name
+    front = connection.front
+    row = front.rows.find_at(0, "acl")
+    if row is not None:
+        connection.run_alone(row, words)
+    return NO_REPLY
+
+
+COMMANDS["acl"] = replace(ACL["acl"], function=acl)
+
+
+@COMMANDS.connection(
+    "QUIT", "1.0.0", "Ends the connection.", most=ANY, before_auth=True, in_multi=True, fast=True,
+    before_joining=True, harmless=True,
+)  # fmt: skip
+def quit_(connection: Connection, words: Words) -> Any:
+    return {"quit_after_send": OK}
+
+
+@COMMANDS.connection(
+    "RESET", "6.2.0", "Resets the connection.", before_auth=True, in_multi=True, fast=True,
+    before_joining=True, harmless=True,
+)  # fmt: skip
+def reset(connection: Connection, words: Words) -> Any:
+    subscriptions.end(connection)
+    connection.proto = 2
+    connection.name = ""
+    connection.mute = SPEAK
+    connection.wants_details = False
+    connection.is_evictable = True
+    transactions.discard(connection)
+    connection.front.monitors.pop(connection, None)
+    _read_at(connection, connection.front.reader.read_queue.default)
+    connection.enter(0)
+    connection.front.permissions.begin(connection)
+    return Status("RESET")
+
+
+@COMMANDS.connection(
+    "SELECT index", "1.0.0", "Selects the database for later commands.", fast=True, leaderless=True
+)
+def select(connection: Connection, words: Words) -> Any:
+    front = connection.front
+    try:
+        if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
+            raise refusal  # the number of databases is not known yet
+        connection.enter(front.rows.select(words[1]))
+    except RaftException:
+        connection.deselect()
+        raise
+    return OK
+
+
+@COMMANDS.connection(
+    "MULTI", "1.2.0", "Begins a transaction: commands wait for EXEC.", group="transactions",
+    in_multi=True, at_once=True, fast=True, before_joining=True,
+)  # fmt: skip
+def multi(connection: Connection, words: Words) -> Any:
+    if connection.transaction is not None:
+        raise CommandError("MULTI calls can not be nested")
+    connection.last_command = "multi"
+    connection.transaction = Transaction(connection)
+    return True  # OK, and quicker to encode
+
+
+@COMMANDS.connection(
+    "EXEC", "1.2.0", "Executes a transaction, with nothing between its commands.",
+    group="transactions", complexity=INDIRECT,
+)  # fmt: skip
+def exec_(connection: Connection, words: Words) -> Any:
+    """Reached only outside a transaction; see `Transaction.accept`."""
+    raise CommandError("EXEC without MULTI")
+
+
+@COMMANDS.connection(
+    "DISCARD", "2.0.0", "Discards a transaction.", group="transactions", in_multi=True, fast=True
+)
+def discard(connection: Connection, words: Words) -> Any:
+    if connection.transaction is None:
+        raise CommandError("DISCARD without MULTI")
+    transactions.discard(connection)
+    return OK
+
+
+@COMMANDS.connection(
+    "WATCH key ...", "2.2.0", "Makes the next transaction run only if none of these keys changes.",
+    group="transactions", in_multi=True, access="", fast=True, needs_data=True,
+)  # fmt: skip
+def watch(connection: Connection, words: Words) -> Any:
+    if connection.transaction is not None:
+        raise CommandError("WATCH inside MULTI is not allowed")
+    connection.front.watching.watch(connection, words[1:])
+    return NO_REPLY  # answered when its entry is applied
+
+
+@COMMANDS.connection(
+    "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True, fast=True
+)
+def unwatch(connection: Connection, words: Words) -> Any:
+    connection.front.watching.leave(connection)
+    return OK
+
+
+# CLIENT and its subcommands
+
+
+def client_setname(connection: Connection, words: Words) -> Any:
+    """CLIENT SETNAME name."""
+    connection.name = valid_name(words[2])
+    return OK
+
+
+def client_getname(connection: Connection, words: Words) -> Any:
+    """CLIENT GETNAME: nil when there is none."""
+    return connection.name or None
+
+
+def client_setinfo(connection: Connection, words: Words) -> Any:
+    """CLIENT SETINFO LIB-NAME|LIB-VER value, or CLIENT SETINFO ERRORS DETAILED."""
+    field = words[2].lower()
+    if not is_plain(words[3]):
+        raise CommandError(f"{field} cannot contain spaces, newlines or special characters.")
+    if field == "lib-name":
+        connection.lib_name = words[3]
+    elif field == "lib-ver":
+        connection.lib_ver = words[3]
+    elif field == "errors" and words[3].lower() == "detailed":
+        connection.wants_details = True
+    else:
+        raise CommandError(f"Unrecognized option '{words[2][:128]}'")
+    return OK
+
+
+def client_id(connection: Connection, words: Words) -> Any:
+    """CLIENT ID: grows with every connection to this node."""
+    return connection.id
+
+
+def local_address(connection: Connection) -> str:
+    """The address that the client connected to."""
+    transport = connection.transport
+    return "" if transport is None else address_of(transport.get_extra_info("sockname"))
+
+
+def describe(connection: Connection) -> str:
+    """One line of CLIENT LIST."""
+    now = connection.front.clock
+    transaction, subscriber = connection.transaction, subscriptions.find(connection)
+    queued = len(transaction.commands) if isinstance(transaction, Transaction) else -1
+    database = -1 if connection.offset == NOWHERE else database_at(connection.offset)
+    flags = (
+        "O" * (connection in connection.front.monitors)
+        + "P" * (subscriber is not None)
+        + "b" * (connection.parked is not None)
+    )
+    flags += tracking.flags_of(connection)
+    return (
+        f"id={connection.id} addr={connection.peer} laddr={local_address(connection)} "
+        f"name={connection.name} "
+        f"age={int(now - connection.born)} idle={int(now - connection.seen)} "
+        f"flags={flags or 'N'} db={database} {subscriptions.describe(subscriber)} "
+        f"multi={queued} omem={unsent_bytes(connection)} "
+        f"cmd={connection.last_command or 'NULL'} user={connection.caller.user.name} "
+        f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
+        f"lib-name={connection.lib_name} lib-ver={connection.lib_ver}"
+    )
+
+
+def client_info(connection: Connection, words: Words) -> Any:
+    """CLIENT INFO has only Redis' own fields, because go-redis rejects any other."""
+    return Verbatim(describe(connection) + "\n")
+
+
+def client_list(connection: Connection, words: Words) -> Any:
+    """CLIENT LIST [TYPE type | ID id ...]: a line for each connection."""
+    clients = connection.front.clients
+    chosen = list(clients.values())
+    if len(words) > 2:
+        option = words[2].upper()
+        if option == "ID" and len(words) > 3:
+            numbers = [integer(word, "Invalid client ID") for word in words[3:]]
+            chosen = [clients[number] for number in numbers if number in clients]
+        elif option == "TYPE" and len(words) == 4:
+            wanted = client_type(words[3])
+            chosen = [one for one in chosen if type_of(one) == wanted]
+        else:
+            raise CommandError("syntax error")
+    lines = {one: f"{describe(one)} consistency={one.read_mode.wanted}\n" for one in set(chosen)}
+    return Verbatim("".join(lines[one] for one in chosen))
+
+
+def client_type(word: str) -> str:
+    """Parse a client type. Raises CommandError if it is unknown."""
+    kind = word.lower()
+    if kind not in ("normal", "master", "replica", "slave", "pubsub"):
+        raise CommandError(f"Unknown client type '{word[:128]}'")
+    return kind
+
+
+def type_of(connection: Connection) -> str:
+    """The type of a client: `normal` or `pubsub`."""
+    return "normal" if subscriptions.find(connection) is None else "pubsub"
+
+
+def client_kill(connection: Connection, words: Words) -> Any:
+    """CLIENT KILL addr:port, or CLIENT KILL with filters, which returns a count."""
+    clients = list(connection.front.clients.values())
+    if len(words) == 3:
+        found = [one for one in clients if one.peer == words[2]]
+        if not found:
+            raise CommandError("No such client")
+        kill(connection, found)
+        return OK
+    if len(words) % 2:
+        raise CommandError("syntax error")
+    skip_me = True
+    for option, value in zip(words[2::2], words[3::2], strict=True):
+        option = option.upper()
+        if option == "ID":
+            wanted = integer(value, NO_CLIENT_ID)
+            if wanted <= 0:
+                raise CommandError(NO_CLIENT_ID)
+            clients = [one for one in clients if one.id == wanted]
+        elif option == "ADDR":
+            clients = [one for one in clients if one.peer == value]
+        elif option == "SKIPME" and value.lower() in ("yes", "no"):
+            skip_me = value.lower() == "yes"
+        elif option == "TYPE":
+            kind = client_type(value)
+            clients = [one for one in clients if type_of(one) == kind]
+        elif option == "USER":
+            if value not in connection.front.permissions.users.known:
+                raise CommandError(f"No such user '{value[:128]}'")
+            clients = [one for one in clients if one.caller.user.name == value]
+        elif option == "LADDR":
+            clients = [one for one in clients if local_address(one) == value]
+        elif option == "MAXAGE":
+            born_max = connection.front.clock - positive(value)
+            clients = [one for one in clients if one.born <= born_max]
+        else:
+            raise CommandError("syntax error")
+    if skip_me:
+        clients = [one for one in clients if one is not connection]
+    kill(connection, clients)
+    return len(clients)
+
+
+def kill(connection: Connection, victims: list[Connection]) -> None:
+    """Close connections at once. The caller's own connection gets its answer first."""
+    for victim in victims:
+        if victim is connection:
+            connection.close()
+        else:
+            victim.abort()
+
+
+def client_reply(connection: Connection, words: Words) -> Any:
+    """CLIENT REPLY ON|OFF|SKIP: SKIP silences the next command alone."""
+    mode = words[2].upper()
+    if mode == "ON":
+        connection.mute = SPEAK
+        return OK
+    if mode == "OFF":
+        connection.mute = MUTE
+    elif mode == "SKIP":
+        if connection.mute == SPEAK:
+            connection.mute = SKIP
+    else:
+        raise CommandError("syntax error")
+    return NO_REPLY
+
+
+def client_on_off(connection: Connection, words: Words) -> Any:
+    """CLIENT NO-EVICT|NO-TOUCH ON|OFF. NO-TOUCH has no effect."""
+    if words[2].upper() not in ("ON", "OFF"):
+        raise CommandError("syntax error")
+    if words[1].lower() == "no-evict":
+        connection.is_evictable = words[2].upper() == "OFF"
+    return OK
+
+
+def client_pause(connection: Connection, words: Words) -> Any:
+    """CLIENT PAUSE milliseconds [WRITE|ALL]: hold the commands of this node's clients."""
+    pause_ms = integer(words[2], "timeout is not an integer or out of range")
+    if pause_ms < 0:
+        raise CommandError("timeout is negative")
+    if len(words) == 4 and words[3].upper() not in ("WRITE", "ALL"):
+        raise CommandError("CLIENT PAUSE mode must be WRITE or ALL")
+    connection.front.gate.pause(pause_ms / 1000, words[-1].upper() != "WRITE")
+    return OK
+
+
+def client_unpause(connection: Connection, words: Words) -> Any:
+    """CLIENT UNPAUSE."""
+    connection.front.gate.unpause()
+    connection.front.resume()
+    return OK
+
+
+def client_unblock(connection: Connection, words: Words) -> Any:
+    """CLIENT UNBLOCK id [TIMEOUT|ERROR]: end another client's blocking command."""
+    other = connection.front.clients.get(integer(words[2]))
+    reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
+    if reason not in ("TIMEOUT", "ERROR"):
+        raise CommandError("CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+    if other is None or other.parked is None or other.parked.done():
+        return 0
+    error = Unblocked("client unblocked via CLIENT UNBLOCK")
+    other.parked.leave(error if reason == "ERROR" else other.parked.otherwise)
+    return 1
+
+
+def client_consistency(connection: Connection, words: Words) -> Any:
+    """CLIENT CONSISTENCY [linearizable | lease | local | max-age MS | default]."""
+    if len(words) == 2:
+        return str(connection.read_mode.wanted).replace(":", " ")
+    read_queue = connection.front.reader.read_queue
+    if len(words) == 3 and words[2].lower() == "default":
+        _read_at(connection, read_queue.default)
+        return OK
+    try:
+        _read_at(connection, read_queue.level(parse_level(":".join(words[2:]))))
+    except ConfigError as error:
+        raise CommandError(str(error)) from None
+    return OK
+
+
+def _read_at(connection: Connection, level: ReadMode) -> None:
+    connection.read_mode = level
+    connection.caller.reads_locally = level is connection.front.reader.read_queue.local
+
+
+def client_help(connection: Connection, words: Words) -> Any:
+    """CLIENT HELP."""
+    return [Status(line) for line in CLIENT_HELP]
+
+
+_ADMIN: Final = f"connection {ADMIN}"
+SUBCOMMANDS: Final = (
+    sub("SETNAME name", "Names the connection.", client_setname, inline=True, harmless=True),
+    sub("GETNAME", "Returns its name.", client_getname, inline=True, harmless=True),
+    sub("SETINFO <LIB-NAME|LIB-VER> value", "Names the client's library.", client_setinfo,
+        inline=True, harmless=True),
+    sub("ID", "Returns the connection's id.", client_id, inline=True, harmless=True),
+    sub("INFO", "Describes the connection.", client_info, inline=True, leaderless=True),
+    sub("LIST [TYPE type] [ID id ...]", "Describes this node's connections.", client_list,
+        acl=_ADMIN, inline=True, leaderless=True),
+    sub("KILL filter ...", "Closes connections.", client_kill, acl=_ADMIN),
+    sub("REPLY <ON|OFF|SKIP>", "Chooses whether commands are answered.", client_reply),
+    sub("NO-EVICT <ON|OFF>", "Accepted.", client_on_off, acl=_ADMIN),
+    sub("NO-TOUCH <ON|OFF>", "Accepted.", client_on_off, acl=_ADMIN),
+    sub("PAUSE timeout [WRITE|ALL]", "Holds commands.", client_pause, most=3, acl=_ADMIN),
+    sub("UNPAUSE", "Ends a pause.", client_unpause, acl=_ADMIN),
+    sub("UNBLOCK id [TIMEOUT|ERROR]", "Ends a client's wait.", client_unblock, most=3, acl=_ADMIN),
+    sub("TRACKING <ON|OFF> [option ...]", "Asks for invalidation messages.",
+        tracking_commands.client_tracking),
+    sub("TRACKINGINFO", "Describes the tracking.", tracking_commands.client_trackinginfo),
+    sub("CACHING <YES|NO>", "Chooses whether to track a read.", tracking_commands.client_caching),
+    sub("GETREDIR", "Returns who gets the invalidations.", tracking_commands.client_getredir),
+    sub("CONSISTENCY [level] [milliseconds]", "Shows or sets the read level.", client_consistency,
+        most=3, harmless=True),
+    sub("HELP", "Lists the subcommands.", client_help),
+)  # fmt: skip
+
+
+@COMMANDS.connection(
+    "CLIENT subcommand [argument ...]", "2.4.0", "Manages connections.", subcommands=SUBCOMMANDS,
+    acl="",
+)  # fmt: skip
+def client(connection: Connection, words: Words) -> Any:
+    return COMMANDS["client"].subcommand_in(words).function(connection, words)
+
+
+CLIENT_HELP: Final = (
+    "CLIENT <subcommand> [<arg> ...]. Subcommands are:",
+    "CONSISTENCY [linearizable | lease | local | max-age <milliseconds> | default]",
+    "    Show or choose how current the reads of this connection are.",
+    "GETNAME, SETNAME <name>, SETINFO <lib-name | lib-ver> <value>",
+    "    Show or set what this connection is called.",
+    "ID, INFO, LIST [TYPE <type> | ID <id> ...]",
+    "    Show this connection, or all.",
+    "KILL <ip:port> | <option> <value> ...",
+    "    Close connections; options are ID, ADDR, LADDR, TYPE, USER, MAXAGE and SKIPME.",
+    "NO-EVICT, NO-TOUCH <ON | OFF>",
+    "    Accepted; no client is ever evicted here.",
+    "PAUSE <milliseconds> [WRITE | ALL], UNPAUSE",
+    "    Hold the commands of this node's clients, or let them go on.",
+    "UNBLOCK <id> [TIMEOUT | ERROR]",
+    "    End the wait of a blocked client.",
+    "TRACKING <ON | OFF> [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
+    "    Get invalidation messages for the keys that this connection reads.",
+    "CACHING <YES | NO>, TRACKINGINFO, GETREDIR",
+    "    Choose whether the next command is tracked, or show the tracking state.",
+    "REPLY <ON | OFF | SKIP>",
+    "    Choose whether commands of this connection are answered.",
+    "HELP",
+    "    Print this help.",
+)

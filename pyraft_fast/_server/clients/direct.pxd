@@ -1,0 +1,37 @@
+cimport cython
+
+from pyraft_fast._server.clients.front cimport Front
+from pyraft_fast._server.replica.rounds cimport ReadMode
+from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._commands.gate cimport Caller, Gate
+
+
+cdef class DirectRead:
+    cdef public Row row
+    cdef public Py_ssize_t fines
+
+
+cdef class DirectReads:
+    cdef object _shard
+    cdef Front _front
+    cdef object _host
+    cdef Gate _gate
+    cdef object _queue
+    cdef Caller _caller
+    cdef bint _is_possible
+    cdef dict _reads
+    cdef long long _rows_version
+    cdef long long _ended_ns
+    cdef long long _burst_ns
+    cdef object _context
+    cdef bint _must_repeat
+    cdef public unsigned long thread
+
+    @cython.locals(level=ReadMode, read=DirectRead)
+    cpdef run(self, words, wanted)
+    cdef DirectRead _find(self, name)
+    cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
+    @cython.locals(row=Row, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint)
+    cdef _read(self, ReadMode level, DirectRead read, words)
+    cdef _perform(self, Row row, words)
+    cdef _count(self, ReadMode level, Row row, words, long long took_ns)

@@ -1,0 +1,198 @@
+"""Runs a machine's read in the thread of the program that calls it, if no round is needed.
+
+That saves two wake-ups, which take far longer than the read. It runs between two log entries, under
+two locks: `ReadQueue.lock`, which the serving thread holds while it applies and checks entries, and
+the data lock, which it holds while it runs reads. A caller never waits for either. Whenever there
+is any obstacle, the read takes the usual way through the serving thread, which also knows the right
+error.
+
+This module is compiled, so no signal handler can raise between taking a lock and the `try` that
+releases it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from contextvars import Context
+from threading import get_ident
+from typing import Any, Final
+
+from pyraft_fast._commands.gate import Caller
+from pyraft_fast._commands.state.copies import copied, handed_out
+from pyraft_fast._ipc.os_threads import has_greenlets
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.replica.rounds import ReadMode
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
+from pyraft_fast.future import CompletedFuture, Future
+from pyraft_fast.read_level import ReadLevel
+
+# Slow commands would stall the caller's event loop. Each slow run earns its command a fine, each
+# call pays off 1, and a command that owes too much runs in the serving thread. One fine is allowed,
+# since any run can be preempted.
+SLOW_NS: Final = 1_000_000
+SLOW_FINE: Final = 64
+FINES_MAX: Final = 100
+# A program that reads without a pause keeps the interpreter from the serving thread, and its event
+# loop from other tasks. So after BURST_NS of that, one read goes through the serving thread.
+PAUSE_NS: Final = 200_000
+BURST_NS: Final = 2_000_000
+READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock is coarse
+
+
+class DirectRead:
+    """A command that only reads, and never blocks."""
+
+    def __init__(self, row: Row) -> None:
+        self.row = row
+        self.fines = 0
+
+
+class DirectReads:
+    """The reads of one node that run in their callers' threads. Any thread may use it."""
+
+    def __init__(self, shard: Shard, front: Front) -> None:
+        self._shard = shard
+        self._front = front
+        self._host = shard.host
+        self._gate = shard.gate
+        self._queue = shard.read_queue
+        self._caller = Caller()
+        # Replies may have to be held back, and a greenlet must not hold the locks of a thread.
+        self._is_possible = shard.reader.holder is None and not has_greenlets()
+        self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
+        self._rows_version = -1
+        self._ended_ns = 0  # when the last read ended
+        self._burst_ns = 0
+        self._context = Context()  # empty like the serving thread's, so decimals round alike
+        self._must_repeat = False
+        self.thread = 0  # in which a read is running now
+
+    def run(self, words: list[Any], wanted: ReadLevel | None) -> Future | None:
+        """Run a read at a level, or at the node's. Returns None if it cannot run here and now."""
+        queue = self._queue
+        level: ReadMode = queue.default if wanted is None else queue.level(wanted)
+        if level.is_current is None or not self._is_possible or self.thread:
+            return None
+        read = self._find(words[0])
+        if read is None:
+            return None
+        read.fines = max(read.fines - 1, 0)
+        if read.fines > FINES_MAX:
+            return None
+        if self._burst_ns > BURST_NS:
+            self._burst_ns = 0
+            return None
+        entries_lock, data_lock = queue.lock, self._host.data_lock
+        if not entries_lock.acquire(False):
+            return None
+        try:
+            if not data_lock.acquire(False):
+                return None
+            try:
+                self.thread = get_ident()
+                return self._read(level, read, words) if self._admits(level, read, words) else None
+            finally:
+                self.thread = 0
+                data_lock.release()
+        finally:
+            entries_lock.release()
+
+    def allows_inside(self, wanted: ReadLevel | None) -> bool:
+        """Whether a command may read the data of the running read, given its own level.
+
+        It may come from a signal handler, so it cannot inherit the read's level. If it comes from
+        the read itself, repeating that in the serving thread gives the usual answer.
+        """
+        level: ReadMode = self._queue.default if wanted is None else self._queue.level(wanted)
+        if level.is_current is not None and level.is_current():
+            return True
+        self._must_repeat = True
+        return False
+
+    def _find(self, name: str) -> DirectRead | None:
+        """A command by its name. A new name is looked up for the next time."""
+        if self._rows_version == self._shard.rows.version and name in self._reads:
+            return self._reads[name]
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._shard.loop.call_soon_threadsafe(self._look_up, name)
+        return None
+
+    def _look_up(self, name: str) -> None:
+        rows = self._shard.rows
+        version = rows.version
+        row = rows.find_at(0, name)
+        known = self._reads if version == self._rows_version else {}
+        self._reads = {**known, name: DirectRead(row) if row is not None and row.read else None}
+        self._rows_version = version
+
+    def _admits(self, level: ReadMode, read: DirectRead, words: list[Any]) -> bool:
+        """Whether the data may be read now, and are as current as the level requires."""
+        shard = self._shard
+        if shard.rows.version != self._rows_version or self._reads.get(words[0]) is not read:
+            return False  # an entry has changed what the name means
+        if shard.is_ending() or not shard.started.done() or self._front.calls.held:
+            return False
+        gate = self._gate
+        if gate.router is not None or gate.admit(self._caller, read.row, words) is not None:
+            return False
+        try:
+            return bool(level.is_current is not None and level.is_current())
+        except InvariantError:  # the ring has just been closed
+            return False
+
+    def _read(self, level: ReadMode, read: DirectRead, words: list[Any]) -> Future | None:
+        queue, row = self._queue, read.row
+        began_ns = queue.steady_ns()
+        self._host.store.begin_read(queue.clock_ms)
+        self._must_repeat = False
+        try:
+            value = handed_out(self._perform(row, words))
+        except NeedsServingThread:
+            return None
+        if self._must_repeat:
+            return None
+        ended_ns = queue.steady_ns()
+        self._count(level, row, words, ended_ns - began_ns)
+        row.stats.missed += value is None
+        if ended_ns - began_ns > SLOW_NS:
+            read.fines += SLOW_FINE
+        has_paused = began_ns - self._ended_ns > PAUSE_NS
+        if has_paused:
+            self._burst_ns, self._ended_ns = 0, began_ns
+        self._burst_ns += max(ended_ns - self._ended_ns, READ_NS_MIN)
+        self._ended_ns = ended_ns
+        return CompletedFuture(words, value, has_paused)
+
+    def _perform(self, row: Row, words: list[Any]) -> Any:
+        """Like `Row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
+        try:
+            return self._context.run(row.function, self._host, copied(words))
+        except RaftException as error:
+            row.stats.fail(error)
+            return error
+        except Exception as error:
+            return row.failure(error)
+        except SystemExit as error:
+            if self._exits(row, words):
+                return row.failure(error)
+            raise
+
+    def _exits(self, row: Row, words: list[Any]) -> bool:
+        """Run a read again, to tell its own sys.exit() from that of a signal handler."""
+        try:
+            row.function(self._host, copied(words))
+        except (Exception, SystemExit, NeedsServingThread) as error:
+            return isinstance(error, SystemExit)
+        return False
+
+    def _count(self, level: ReadMode, row: Row, words: list[Any], took_ns: int) -> None:
+        level.at_once.count += 1
+        row.stats.calls += 1
+        row.stats.times.add(took_ns, 1)
+        self._front.stats.commands += 1
+        stopwatch = self._front.reader.stopwatch
+        if took_ns >= stopwatch.slow_ns and stopwatch.on_slow is not None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._shard.loop.call_soon_threadsafe(stopwatch.on_slow, took_ns, words, None)

@@ -1,0 +1,39 @@
+from pyraft_fast._server.replica.reader cimport Reader
+from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._commands.gate cimport Gate
+
+
+cdef class Stats:
+    cdef public long long commands
+    cdef public long long bytes_in
+    cdef public long long bytes_out
+    cdef public long long connections
+    cdef public long long rejected
+    cdef public long long evicted
+    cdef public object per_second
+    cdef object _seen
+
+
+cdef class Front:
+    cdef public object loop
+    cdef public object flush_soon
+    cdef public object rows
+    cdef public Reader reader
+    cdef public object host
+    cdef public Gate gate
+    cdef public Proposer proposer
+    cdef public object retry_later
+    cdef public object calls
+    cdef public dict clients
+    cdef public Py_ssize_t clients_max
+    cdef public object memory
+    cdef public dict held
+    cdef public dict monitors
+    cdef public dict promised
+    cdef public object permissions
+    cdef public object watching
+    cdef public Stats stats
+    cdef public object slow_log
+    cdef public bint is_parting
+    cdef public object clock
+    cdef public object _ids

@@ -1,0 +1,176 @@
+"""The front of a node: the register of its clients, and the parts that they share."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._limits import CLIENTS_MAX
+from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.calls import CallQueue
+from pyraft_fast._server.clients.client_memory import ClientMemory, unsent_bytes
+from pyraft_fast._server.clients.slow_log import SlowLog
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.replica.propose import SWEEP_SECONDS
+from pyraft_fast._server.replica.reader import Reader
+from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast.errors import CommandError, RaftException, Uncertain
+
+if TYPE_CHECKING:
+    from pyraft_fast._server.clients.connection import Connection
+
+logger = logging.getLogger(__name__)
+
+
+class Stats:
+    """Totals since the node started."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self.commands = self.connections = self.rejected = self.evicted = 0
+        self.bytes_in = self.bytes_out = 0
+        self.per_second = 0
+        self._seen = (0.0, 0)
+
+    def second_passed(self, now: float) -> None:
+        """Update the command rate."""
+        then, commands = self._seen
+        if now > then > 0:
+            self.per_second = round((self.commands - commands) / (now - then))
+        self._seen = (now, self.commands)
+
+
+class Front:
+    """Loop thread only. `flush_soon` settles the dirty origins at the end of the turn."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, rows: Rows, reader: Reader,
+        flush_soon: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self.loop = loop
+        self.flush_soon = flush_soon
+        self.rows, self.reader = rows, reader
+        self.host, self.gate, self.proposer = reader.host, reader.gate, reader.proposer
+        self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
+        self.calls = CallQueue(rows, reader, self.retry_later)
+        self.clients: dict[int, Connection] = {}
+        self.held: dict[Connection, None] = {}  # by the gate, or because the proposer is full
+        self.monitors: dict[Connection, None] = {}
+        self.promised: dict[Any, int] = {}  # keys that waiting clients are taking from
+        self.permissions: Any = None  # `Permissions`
+        self.watching: Any = None  # `ClientWatches`
+        self.stats = Stats()
+        self.slow_log = SlowLog(reader.stopwatch)
+        self.is_parting = False  # the node stops: a refusal also ends its connection
+        self.clock = loop.time()  # advances once a second
+        self._ids = 0
+        self.clients_max = CLIENTS_MAX
+        self.memory = ClientMemory(self.clients, self.stats, loop)
+
+    def limit_clients(self, settings: Settings) -> None:
+        """Take over the limits on the number of clients and on their memory."""
+        self.clients_max = settings.clients_allowed
+        self.memory.bytes_max = settings.clients_bytes_max
+
+    def second_passed(self, idle_seconds_max: int) -> None:
+        """Advance the clock, and close clients that were silent for that long (0: none)."""
+        self.clock = self.loop.time()
+        self.stats.second_passed(self.clock)
+        since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
+        for client in list(self.clients.values()) if idle_seconds_max else ():
+            if self._is_behind(client):
+                if client.read_at < since:
+                    client.abort()  # a clean close would wait for it to read
+                continue
+            is_busy = client.waiting or client.unconfirmed or client.held
+            is_listening = subscriptions.find(client) or client in self.monitors
+            if client.seen < since and not (is_busy or is_listening):
+                client.close()
+                client.flush()
+
+    def _is_behind(self, client: Connection) -> bool:
+        """Whether output waits for a client. If so, `read_at` is when it last took some."""
+        if client.transport is None or not unsent_bytes(client):
+            client.read_bytes = -1
+            return False
+        read_bytes = max(0, client.sent_bytes - client.transport.get_write_buffer_size())
+        if read_bytes > client.read_bytes:
+            client.read_bytes = read_bytes
+            client.read_at = client.seen = self.clock
+        return True
+
+    def register(self, connection: Connection) -> RaftException | None:
+        """Add a new client, or return the error to close it with."""
+        if len(self.clients) >= self.clients_max:
+            self.count_refusal()
+            return CommandError("max number of clients reached")
+        self.stats.connections += 1
+        self._ids += 1
+        connection.id = self._ids
+        connection.born = connection.seen = self.clock
+        self.clients[connection.id] = connection
+        refusal: RaftException | None = self.permissions.begin(connection)
+        return refusal
+
+    def count_refusal(self) -> None:
+        """Count a client that came when the node was full, and warn of the first one."""
+        self.stats.connections += 1
+        self.stats.rejected += 1
+        if self.stats.rejected == 1:
+            logger.warning(
+                "more than %s clients: others are refused; see --maxclients and the limit of "
+                "open files (ulimit -n)", len(self.clients),
+            )  # fmt: skip
+
+    def forget(self, connection: Connection) -> None:
+        """Remove a disconnected client."""
+        subscriptions.end(connection)
+        self.clients.pop(connection.id, None)
+        self.monitors.pop(connection, None)
+        self.held.pop(connection, None)
+
+    def resume(self) -> None:
+        """Let the connections and calls that were held try again."""
+        held, self.held = self.held, {}
+        for connection in held:
+            connection.wake(self.proposer.dirty)
+        if self.calls.held:
+            self.loop.call_soon(self.calls.retry)
+        self.flush_soon()
+
+    def halt(self) -> None:
+        """The data are wrong, so no answer that came from them may leave."""
+        error = Uncertain("the node is stopping because its data differ from the majority's")
+        for origin in [*self.proposer.dirty, *self.clients.values()]:
+            origin.lapse(error)
+
+    def is_answered(self) -> bool:
+        """Whether every command that has arrived has its answer."""
+        clients = self.clients.values()
+        busy = (one.waiting or one.unconfirmed or one.held or one.has_input for one in clients)
+        return not (self.calls.count or self.calls.held or any(busy))
+
+    def close_clients(self) -> None:
+        """Flush and close all connections."""
+        for client in list(self.clients.values()):
+            client.close()
+            client.flush()
+            if client.transport is not None:
+                client.transport.close()
+
+    def release_sockets(self) -> None:
+        """In a forked child: release its copies of the clients' sockets.
+
+        The loop still owns the descriptor numbers, so they are redirected instead of closed.
+        """
+        with open(os.devnull, "rb") as null:
+            for client in self.clients.values():
+                if client.socket is not None:
+                    os.dup2(null.fileno(), client.socket.fileno(), inheritable=False)
+                    client.socket = None

@@ -1,0 +1,33 @@
+"""Reads that would hold up other clients, such as DUMP of a long stream.
+
+The handler runs as a normal read, copies what it needs and returns a future. It then builds the
+answer in steps, while only its own client waits.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._server.clients.calls import Call, CallQueue
+from pyraft_fast._server.replica.reads import ReadMode
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast.future import Future
+
+
+def in_steps(row: Row, level: ReadMode, calls: CallQueue) -> Row:
+    """A row that blocks its connection until the read `row` has built its answer."""
+
+    def read(node: Any, words: Any) -> Any:
+        node.store.background_jobs.may_answer = True
+        try:
+            return row.function(node, words)
+        finally:
+            node.store.background_jobs.may_answer = False
+
+    def begin(node: Any, words: Any) -> Future:
+        call = Call(words, row.offset, Future(words))
+        call.read_mode = level
+        calls.resume(call, row.as_read(read))
+        return call.future
+
+    return Row(row.name, begin, row.least, row.most, row.failures)

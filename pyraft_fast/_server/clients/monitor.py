@@ -1,0 +1,196 @@
+"""SLOWLOG, LATENCY and MONITOR. Replies match Redis 7.2."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.notifications.channels import PubSubMessage
+from pyraft_fast._commands.spec import ADMIN, Commands, sub
+from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.words import Words, arity_error, integer, option, subcommand_error
+from pyraft_fast._limits import MONITORS_MAX
+from pyraft_fast._server.clients.redaction import quoted, shortened
+from pyraft_fast._server.clients.slow_log import NS_PER_US
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Map, Status, Verbatim
+
+if TYPE_CHECKING:
+    from pyraft_fast._server.clients.connection import Connection
+
+COMMANDS: Final = Commands("server")
+SHOWN_WORDS_MAX: Final = 128
+SHOWN_LENGTH_MAX: Final = 1024  # of a word
+SLOWLOG_SHOWN: Final = 10
+EVENT: Final = "command"
+NOTHING_SLOW: Final = (
+    "No slow commands were recorded. LATENCY records those that take at least "
+    "latency-monitor-threshold milliseconds; 0 turns it off."
+)
+SLOWLOG_HELP: Final = """\
+SLOWLOG <subcommand> [<arg> ...]. Subcommands are:
+GET [<count>]
+    Return the newest entries (default: 10, -1 for all): id, time, microseconds, words, client.
+LEN
+    Return the number of entries.
+RESET
+    Clear the entries.
+HELP
+    Print this help."""
+LATENCY_HELP: Final = """\
+LATENCY <subcommand> [<arg> ...]. Subcommands are:
+LATEST
+    Return the newest and the worst time of each event, in milliseconds.
+HISTORY <event>
+    Return the worst of each second; the event is `command`.
+RESET [<event> ...]
+    Clear the entries.
+HISTOGRAM [<command> ...]
+    Return how long handlers run, as cumulative counts by microseconds.
+DOCTOR
+    Return a readable report.
+HELP
+    Print this help."""
+
+
+SLOWLOG: Final = (
+    sub("GET [count]", "Returns the latest slow commands.", acl=ADMIN),
+    sub("LEN", "Counts the slow commands.", acl=ADMIN),
+    sub("RESET", "Forgets the slow commands.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.connection(
+    "SLOWLOG <GET|LEN|RESET|HELP> [count]", "2.2.12", "Shows slow commands.", leaderless=True,
+    inline=True, gives_way=True, subcommands=SLOWLOG,
+)  # fmt: skip
+def slowlog(connection: Connection, words: Words) -> Any:
+    log, name = connection.front.slow_log, option(words[1])
+    if name == "GET" and len(words) <= 3:
+        count = integer(words[2]) if len(words) == 3 else SLOWLOG_SHOWN
+        if count < -1:
+            raise CommandError("count should be greater than or equal to -1")
+        newest = list(reversed(log.commands))
+        return [list(entry) for entry in newest[: None if count == -1 else count]]
+    if len(words) == 2:
+        if name == "LEN":
+            return len(log.commands)
+        if name == "RESET":
+            log.commands.clear()
+            return Status("OK")
+        if name == "HELP":
+            return [Status(line) for line in SLOWLOG_HELP.splitlines()]
+    if name in ("GET", "LEN", "RESET", "HELP"):
+        raise arity_error(f"slowlog|{name.lower()}")
+    raise subcommand_error("slowlog", words[1])
+
+
+LATENCY: Final = (
+    sub("LATEST", "Returns the latest delay of each event.", acl=ADMIN),
+    sub("HISTORY event", "Returns the delays of an event.", acl=ADMIN),
+    sub("RESET [event ...]", "Forgets delays.", acl=ADMIN),
+    sub("HISTOGRAM [command ...]", "Returns how long commands have taken.", acl=ADMIN),
+    sub("DOCTOR", "Describes the delays in words.", acl=ADMIN),
+    sub("HELP", "Lists the subcommands."),
+)  # fmt: skip
+
+
+@COMMANDS.connection(
+    "LATENCY <LATEST|HISTORY|RESET|HISTOGRAM|DOCTOR|HELP> [argument ...]", "2.8.13",
+    "Shows how long commands take.", leaderless=True, inline=True, gives_way=True,
+    subcommands=LATENCY,
+)  # fmt: skip
+def latency(connection: Connection, words: Words) -> Any:
+    log, name = connection.front.slow_log, option(words[1])
+    if name == "HISTOGRAM":
+        return _histograms(connection, [word.lower() for word in words[2:]])
+    if name == "RESET":
+        return log.forget_events() if not words[2:] or EVENT in words[2:] else 0
+    if name == "HISTORY" and len(words) == 3:
+        return [list(second) for second in log.seconds] if words[2] == EVENT else []
+    if len(words) == 2:
+        if name == "LATEST":
+            return [[EVENT, *log.seconds[-1], log.worst_ms]] if log.seconds else []
+        if name == "DOCTOR":
+            return Verbatim(_diagnosis(connection))
+        if name == "HELP":
+            return [Status(line) for line in LATENCY_HELP.splitlines()]
+    if name in ("LATEST", "HISTORY", "DOCTOR", "HELP"):
+        raise arity_error(f"latency|{name.lower()}")
+    raise subcommand_error("latency", words[1])
+
+
+def _histograms(connection: Connection, names: list[str]) -> Map:
+    command_stats = connection.front.rows.command_stats
+    found = Map()
+    for name in names or sorted(command_stats):
+        times = command_stats[name].times if name in command_stats else None
+        if times is None or not times.count:
+            continue
+        classes = Map()
+        for end_ns, total in times.ends():
+            end_us = -(-end_ns // NS_PER_US)
+            classes[1 << (end_us - 1).bit_length()] = total  # cumulative, so the last one wins
+        found[name] = Map({"calls": times.count, "histogram_usec": classes})
+    return found
+
+
+def _diagnosis(connection: Connection) -> str:
+    """Summarize slow commands and commit latency for LATENCY DOCTOR."""
+    front = connection.front
+    log, commits = front.slow_log, front.proposer.commits
+    lines = []
+    if log.seconds:
+        at, took_ms = log.seconds[-1]
+        when = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(at))
+        lines.append(
+            f"Commands took up to {log.worst_ms} ms, the last one {took_ms} ms at {when} UTC. "
+            "While a handler runs, all clients of this node wait: see SLOWLOG GET."
+        )
+    else:
+        lines.append(NOTHING_SLOW)
+    if commits.count:
+        lines.append(
+            f"Half of the writes were in the log of a majority within {_ms(commits.share_ns(0.5))} "
+            f"ms, 99 % within {_ms(commits.share_ns(0.99))} ms. INFO persistence tells how much of "
+            "that is this node's disk (wal_fsync_us_mean)."
+        )
+    return "\n".join(lines) + "\n"
+
+
+def _ms(nanoseconds: int) -> str:
+    return f"{nanoseconds / 1e6:.2f}"
+
+
+# MONITOR
+
+
+def _line(text: str) -> PubSubMessage:
+    """Encode a line for monitors. It is a simple string in both protocols."""
+    message, line = PubSubMessage(), bytearray(f"+{text}\r\n".encode())
+    message.encoded = [None, None, line, line]
+    return message
+
+
+@COMMANDS.connection(
+    "MONITOR", "1.0.0", "Streams the commands that clients send.", acl=ADMIN, gives_way=True
+)
+def monitor(connection: Connection, words: Words) -> Any:
+    monitors = connection.front.monitors
+    if connection not in monitors and len(monitors) >= MONITORS_MAX:
+        raise CommandError(f"there are {MONITORS_MAX} monitors already")
+    monitors[connection] = None
+    return Status("OK")
+
+
+def show(connection: Connection, words: list[str]) -> None:
+    """Send a client's command to all monitors."""
+    if words[0].lower() == "raft.link":  # traffic between groups, which includes users
+        return
+    now = time.time()
+    where = f"{database_at(connection.offset)} {connection.peer}"
+    shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
+    line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
+    for one in list(connection.front.monitors):
+        one.receive(line)

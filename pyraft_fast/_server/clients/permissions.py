@@ -1,0 +1,261 @@
+"""Which user each client is, and what the rules of that user allow.
+
+The gate asks only about restricted users, once, at the node that the client is connected to. What a
+script calls is known only when it runs, so a script goes into the log with its user's name
+(`_commands.acl.run_as`).
+
+When the log changes a user, its connections follow at once on every node. A waiting command that is
+now forbidden is refused. A client is closed if its user is gone, or may not hear its channels.
+"""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
+from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
+from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
+from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, wrapper_of
+from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
+from pyraft_fast._commands.acl.users import DEFAULT, LEVEL
+from pyraft_fast._commands.admin.cluster import refuse_probe
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT as ONCE_WRAPPED_AT
+from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
+from pyraft_fast._commands.notifications.channels import PATTERN
+from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.connection_commands import describe, local_address
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.startup_guard import StartupGuard
+from pyraft_fast._server.clients.transactions import Transaction
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.sharding.trust import ProofState
+from pyraft_fast.errors import RaftException, WrongPass
+from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import NO_REPLY
+
+Words = list[str]
+
+
+class ClientIdentity(Caller):
+    """A client, as the gate sees it."""
+
+    user: User
+
+    def __init__(self, permissions: Permissions, connection: Connection) -> None:
+        super().__init__(LOADING_WAIT_SECONDS)
+        self.is_client = True
+        self.reads_locally = connection.read_mode is connection.front.reader.read_queue.local
+        self.provisional: str | None = None  # its rules, if they may have been out of date
+        self.proof: ProofState | None = None  # that it is a node of another group
+        self._permissions = permissions
+        # A cycle would keep closed connections in `used_memory` until the next collection.
+        self._connection: Any = weakref.ref(connection)
+
+    def denial(self, command: Signature, words: Any) -> RaftException | None:
+        return self._permissions.check(self._connection(), command, words)
+
+
+class Permissions:
+    """Authenticates and authorizes the clients of one node. Loop thread only."""
+
+    def __init__(
+        self, front: Front, startup_guard: StartupGuard, applier: Applier,
+        refuse_stranger: Callable[[bool, str, str], RaftException | None],
+    ) -> None:  # fmt: skip
+        self.users = users = front.host.store.databases.users
+        self._front = front
+        self._startup_guard = startup_guard
+        self._applier = applier
+        self._refuse_stranger = refuse_stranger  # in protected mode
+        self._catalogue = Catalogue(front.host.worker_map[0].table)
+        users.on_change, users.on_denied = self._changed, self._denied_to_script
+
+    # Authentication
+
+    def identify(self, connection: Connection, words: Words, answer: Callable[[], Any]) -> Any:
+        """Return `answer()`. If it raises WrongPass, catch up with the cluster and try once more.
+
+        The user may just have been created, or its password changed, through another node.
+        """
+        front = self._front
+        try:
+            return answer()
+        except WrongPass:
+            if front.gate.startup is not None:  # the password may be newer than our copy
+                raise self._startup_guard.refusal()[0] from None
+            if front.gate.unavailable() is not None or front.host.store.level < LEVEL:
+                self._deny_password(connection, words)
+                raise
+
+        def again(done: Future) -> None:
+            if connection.transport is None:
+                return
+            try:
+                value = answer()
+            except RaftException as error:
+                if isinstance(error, WrongPass):
+                    self._deny_password(connection, words)
+                value = error
+            connection.unblock(value, None)
+
+        connection.block()
+        front.reader.catch_up().add_done_callback(lambda done: front.loop.call_soon(again, done))
+        return NO_REPLY
+
+    def _deny_password(self, connection: Connection, words: Words) -> None:
+        name = words[0].lower()
+        options = [word.upper() for word in words]
+        at = options.index("AUTH", 1) + 1 if name == "hello" else 1
+        user = words[at] if len(words) > 2 else DEFAULT
+        self.users.denials.record(PASSWORD, TOPLEVEL, name, user, describe(connection))
+
+    def become(self, connection: Connection, user: User) -> None:
+        """Record that a client has authenticated as this user."""
+        caller = connection.caller
+        caller.user, caller.is_restricted, caller.is_authenticated = user, not user.allows_all, True
+        caller.provisional = None if self._front.gate.startup is None else user.encode()
+
+    def begin(self, connection: Connection) -> RaftException | None:
+        """Treat a client as new. Returns an error if protected mode keeps it out."""
+        connection.caller = ClientIdentity(self, connection)
+        self.become(connection, self.users.known[DEFAULT])
+        connection.caller.is_authenticated = self.users.lets_in
+        return self._refuse_stranger(self.users.lets_in, connection.peer, local_address(connection))
+
+    def review(self) -> None:
+        """The users are current now: undo what was granted under rules that have changed."""
+        for connection in list(self._front.clients.values()):
+            caller = connection.caller
+            rules, caller.provisional = caller.provisional, None
+            if rules not in (None, caller.user.encode()) and (
+                connection.last_command or self.begin(connection) is not None
+            ):
+                self._close(connection)
+
+    # Authorization
+
+    def check(
+        self, connection: Connection, command: Signature, words: Words
+    ) -> RaftException | None:
+        """The error for a command that a client's user may not run, or None."""
+        caller = connection.caller
+        plan = self._plan(caller.user, command)
+        if (plan is not None and plan.allows(words)) or not caller.is_authenticated:
+            return None
+        denial = self._denial(caller.user, words)
+        if denial is None and command.name == "cluster" and self._front.gate.router is None:
+            return refuse_probe(connection.lib_name, caller.user, words)
+        if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
+            return None
+        in_multi = isinstance(connection.transaction, Transaction)
+        if denial.about != OPTION:
+            where, shown = MULTI if in_multi else TOPLEVEL, describe(connection)
+            self.users.denials.record(denial.about, where, denial.name, caller.user.name, shown)
+        return refused_at_exec(denial) if in_multi and not caller.is_queueing else refused(denial)
+
+    def _plan(self, user: User, command: Signature) -> Plan | None:
+        version = self._front.rows.version
+        if user.plans is None or user.plans[0] != version or len(user.plans[1]) >= PLANS_MAX:
+            user.plans = version, {}
+        plans: dict[str, Plan | None] = user.plans[1]
+        if command.name not in plans:
+            found = self._catalogue.look_up(command.name) if command.read or command.write else None
+            plan = None if found is None else plan_of(user, found, command.least, command.most)
+            plans[command.name] = plan
+        return plans[command.name]
+
+    def _denial(self, user: User, words: Words) -> Denial | None:
+        """Return why a user may not run a command, or None.
+
+        A wrapper such as RAFT.ONCE is judged by the command inside. Restricted users may name only
+        themselves in RAFT.AS.
+        """
+        if words[0].lower() == ONCE:
+            words = words[ONCE_WRAPPED_AT:]
+        if words[0].lower() in (AS, AS_READER) and len(words) > WRAPPED_AT:
+            if words[1] != user.name:
+                return Denial(COMMAND, 0, words[0].lower())
+            words = words[WRAPPED_AT:]
+        spec = self._catalogue.find(words)
+        if spec is None or not self._catalogue.fits(words):
+            return None  # it will be refused
+        denial = user.denial(spec, words)
+        option = denial is None and spec.pattern_option and spec.pattern_option(words)
+        if option and not user.may_read_all(spec, words):
+            return Denial(OPTION, 0, option)
+        return denial
+
+    def signed(self, connection: Connection, row: Row, words: Words) -> tuple[Row, Words]:
+        """Add the user's name to a script. Other commands are returned as they are."""
+        if not row.spec.runs_script and row.name != ONCE:
+            return row, words
+        at = ONCE_WRAPPED_AT if row.name == ONCE else 0
+        wrapper = wrapper_of(words[at].lower())
+        if not wrapper:
+            return row, words
+        words = [*words[:at], wrapper, connection.caller.user.name, *words[at:]]
+        found = connection.rows.find(words[0], row.offset)
+        return found or row.failing(refused(Denial(COMMAND, 0, row.name))), words
+
+    # Changes from the log
+
+    def _changed(self, name: str) -> None:
+        """Update the connections of a changed or deleted user, or of all if `name` is empty."""
+        self._startup_guard.users_changed()
+        for connection in list(self._front.clients.values()):
+            caller = connection.caller
+            if name and caller.user.name != name:
+                continue
+            user = self.users.known.get(caller.user.name)
+            if user is None:
+                self._close(connection)
+                continue
+            caller.user, caller.is_restricted = user, not user.allows_all
+            # A node that replays its log passes through old rules, which must let nobody in.
+            if user.name == DEFAULT and self.users.lets_in and self._front.gate.startup is None:
+                caller.is_authenticated = True
+            if caller.is_restricted:
+                self._revoke(connection, user)
+
+    def _revoke(self, connection: Connection, user: User) -> None:
+        """End the subscriptions and the waiting command that a client's new rules forbid."""
+        subscriber = subscriptions.find(connection)
+        names = {} if subscriber is None else subscriber.names
+        if not all(
+            user.may_subscribe(name, kind == PATTERN)
+            for kind, those in names.items()
+            for name in those
+        ):
+            self._close(connection)
+        parked = connection.parked
+        if parked is not None and parked.cmd:
+            denial = self._denial(user, [str(word) for word in parked.cmd])
+            if denial is not None:
+                self._front.loop.call_soon(parked.leave, refused(denial))
+
+    def _close(self, connection: Connection) -> None:
+        connection.close()
+        self._front.loop.call_soon(_part, connection)
+
+    def _denied_to_script(self, user: User, denial: Denial) -> None:
+        """Log a script's refused command, but only on the node that its client is connected to."""
+        applier = self._applier
+        if applier.applying and applier.ops is None:
+            return
+        client = applier.author()
+        shown = describe(client) if isinstance(client, Connection) else ""
+        self.users.denials.record(denial.about, SCRIPT, denial.name, user.name, shown)
+
+
+def _part(connection: Connection) -> None:
+    """Close a client after its pending replies, or at once if it is in a waiting command."""
+    if connection.parked is not None:
+        connection.abort()
+    else:
+        connection.flush()

@@ -1,0 +1,144 @@
+"""SYNC and REPLCONF: enough of a replica's handshake for `redis-cli --rdb`.
+
+A forked child encodes the data into a pipe, and the loop relays the bytes as fast as the client
+reads them. The length is not known in advance, so the file is framed as in Redis' diskless
+replication: `$EOF:<marker>`, the file, and the marker again. If the child fails, the marker is
+missing and the client reports an error. No stream of writes follows, so replicas are turned away.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import secrets
+import signal
+import threading
+from typing import Any, Final, NoReturn
+
+from pyraft_fast._commands.data.dump import rdb_entries
+from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Words, option
+from pyraft_fast._limits import BACKUPS_MAX, KIB
+from pyraft_fast._rdb.files import RdbLibrary, write_file
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
+from pyraft_fast._server.snapshots.snapshot import close_all_but, fork, give_way
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import NO_REPLY, Status
+
+COMMANDS: Final = Commands("server")
+PIECE_BYTES: Final = 64 * KIB
+POLL_SECONDS: Final = 0.01  # while the client is not reading
+
+
+@COMMANDS.connection(
+    "REPLCONF [option value ...]", "3.0.0", "Prepares a connection for SYNC.", acl=ADMIN
+)
+def replconf(connection: Any, words: Words) -> Any:
+    if all(option(word) in ("CAPA", "RDB-ONLY") for word in words[1::2]):
+        return Status("OK")
+    # A replica would ignore the error, and then fetch all data over and over.
+    return {"quit_after_send": CommandError("replication is not supported, only redis-cli --rdb")}
+
+
+@COMMANDS.connection(
+    "SYNC", "1.0.0", "Sends the keys as an RDB file, and closes the connection.", acl=ADMIN,
+    has_any_key=True, group_refusal=not_in_groups,
+)  # fmt: skip
+def sync(connection: Any, words: Words) -> Export:
+    clients = connection.front.clients.values()
+    if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:
+        raise TryAgain(f"this node is already sending {BACKUPS_MAX} RDB files")
+    return Export(connection)
+
+
+class Export(ParkedReply):
+    """One transfer. It starts after a linearizable read, so it has every acknowledged write."""
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(("sync",))
+        self.otherwise = NO_REPLY
+        self._connection = connection
+        self._loop = connection.front.loop
+        self._pipe = self._pid = 0
+        read = Call(["raft.clock"], 0, Future())
+        read.read_mode = connection.front.reader.read_queue.strict
+        read.future.add_done_callback(lambda done: self._loop.call_soon(self._start, done.value))
+        connection.front.calls.submit(read)
+        connection.front.flush_soon()
+
+    def _start(self, read: Any) -> None:
+        front = self._connection.front
+        error = read if isinstance(read, RaftException) else front.gate.unavailable()
+        if error is not None or self.done():
+            self.set(error)
+            return
+        try:
+            self._pipe, writer = os.pipe()
+            with open(writer, "wb", PIECE_BYTES) as file, front.host.data_lock:
+                self._pid = fork()
+                if not self._pid:
+                    _write_and_exit(front.host.store, file)
+        except OSError as failure:
+            self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
+        else:
+            self._loop.add_reader(self._pipe, self._relay)
+
+    def _relay(self) -> None:
+        piece = os.read(self._pipe, PIECE_BYTES)
+        self._connection.emit({"bypass": piece})
+        if not piece:
+            self.leave(NO_REPLY)
+        elif self._connection.crowded() and not self.done():
+            self._loop.remove_reader(self._pipe)
+            self._resume(self._loop.time() + IDLE_SECONDS)
+
+    def _resume(self, deadline: float) -> None:
+        if self.done():
+            return
+        if not self._connection.writing_paused:
+            self._loop.add_reader(self._pipe, self._relay)
+        elif self._loop.time() < deadline:
+            self._loop.call_later(POLL_SECONDS, self._resume, deadline)
+        else:
+            self._connection.cut()
+
+    def leave(self, answer: Any) -> None:
+        """End the transfer, whether or not it is complete, and close the connection."""
+        if not self.set(NO_REPLY if self._pid else answer):
+            return
+        if self._pipe:
+            self._loop.remove_reader(self._pipe)
+            os.close(self._pipe)
+        if self._pid:
+            threading.Thread(target=_reap, args=[self._pid], daemon=True).start()
+        self._connection.close()
+
+
+def _reap(pid: int) -> None:
+    with contextlib.suppress(OSError):  # the user's program may reap children itself
+        if not os.waitpid(pid, os.WNOHANG)[0]:
+            os.kill(pid, signal.SIGKILL)
+            os.waitpid(pid, 0)
+
+
+def _write_and_exit(store: Store, file: Any) -> NoReturn:
+    """The child. If the node dies, the next write fails and ends it."""
+    try:
+        gc.disable()  # a collection would copy every page it marks
+        give_way()
+        signal.set_wakeup_fd(-1)
+        close_all_but(file.fileno())
+        marker = secrets.token_hex(20).encode()
+        entries = rdb_entries(store.dump_items(), store.shift_ms)
+        supported = (one for one in entries if isinstance(one, RdbLibrary) or not one.trouble)
+        file.write(b"$EOF:%s\r\n" % marker)
+        file.writelines(write_file(supported))
+        file.write(marker)
+        file.flush()
+    finally:
+        os._exit(0)

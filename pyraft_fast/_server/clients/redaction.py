@@ -1,0 +1,61 @@
+"""Formats commands for SLOWLOG and MONITOR: passwords are redacted and long words cut."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from pyraft_fast._config.settings import SETTINGS
+from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
+
+REDACTED: Final = "(redacted)"
+SECRETS: Final = {one.config for one in SETTINGS.values() if one.secret}
+_SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too
+_PLAIN: Final = re.compile(r"[ !#-\[\]-~]*")  # no quote, no backslash, no control character
+_NAMED: Final = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\"}
+_FORMS: Final = [
+    _NAMED.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in range(256)
+]
+
+
+def without_secrets(words: list[Any]) -> list[str]:
+    """Convert the words to strings, and redact passwords."""
+    if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
+        words = [*words[:-1], REDACTED]
+    texts = [str(word) for word in words]
+    name = texts[0].lower() if texts else ""
+    if name == "auth":
+        return [texts[0], *[REDACTED] * (len(texts) - 1)]
+    if name == "hello":
+        return [texts[0], *texts[1:2], *[REDACTED] * (len(texts) - 2)]
+    if name == "acl":  # any rule may contain a password
+        return [*texts[:3], *[REDACTED] * (len(texts) - 3)]
+    if name == "config":
+        for at in range(2, len(texts) - 1, 2):
+            option = texts[at].lower()
+            if option in SECRETS or _SECRET.search(option):
+                texts[at + 1] = REDACTED
+    return texts
+
+
+def shortened(words: list[Any], words_max: int, length_max: int) -> list[str]:
+    """Redact a command, and limit the number and length of its words as Redis does."""
+    left = len(words) - words_max
+    if left > 0:
+        kept = without_secrets(words[: words_max - 1])
+        more = [f"... ({left + 1} more arguments)"]
+    else:
+        kept, more = without_secrets(words), []
+    return [
+        word
+        if len(word) <= length_max
+        else f"{word[:length_max]}... ({len(word) - length_max} more bytes)"
+        for word in kept
+    ] + more
+
+
+def quoted(text: str) -> str:
+    """Quote and escape a string as Redis does."""
+    if _PLAIN.fullmatch(text):
+        return f'"{text}"'
+    return '"' + "".join(_FORMS[byte] for byte in text.encode("utf-8", "surrogateescape")) + '"'

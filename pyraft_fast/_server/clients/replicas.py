@@ -1,0 +1,61 @@
+"""WAIT and WAITAOF for clients, which may ask for more copies than a majority guarantees.
+
+Only the leader knows how far the other nodes are. A follower reports no replicas in INFO, and
+answers with the number that is guaranteed.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any, Final
+
+from pyraft_fast._commands.admin.copies import CopyRequest
+from pyraft_fast._commands.words import Words
+from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast.future import Future
+
+FIRST_PAUSE_SECONDS: Final = 0.001
+PAUSE_SECONDS_MAX: Final = 0.1
+
+
+def wait(connection: Any, words: Words) -> Any:
+    """Answer at once if a majority is enough, or else once the copies exist."""
+    wanted = CopyRequest(connection.front.host, words)
+    return wanted.reply() if wanted.is_met else Replication(connection.front, wanted, words)
+
+
+class Replication(ParkedReply):
+    """Polls consensus until enough nodes have what was committed when the client asked."""
+
+    def __init__(self, front: Any, wanted: CopyRequest, words: Words) -> None:
+        super().__init__(words)
+        self.otherwise = wanted.reply()
+        self._host, self._loop, self._wanted = front.host, front.loop, wanted
+        self._until = self._loop.time() + (wanted.timeout_ms / 1000 or math.inf)
+        self._pause_seconds = FIRST_PAUSE_SECONDS
+        self._index: int | None = None
+        self._ask()
+
+    def leave(self, answer: Any) -> None:
+        self.set(answer)
+
+    def _ask(self) -> None:
+        if not self.done():
+            asked = self._host.request_status()
+            asked.add_done_callback(lambda done: self._loop.call_soon(self._count, done))
+
+    def _count(self, asked: Future) -> None:
+        status, wanted = asked.value, self._wanted
+        if not isinstance(status, dict) or "commit" not in status:
+            self.leave(self.otherwise)
+            return
+        index = self._index = status["commit"] if self._index is None else self._index
+        matches = [peer["match"] for peer in status["peers"] if "match" in peer]
+        wanted.count(status["stable"] >= index, [match >= index for match in matches])
+        self.otherwise = wanted.reply()
+        left_seconds = self._until - self._loop.time()
+        if wanted.is_met or left_seconds <= 0:
+            self.leave(self.otherwise)
+            return
+        self._loop.call_later(min(self._pause_seconds, left_seconds), self._ask)
+        self._pause_seconds = min(2 * self._pause_seconds, PAUSE_SECONDS_MAX)

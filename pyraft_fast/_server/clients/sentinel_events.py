@@ -1,0 +1,80 @@
+"""Publishes Sentinel's events about the leader and the members to this node's subscribers.
+
+A new leader is announced after one second. Until then, clients that lost the old leader are still
+searching, and ioredis gives up for good if the message arrives meanwhile. The delay does no harm,
+because every node accepts commands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from pyraft_fast._commands.admin.cluster import node_id
+from pyraft_fast._commands.admin.info import is_down, split_addr
+from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._server.replica.members import MemberInfo
+
+SWITCH: Final = "+switch-master"
+
+
+def _place(addr: str) -> str:
+    host, port = split_addr(addr)
+    return f"{host} {port}"
+
+
+class SentinelEvents:
+    """Remembers what has been announced, and publishes the changes. They bypass the log."""
+
+    def __init__(self, channels: Channels, nid: str, name: str) -> None:
+        self._channels = channels
+        self._nid = nid
+        self._name = name
+        self._leader = ""  # address of the last known leader
+        self._announced = ""  # address of the last announced leader
+        self._is_new = False  # the leader changed within the last second
+        self._members: dict[str, MemberInfo] | None = None  # None before the first update
+        self._down: set[str] = set()
+
+    def role_changed(self, role: RoleStatus) -> None:
+        """Record the leader. This node counts only once clients see it lead (`roles.shown`)."""
+        is_known = role.leader_nid and role.leader_addr
+        if is_known and (role.leader_nid != self._nid or role.role == "leader"):
+            self._is_new |= role.leader_addr != self._leader
+            self._leader = role.leader_addr
+            self._announced = self._announced or self._leader
+
+    def update_members(self, members: Sequence[MemberInfo]) -> None:
+        """Announce new members."""
+        known, self._members = self._members, {member.nid: member for member in members}
+        for member in members:
+            if known is not None and member.nid not in known and member.nid != self._nid:
+                self._publish("+slave", self._replica(member))
+                place = f"sentinel {node_id(member.nid)} {_place(member.addr)}"
+                self._publish("+sentinel", f"{place} @ {self._name} {_place(self._leader)}")
+
+    def update_status(self, peers: Sequence[dict[str, Any]]) -> None:
+        """Announce a new leader, and nodes that went down or came back. Called every second."""
+        if not self._is_new and self._announced != self._leader:
+            self._publish(SWITCH, f"{self._name} {_place(self._announced)} {_place(self._leader)}")
+            self._announced = self._leader
+        self._is_new = False
+        down = {str(peer["nid"]) for peer in peers if is_down({}, peer)}
+        for nid in sorted(down ^ self._down):
+            member = (self._members or {}).get(nid)
+            if member is not None:
+                self._publish("+sdown" if nid in down else "-sdown", self._instance(member))
+        self._down = down
+
+    def _instance(self, member: MemberInfo) -> str:
+        if member.addr == self._leader:
+            return f"master {self._name} {_place(member.addr)}"
+        return self._replica(member)
+
+    def _replica(self, member: MemberInfo) -> str:
+        shown = f"slave {member.addr} {_place(member.addr)}"
+        return f"{shown} @ {self._name} {_place(self._leader)}"
+
+    def _publish(self, channel: str, text: str) -> None:
+        self._channels.publish(channel, text)

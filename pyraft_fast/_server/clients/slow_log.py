@@ -1,0 +1,74 @@
+"""Records slow commands for SLOWLOG, and the slowest of each second for LATENCY."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.clients.redaction import shortened
+from pyraft_fast._server.replica.command_stats import NEVER_NS, Stopwatch
+
+NO_PEER: Final = "0.0.0.0:0"  # Jedis parses the address of every entry
+WORDS_MAX: Final = 32
+LENGTH_MAX: Final = 128  # of a word
+SECONDS_KEPT: Final = 160  # samples in LATENCY HISTORY
+NS_PER_US: Final = 1000
+NS_PER_MS: Final = 1_000_000
+
+
+class SlowLogEntry(NamedTuple):
+    """A SLOWLOG entry. It names no client if the command was sent to another node."""
+
+    number: int
+    seconds: int  # when it ended, epoch
+    took_us: int
+    words: list[str]
+    peer: str
+    client: str
+
+
+class SlowLog:
+    """The slow commands of one node. Loop thread only."""
+
+    def __init__(self, stopwatch: Stopwatch) -> None:
+        self._stopwatch = stopwatch
+        self._count = 0
+        self._log_ns = self._event_ns = NEVER_NS
+        self.commands: deque[SlowLogEntry] = deque()
+        self.seconds: deque[tuple[int, int]] = deque(maxlen=SECONDS_KEPT)  # (epoch, ms)
+        self.worst_ms = 0  # since the last reset
+
+    def choose(self, settings: Settings) -> None:
+        """Apply the configured thresholds and length."""
+        self._log_ns = NEVER_NS if settings.slow_us < 0 else settings.slow_us * NS_PER_US
+        self._event_ns = settings.latency_ms * NS_PER_MS or NEVER_NS
+        self.commands = deque(self.commands, settings.slow_log_max)
+        self._stopwatch.report(min(self._log_ns, self._event_ns), self._record)
+
+    def forget_events(self) -> int:
+        """Clear the latency history. Returns the number of event types that had samples."""
+        found = int(bool(self.seconds))
+        self.seconds.clear()
+        self.worst_ms = 0
+        return found
+
+    def _record(self, took_ns: int, words: Any, origin: Any) -> None:
+        now = int(time.time())
+        if took_ns >= self._log_ns:
+            client = getattr(origin, "connection", origin)  # of a transaction
+            self.commands.append(
+                SlowLogEntry(
+                    self._count, now, took_ns // NS_PER_US,
+                    shortened(words, WORDS_MAX, LENGTH_MAX),
+                    getattr(client, "peer", NO_PEER), getattr(client, "name", ""),
+                )
+            )  # fmt: skip
+            self._count += 1
+        if took_ns >= self._event_ns:
+            took_ms = took_ns // NS_PER_MS
+            self.worst_ms = max(self.worst_ms, took_ms)
+            if self.seconds and self.seconds[-1][0] == now:
+                took_ms = max(took_ms, self.seconds.pop()[1])
+            self.seconds.append((now, took_ms))

@@ -1,0 +1,102 @@
+"""Keeps clients out until this node knows the cluster's newest users.
+
+Users are replicated state, so a node knows them only when it has caught up with the log. Until then
+no client can write, or change the cluster. Operators must still be able to inspect a node that
+replays a long log or finds no majority. For that the node keeps a copy of the users in a file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Final
+
+from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
+from pyraft_fast._commands.words import Words
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._storage import names
+from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small
+from pyraft_fast.errors import ClusterDown, Loading, RaftException
+
+GRACE_SECONDS: Final = 0.8  # after the start all commands wait: most nodes have caught up by then
+CATCH_UP_WAIT_SECONDS: Final = 0.9
+LEADER_WAIT_SECONDS: Final = 1.6
+
+
+class StartupGuard:
+    """Decides what clients may run while the users may be out of date. Loop thread only."""
+
+    def __init__(self, shard: Shard, readiness: Readiness) -> None:
+        self._readiness = readiness
+        self._shard = shard
+        self._disk = shard.system.disk
+        self._users = shard.host.store.databases.users
+        self._path = names.joined(shard.settings.folder, names.users_name(shard.host.nid))
+        self._grace_until = float("inf")
+        self._cluster = 0
+        self.has_copy = False
+        self._is_outdated = False  # the users have changed since the copy was saved
+        self.close()
+
+    def begin(self) -> None:
+        """The node starts: use the saved copy, if it belongs to this cluster."""
+        cluster, self._grace_until = self._shard.cluster, self._shard.loop.time() + GRACE_SECONDS
+        match None if self._shard.is_current else read_small(self._path, self._disk):
+            case [saved, dict(rules)] if saved == cluster:
+                self.has_copy = True
+                self._users.pin(rules)
+            case [saved, None] if saved == cluster:
+                self._is_outdated = True
+
+    def allows(self, words: Words, is_local_read: bool = False) -> bool:
+        """Whether a command may run under the users as this node last knew them."""
+        if self._is_outdated or self._shard.loop.time() < self._grace_until:
+            return False
+        spec = SPECS.get(str(words[0]).lower(), UNDESCRIBED).chosen_by(words)
+        if self._shard.role.serving:
+            return self.has_copy and spec.harmless
+        if not self.has_copy:  # it has yet to meet its cluster
+            return spec.harmless
+        # A node that reaches no leader cannot learn more, so it runs what concerns itself alone.
+        return is_local_read or spec.harmless or spec.leaderless
+
+    def refusal(self) -> tuple[RaftException, float]:
+        """The error for other commands, and how long they wait for the node to catch up."""
+        if not (self._shard.role.serving or self._readiness.is_replaying):
+            text = "no leader is known or reachable; the command was not executed"
+            return ClusterDown(text), LEADER_WAIT_SECONDS
+        text = self._readiness.progress()
+        return Loading(f"{text}; try again soon, or ask another node"), CATCH_UP_WAIT_SECONDS
+
+    def close(self) -> None:
+        """The node is behind the cluster, so its users may be out of date."""
+        self.save()
+        self._users.are_current.clear()
+        self._shard.gate.startup = self
+
+    def open(self) -> None:
+        """The node has caught up: go by the users in the log from now on."""
+        self._cluster = self._shard.applier.members.cluster or self._shard.cluster
+        self.has_copy = self._is_outdated = True
+        self._shard.gate.startup = None
+        self._users.pin(None)
+        self._users.are_current.set()
+        self.save()
+
+    def users_changed(self) -> None:
+        """Void the copy at once. `save` renews it within a second, however many changes follow."""
+        if self._users.are_current.is_set() and not self._is_outdated:
+            self._is_outdated = True
+            if not write_small(self._path, [self._cluster, None], self._disk):
+                with contextlib.suppress(OSError):
+                    self._disk.unlink(self._path)  # this works on a full disk
+
+    def save(self) -> None:
+        """Renew the copy if it is out of date."""
+        if self._users.are_current.is_set() and self._is_outdated:
+            self._is_outdated = False
+            rules = self._users.rules()
+            fits = len(ascii(rules)) < SMALL_BYTES_MAX // 2
+            content = [self._cluster, rules if fits else None]
+            if read_small(self._path, self._disk) != content:
+                write_small(self._path, content, self._disk)

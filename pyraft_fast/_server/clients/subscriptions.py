@@ -1,0 +1,297 @@
+"""SUBSCRIBE and related commands. Each node serves its own subscribers.
+
+Like a read, a subscription starts once this node has applied every acknowledged write. Subscribers
+therefore never get old messages from a replay. Messages are written only between whole replies.
+
+RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a subscriber may send.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.notifications.channels import (
+    KINDS,
+    NAMED,
+    PATTERN,
+    SHARDED,
+    Channels,
+    PubSubMessage,
+)
+from pyraft_fast._commands.spec import SPECS, Commands
+from pyraft_fast._limits import HELD_MESSAGES_MAX, SUBSCRIPTIONS_MAX
+from pyraft_fast._native._resp import encode_into
+from pyraft_fast._native._routing import slot_of
+from pyraft_fast.errors import ClusterDown, CommandError, ExecAbort, RaftException
+from pyraft_fast.protocol.replies import NO_REPLY, Push
+
+if TYPE_CHECKING:
+    from pyraft_fast._server.clients.connection import Connection
+    from pyraft_fast._server.host import Host
+    from pyraft_fast._server.replica.row import Row
+
+COMMANDS: Final = Commands("pubsub")
+UNSUBSCRIBES_PER_TURN: Final = 2000
+SUBSCRIBING: Final = frozenset(f"{kind}subscribe" for kind in KINDS)
+ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit", "reset"}
+
+Words = list[str]
+
+
+class InitialMessages:
+    """Collects the messages to send right after a subscription is confirmed."""
+
+    def __init__(self, out: bytearray, proto: int) -> None:
+        self._out = out
+        self._proto = proto
+
+    def receive(self, message: PubSubMessage) -> None:
+        self._out += message.encode(self._proto)
+
+
+class Subscriber:
+    """A connection's subscriptions, by kind."""
+
+    __slots__ = ("connection", "names")
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.names: dict[str, dict[str, None]] = {kind: {} for kind in KINDS}
+
+    def count(self, kind: str) -> int:
+        """Count subscriptions. As in Redis, sharded channels are counted separately."""
+        if kind == SHARDED:
+            return len(self.names[SHARDED])
+        return len(self.names[NAMED]) + len(self.names[PATTERN])
+
+
+def channels_of(connection: Connection) -> Channels:
+    """The channels of the connection's node."""
+    return connection.front.host.store.channels
+
+
+def find(connection: Connection) -> Subscriber | None:
+    """A connection's subscriptions, or None if it has none."""
+    found: Subscriber | None = channels_of(connection).clients.get(connection)
+    return found
+
+
+def describe(subscriber: Subscriber | None) -> str:
+    """Format the subscription counts for CLIENT LIST."""
+    names = {kind: {} for kind in KINDS} if subscriber is None else subscriber.names
+    return f"sub={len(names[NAMED])} psub={len(names[PATTERN])} ssub={len(names[SHARDED])}"
+
+
+@COMMANDS.connection(
+    "SUBSCRIBE channel ...", "2.0.0", "Listens to channels.", channels=slice(1, None),
+    needs_data=True,
+)  # fmt: skip
+@COMMANDS.connection(
+    "PSUBSCRIBE pattern ...", "2.0.0", "Listens to channels by patterns.", channels=slice(1, None),
+    needs_data=True,
+)  # fmt: skip
+@COMMANDS.connection(
+    "SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.", channels=slice(1, None),
+    needs_data=True,
+)  # fmt: skip
+def subscribe(connection: Connection, words: Words) -> Any:
+    front = connection.front
+    connection.block()
+    channels_of(connection).held[connection] = []
+    front.reader.catch_up().add_done_callback(
+        lambda done: front.loop.call_soon(_begin, connection, words, done.value)
+    )
+    return NO_REPLY
+
+
+def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
+    """Subscribe and confirm in one step, so that no message precedes the confirmation.
+
+    A program may publish on another connection right after it sends SUBSCRIBE. As in Redis, it
+    receives that message.
+    """
+    channels = channels_of(connection)
+    held = channels.held.pop(connection, [])
+    if connection.transport is None:
+        return
+    if len(held) > HELD_MESSAGES_MAX:
+        connection.cut()
+        return
+    error = connection.front.gate.unavailable()
+    if not isinstance(caught_up, RaftException):
+        channels.is_current = True
+    elif not (isinstance(caught_up, ClusterDown) and channels.is_current):
+        error = caught_up
+    # Without a leader nothing is published, so a node that was current can still subscribe.
+    if error is not None:
+        connection.unblock(error, None)
+        return
+    out = bytearray()
+    new = Channels()  # only the new subscriptions
+    for each in (words, *_pipelined_subscriptions(connection)):
+        _join(connection, each, out, new)
+    for channel, text, is_sharded in held:
+        (new.publish_sharded if is_sharded else new.publish)(channel, text)
+    limit(connection)
+    connection.unblock({"bypass": out}, None)
+
+
+def _pipelined_subscriptions(connection: Connection) -> list[Words]:
+    """Take the subscriptions that arrived with this one, so that they share its read round.
+
+    Client libraries send one command per channel, and may have thousands.
+    """
+    front, caller = connection.front, connection.caller
+
+    def is_subscription(words: Words) -> bool:
+        if words[0].lower() not in SUBSCRIBING:
+            return False
+        return front.gate.admit(caller, front.rows.find(words[0]), words) is None
+
+    # A denied subscription would pass the gate twice, and appear twice in ACL LOG.
+    return [] if caller.is_restricted else connection.pop_held_while(is_subscription)
+
+
+def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:
+    verb = words[0].lower()
+    kind = verb.removesuffix("subscribe")
+    channels = channels_of(connection)
+    subscriber, backlog = (
+        find(connection) or Subscriber(connection),
+        InitialMessages(out, connection.proto),
+    )
+    if sum(map(len, subscriber.names.values())) + len(words) - 1 > SUBSCRIPTIONS_MAX:
+        error = CommandError(f"a connection has at most {SUBSCRIPTIONS_MAX:,} subscriptions")
+        encode_into(out, error, connection.proto)
+        return
+    if kind == SHARDED and (moved := connection.front.rows.router.refusal(slot_of(words[1]))):
+        encode_into(out, moved, connection.proto)  # its slot has left since it was admitted
+        return
+    channels.clients[connection] = subscriber
+    for name in words[1:]:
+        if name not in subscriber.names[kind]:
+            subscriber.names[kind][name] = None
+            channels.join(connection, kind, name)
+            new.join(backlog, kind, name)
+        encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
+
+
+@COMMANDS.connection("UNSUBSCRIBE [channel ...]", "2.0.0", "Unsubscribes from channels.")
+@COMMANDS.connection("PUNSUBSCRIBE [pattern ...]", "2.0.0", "Unsubscribes from patterns.")
+@COMMANDS.connection(
+    "SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Leaves sharded channels.", has_slot=False
+)
+def unsubscribe(connection: Connection, words: Words) -> Any:
+    verb = words[0].lower()
+    kind = verb.removesuffix("unsubscribe")
+    subscriber = find(connection) or Subscriber(connection)
+    names = words[1:] or list(subscriber.names[kind])
+    if not names:
+        return Push([verb, None, subscriber.count(kind)])
+    _unsubscribe_from(0, subscriber, kind, names)
+    return NO_REPLY
+
+
+def _unsubscribe_from(start: int, subscriber: Subscriber, kind: str, every: list[str]) -> None:
+    """End and confirm a slice of subscriptions. Other clients are served before the next one."""
+    connection, stop = subscriber.connection, start + UNSUBSCRIBES_PER_TURN
+    names, reply = every[start:stop], Push([f"{kind}unsubscribe", None, subscriber.count(kind)])
+    gone, out, proto = _leave(subscriber, kind, names), bytearray(), connection.proto
+    for name in names:
+        if name in gone:
+            del gone[name]
+            reply[2] -= 1
+        reply[1] = name
+        encode_into(out, reply, proto)
+    limit(connection)
+    connection.emit({"bypass": out})
+    if stop < len(every):
+        if not start:
+            connection.block()
+        connection.front.loop.call_soon(_unsubscribe_from, stop, subscriber, kind, every)
+    elif start:
+        connection.unblock(NO_REPLY, None)
+
+
+def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, None]:
+    """End subscriptions; returns those that existed."""
+    own, channels = subscriber.names[kind], channels_of(subscriber.connection)
+    gone = {name: own.pop(name) for name in names if name in own}
+    channels.leave(subscriber.connection, kind, gone)
+    if not any(subscriber.names.values()):
+        channels.clients.pop(subscriber.connection, None)
+    return gone
+
+
+def end(connection: Connection) -> None:
+    """End a connection's subscriptions and key tracking."""
+    connection.front.host.store.changes.tracking.end(connection)
+    channels_of(connection).held.pop(connection, None)
+    subscriber = find(connection)
+    if subscriber is not None:
+        for kind in KINDS:
+            _leave(subscriber, kind, list(subscriber.names[kind]))
+        limit(connection)
+
+
+def end_sharded(host: Host, has_left: Callable[[str], bool]) -> None:
+    """End the subscriptions to sharded channels whose slot has moved, and tell their clients."""
+    for connection, subscriber in list(host.store.channels.clients.items()):
+        for name in list(filter(has_left, subscriber.names[SHARDED])):
+            _leave(subscriber, SHARDED, [name])
+            connection.receive(PubSubMessage("sunsubscribe", name, subscriber.count(SHARDED)))
+        limit(connection)
+
+
+def close_all(host: Host, reason: str) -> None:
+    """This node misses messages: disconnect its subscribers and invalidate client caches."""
+    host.store.changes.tracking.forget()
+    host.store.channels.broadcaster.flush()
+    clients: list[Connection] = list(host.store.channels.clients)
+    if clients:
+        host.log_warn(f"disconnecting {len(clients)} subscribers: {reason}")
+    for connection in clients:
+        connection.flush()
+        connection.abort()
+
+
+# Restrictions on RESP2 subscribers
+
+
+class SubscriberMode:
+    """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
+
+    def accept(self, connection: Connection, row: Row, words: Words) -> None:
+        """Take a command that the gate has admitted."""
+        if row.name == "ping":
+            connection.reply(["pong", words[1] if len(words) > 1 else ""])
+        elif row.name in ALLOWED:
+            connection.run_alone(row, words)
+        else:
+            connection.reply(_out_of_place(row.name, words))
+
+
+LISTENING: Final = SubscriberMode()
+
+
+def limit(connection: Connection) -> None:
+    """Restrict or release a connection after its subscriptions or protocol have changed."""
+    if connection.proto == 2 and find(connection) is not None:
+        connection.transaction = LISTENING
+    elif connection.transaction is LISTENING:
+        connection.transaction = None
+
+
+def _out_of_place(name: str, words: Words) -> RaftException:
+    """Redis' error for a command that a subscriber may not send."""
+    ours = SPECS.get(name)
+    if ours is not None and ours.syntax.startswith(("subcommand", "[subcommand", "<")):
+        name = "|".join(words[:2]).lower()[:128]
+    text = (
+        f"Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+        "are allowed in this context"
+    )
+    if name == "exec":
+        return ExecAbort(f"Transaction discarded because of: {text}")
+    return CommandError(text)

@@ -1,0 +1,51 @@
+"""A client's connection with TLS, between the loop's transport and `Connection`."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+
+from pyraft_fast._security.handshakes import PendingHandshakes
+from pyraft_fast._security.tunnel import Tunnel
+from pyraft_fast._server.clients.connection import Connection
+
+
+class SecuredStream(Tunnel):
+    """The transport of a TLS client. It creates the `Connection` after the handshake."""
+
+    _above: Connection
+
+    def __init__(
+        self,
+        make: Callable[[], Connection],
+        context: ssl.SSLContext,
+        buffer: memoryview,
+        handshakes: PendingHandshakes,
+        failed: Callable[[Exception | None], None],
+    ) -> None:
+        super().__init__(
+            None, context, buffer, is_server=True, handshakes=handshakes, failed=failed
+        )
+        self._make = make
+
+    def _begin(self) -> None:
+        self._above = self._make()
+        super()._begin()
+
+    def _deliver(self) -> None:
+        """Decrypt all received records before dispatching, so that a pipeline stays one batch."""
+        connection = self._above
+        parser = connection.parser
+        size, count, is_full = 0, 1, True
+        while self._is_reading and (is_full or self._incoming.pending):
+            buffer = parser.get_buffer()
+            count = self._read(buffer)
+            if count <= 0:
+                break
+            is_full = count == len(buffer)
+            parser.buffer_updated(count)
+            size += count
+        if size:
+            connection.came(size)
+        if count == 0:
+            self._end()

@@ -1,0 +1,250 @@
+"""CLIENT TRACKING: sends invalidation messages to clients that cache what they read.
+
+A read records its keys as it runs, in the thread that applies the log. So no change is missed, and
+an invalidation always follows the reply that it makes stale. If this node may have missed entries,
+or cannot get any, it invalidates everything.
+
+As in Redis, a key is invalidated once until it is read again. Clients in BCAST mode get
+invalidations for all keys with their prefixes.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.notifications.channels import PubSubMessage
+from pyraft_fast._limits import TRACKED_BYTES_MAX
+from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.row import Row
+
+if TYPE_CHECKING:
+    from pyraft_fast._server.clients.connection import Connection
+    from pyraft_fast._server.clients.front import Front
+    from pyraft_fast._server.replica.apply import Applier
+    from pyraft_fast._server.replica.rows import Rows
+
+CHANNEL: Final = "__redis__:invalidate"  # for RESP2 clients
+TRACKED_BYTES: Final = 128  # overhead per tracked key and client
+BCAST, OPTIN, OPTOUT, NOLOOP = OPTIONS = "bcast", "optin", "optout", "noloop"
+
+Words = list[str]
+
+
+class DeferredMessage(Origin):
+    """A message that must follow the answer of a transaction, which read before the change."""
+
+    def __init__(self, connection: Connection, message: PubSubMessage) -> None:
+        super().__init__()
+        self._connection = connection
+        self._message = message
+
+    def proceed(self) -> None:
+        self._connection.receive(self._message)
+
+
+class TrackedClient:
+    """A client's tracking state. It wraps the connection's `Rows` to see every read."""
+
+    def __init__(self, tracking: TrackingTable, connection: Connection) -> None:
+        self.connection = connection
+        self.tracking = tracking
+        self.modes: frozenset[str] = frozenset()
+        self.redirect = 0  # id of the connection that gets its invalidations
+        self.prefixes: dict[str, None] = {}
+        self.caching = False  # CLIENT CACHING applies to the next command
+        self.is_broken = False  # the other connection is gone
+        self.reads_together = False  # its last read was part of a transaction
+        self.rows: Rows = connection.front.rows
+        self.known: Final[dict[str, Row]] = {}  # always empty, so every command calls `find`
+
+    # The interface of Rows
+
+    def known_at(self, offset: int) -> dict[str, Row]:
+        return self.known
+
+    def find(self, name: str, offset: int = 0) -> Row | None:
+        """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
+        row = self.rows.find(name, offset)
+        is_noted = self.caching if OPTIN in self.modes else not self.caching
+        if row is None or not row.read or not is_noted or BCAST in self.modes:
+            return row
+        return self._noting(row)
+
+    def advance(self, name: str) -> None:
+        """A command was dispatched. CLIENT CACHING lasts for one command, or one transaction."""
+        if name != "client" and self.connection.transaction is None:
+            self.caching = False
+
+    def _noting(self, row: Row) -> Row:
+        keys_of, function = row.spec.keys.of, row.function
+
+        def run(node: Any, words: Words) -> Any:
+            self.tracking.record(self, keys_of(words))
+            return function(node, words)
+
+        noting = row.as_read(run)
+        noting.least, noting.most = row.least, row.most
+        return noting
+
+    # Invalidation
+
+    def invalidate(self, keys: list[Any] | None) -> None:
+        """Invalidate `keys`, or everything if it is None."""
+        if not self.redirect:
+            if self.connection.proto == 3:
+                self._send(PubSubMessage("invalidate", keys))
+            return
+        target = self.connection.front.clients.get(self.redirect)
+        if target is None:
+            self.is_broken = True
+            if self.connection.proto == 3:
+                self._send(PubSubMessage("tracking-redir-broken", self.redirect))
+        elif target.proto == 3:
+            target.receive(PubSubMessage("invalidate", keys))
+        elif subscriptions.find(target) is not None:
+            target.receive(PubSubMessage("message", CHANNEL, keys))
+
+    def _send(self, message: PubSubMessage) -> None:
+        connection = self.connection
+        if connection.blocked and self.reads_together:
+            DeferredMessage(connection, message).wake(connection.front.proposer.dirty)
+            connection.front.flush_soon()
+        else:
+            connection.receive(message)
+
+
+class TrackingTable(Origin):
+    """A node's tracking clients, and the keys that they may have cached. Loop thread only."""
+
+    def __init__(self, front: Front, applier: Applier, switched: Callable[[], None]) -> None:
+        super().__init__()
+        self._front = front
+        self._changed: dict[Any, Any] = {}  # keys to broadcast, each with its only writer, if any
+        self.clients: dict[Connection, TrackedClient] = {}
+        self._applier = applier
+        self._switched = switched
+        # Connection ids by key. Ids of closed connections are skipped.
+        self._readers: OrderedDict[Any, dict[int, None]] = OrderedDict()
+        self._by_number: dict[int, TrackedClient] = {}
+        self._size = 0
+        self._broadcast: dict[str, dict[TrackedClient, None]] = {}  # by prefix
+
+    def begin(self, connection: Connection, modes: frozenset[str], redirect: int) -> TrackedClient:
+        """Turn tracking on for a client, or change its options."""
+        client = self.clients.get(connection)
+        if client is None:
+            client = self.clients[connection] = connection.rows = TrackedClient(self, connection)
+            self._by_number[connection.id] = client
+            connection.enter(connection.offset)
+            if len(self.clients) == 1:
+                self._switched()
+        client.modes, client.redirect, client.is_broken = modes, redirect, False
+        return client
+
+    def end(self, connection: Connection) -> None:
+        """Turn tracking off. The client's entries are removed as their keys are invalidated."""
+        client = self.clients.pop(connection, None)
+        if client is None:
+            return
+        del self._by_number[connection.id]
+        connection.rows = connection.front.rows
+        connection.enter(connection.offset)
+        for prefix in client.prefixes:
+            del self._broadcast[prefix][client]
+            if not self._broadcast[prefix]:
+                del self._broadcast[prefix]
+        if not self.clients:
+            self._readers.clear()
+            self._size = 0
+            self._switched()
+
+    def broadcast(self, client: TrackedClient, prefixes: Iterable[str]) -> None:
+        """Subscribe a client to all keys with these prefixes."""
+        for prefix in prefixes:
+            client.prefixes[prefix] = None
+            self._broadcast.setdefault(prefix, {})[client] = None
+
+    def record(self, client: TrackedClient, keys: list[Any]) -> None:
+        """Record that a client has read these keys."""
+        client.reads_together = client.connection.blocked
+        for key in keys:
+            readers = self._readers.setdefault(key, {})
+            if client.connection.id not in readers:
+                readers[client.connection.id] = None
+                self._size += len(key) + TRACKED_BYTES
+        while self._size > TRACKED_BYTES_MAX:
+            self._invalidate_readers(next(iter(self._readers)), by_command=False)
+
+    def changed(self, keys: list[Any] | None, by_command: bool = True) -> None:
+        """Invalidate `keys`, or everything if it is None. `by_command` is False for expiry."""
+        if keys is None:
+            self.forget()
+            return
+        for key in keys:
+            if key in self._readers:
+                self._invalidate_readers(key, by_command)
+        if self._broadcast:
+            author, changed = self._applier.author() if by_command else None, self._changed
+            for key in keys:
+                if changed.setdefault(key, author) is not author:
+                    changed[key] = None
+            if not self.dirty:
+                self.wake(self._front.proposer.dirty)
+
+    def proceed(self) -> None:
+        """Broadcast the changes of this turn, in one message for each prefix, as Redis does."""
+        changed, self._changed = self._changed, {}
+        for prefix, clients in self._broadcast.items():
+            found = [key for key in changed if not prefix or str(key).startswith(prefix)]
+            for client in clients:
+                keys = found
+                if NOLOOP in client.modes:
+                    keys = [key for key in found if changed[key] is not client.connection]
+                if keys:
+                    client.invalidate(keys)
+
+    def _invalidate_readers(self, key: Any, by_command: bool) -> None:
+        readers = self._readers.pop(key)
+        self._size -= len(readers) * (len(key) + TRACKED_BYTES)
+        for number in readers:
+            client = self._by_number.get(number)
+            if client is None:
+                continue
+            if by_command and self._is_own(client):
+                self.record(client, [key])  # NOLOOP: keep tracking the key for the next change
+            else:
+                client.invalidate([key])
+
+    def _is_own(self, client: TrackedClient) -> bool:
+        """Whether a client with NOLOOP sent the command being applied."""
+        return NOLOOP in client.modes and self._applier.author() is client.connection
+
+    def forget(self) -> None:
+        """Invalidate everything for all clients."""
+        self._readers.clear()
+        self._changed.clear()
+        self._size = 0
+        for client in list(self.clients.values()):
+            client.invalidate(None)
+
+
+def tracking_of(connection: Connection) -> TrackingTable:
+    """The `TrackingTable` of the connection's node."""
+    tracking: TrackingTable = connection.front.host.store.changes.tracking
+    return tracking
+
+
+def find(connection: Connection) -> TrackedClient | None:
+    """A connection's tracking state, or None if tracking is off."""
+    return tracking_of(connection).clients.get(connection)
+
+
+def flags_of(connection: Connection) -> str:
+    """The tracking flags for CLIENT LIST."""
+    client = find(connection)
+    if client is None:
+        return ""
+    return "t" + "R" * client.is_broken + "B" * (BCAST in client.modes)

@@ -1,0 +1,353 @@
+"""MULTI and EXEC: a client's commands take effect together, with nothing between them.
+
+Each command is checked as far as possible without data, and answered with QUEUED. EXEC puts them
+all into one batch, which every node applies in one go. Reads piggyback on that batch at their
+positions. A transaction with only reads runs as a single read, at the connection's read level.
+
+A short transaction of data commands is pipelined like a single command. Any other one waits for its
+client's earlier commands, and holds back the later ones until it is answered.
+
+As in Redis, a failing command undoes none of the others. After WATCH, the whole transaction becomes
+one conditional command in the log (see `watches`).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.gate import WAIT
+from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX
+from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.state.databases import database_at, inside
+from pyraft_fast._commands.words import arity_error, subcommand_error
+from pyraft_fast._limits import (
+    COMMAND_BYTES_MAX,
+    REPLY_BYTES_MAX,
+    TRANSACTION_COMMANDS_MAX,
+    TRANSACTION_STEPS_MAX,
+)
+from pyraft_fast._native._resp import encode_into
+from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast._server.replica.bounds import bounds
+from pyraft_fast._server.replica.command_stats import CommandStats
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast.errors import (
+    ClusterDown,
+    CommandError,
+    CrossSlot,
+    ExecAbort,
+    Moved,
+    NoPerm,
+    OutOfMemory,
+    RaftException,
+    TryAgain,
+)
+from pyraft_fast.protocol.replies import Status
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.watches import Watch, WatchEntry
+    from pyraft_fast._server.clients.connection import Connection
+
+SELECT: Final = "select"
+QUEUED: Final = Status("QUEUED")
+REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
+# Of transactions that only read; their commands are counted instead.
+UNREPORTED: Final = CommandStats()
+
+
+class Transaction(Origin):
+    """The commands that a connection has sent since MULTI. From EXEC on it collects their answers.
+
+    Each answer is encoded at once, because a handler may return what the next one changes.
+    """
+
+    def __init__(self, connection: Connection) -> None:
+        Origin.__init__(self)
+        self.connection = connection
+        self._front = connection.front
+        self.read_mode = connection.read_mode
+        self.offset = connection.offset  # of the database that the next command works in
+        self.commands: list[tuple[Row, list[str]]] = []
+        self._priced = 0  # how many of them do work that depends on the data
+        self._has_data_commands_only = True
+        self.has_writes = False
+        self.read: Row | None = None  # set by EXEC if the connection is to queue it as its own read
+        self.is_broken = False  # a command was refused, so EXEC is, too
+        self._nbytes = 0
+        self._answered = 0  # of the commands; `out` has their answers
+        self._instead: Any = None  # replaces the answers in `out`, as an error or nil does
+        self._is_read = False  # all of it is one read, which returns the whole reply
+        self._is_pipelined = False  # the client's later commands do not wait for it
+        self._is_awaited = False  # the connection is blocked until EXEC is answered
+        self._watch: Watch | None = None  # that must be intact
+        self.slot: int | None = None  # of its keys, if there are several groups
+        self._all_have_keys = False
+        connection.caller.is_queueing = True
+
+    def accept(self, connection: Connection, row: Row, words: list[str]) -> bool:
+        """Take a command that the gate has admitted. False: it has to come again later."""
+        try:
+            if row.name == "exec":
+                return self._exec(row)
+            if not row.spec.in_multi:
+                self._add(row.whole, words)  # no command waits inside a transaction
+                connection.reply(QUEUED)
+            elif connection.waiting:
+                return False
+            else:
+                connection.run_alone(row, words)
+        except RaftException as error:
+            self.is_broken = True
+            connection.reply(error)
+        return True
+
+    def _add(self, row: Row, words: list[str]) -> None:
+        spec = row.spec
+        if row.name == ONCE:
+            raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
+        if spec.subcommands:
+            _check_subcommand(spec, words)
+        if not (row.write or row.read):
+            row = self._as_read(row, words)
+            self._has_data_commands_only = False
+        for word in words:
+            self._nbytes += len(word)
+        if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._nbytes > COMMAND_BYTES_MAX:
+            raise CommandError(
+                f"a transaction has at most {TRANSACTION_COMMANDS_MAX:,} commands and "
+                f"{COMMAND_BYTES_MAX:,} bytes"
+            )
+        self.commands.append((row, words))
+        self.has_writes = self.has_writes or row.write
+        if spec.price is not None:
+            self._priced += 1
+
+    def _as_read(self, row: Row, words: list[str]) -> Row:
+        """Turn a command about the connection or the node into a read, to run at its position."""
+        if row.name == SELECT and row.connection:
+            return self._select(row, words)
+        if not (row.at_once or row.spec.chosen_by(words).inline):
+            raise CommandError("Command not allowed inside a transaction")
+        function = row.function
+        subject = self.connection if row.connection else self._front.host
+        return row.as_read(lambda _, words: _at_once(function(subject, words)))
+
+    def _select(self, row: Row, words: list[str]) -> Row:
+        """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
+        connection = self.connection
+        try:
+            offset = self.offset = connection.front.rows.select(words[1])
+        except RaftException:
+            connection.deselect()
+            raise
+
+        def enter(_: Any, __: Any) -> Status:
+            connection.enter(offset)
+            return Status("OK")
+
+        return row.as_read(enter)
+
+    def _exec(self, command: Row) -> bool:
+        connection, front = self.connection, self._front
+        is_watched = connection in front.watching.by_client
+        self._is_pipelined = not is_watched and self._may_pipeline()
+        if connection.waiting and not self._is_pipelined:
+            return False
+        verdict = self._admit_again()
+        if verdict is WAIT or (verdict is None and front.proposer.full):
+            connection.caller.is_queueing = True
+            connection.hold()
+            return False
+        connection.transaction = None
+        watched = front.watching.leave(connection) if is_watched else None
+        if verdict is not None or not (self.commands or watched):
+            connection.reply([] if verdict is None else verdict)
+            return True
+        writes = False  # the gate may have replaced some by their errors
+        for row, _ in self.commands:
+            row.stats.calls += 1
+            writes = writes or row.write
+        # If the slot moves before the batch is applied, each command with a key refuses to run.
+        # A PUBLISH among them would run anyway, so then the transaction needs a check of its own.
+        if watched is not None or (writes and self.slot is not None and not self._all_have_keys):
+            self._watch = front.watching.propose(self, watched)
+            connection.expect(1)
+        elif writes:
+            front.proposer.write_together(self, connection, self.commands)
+        elif self._is_pipelined:
+            self.read = self._as_one_read(command)
+        else:
+            self._is_read = True
+            front.reader.read(self, self._as_one_read(command), ["exec"])
+            if not self.waiting:
+                connection.reply(self._reply())
+                return True
+            connection.expect(1)
+        if not self._is_pipelined:
+            self._is_awaited = connection.blocked = True
+        return True
+
+    def _may_pipeline(self) -> bool:
+        """Whether it can be in flight together with other commands of its client.
+
+        That excludes one that changes the connection, is priced from the present data, may need a
+        check of its slot, must be answered before an invalidation, or may have a large reply.
+        """
+        connection, front = self.connection, self._front
+        return (
+            self._has_data_commands_only
+            and self._priced <= 1
+            and front.gate.router is None
+            and connection.rows is front.rows
+            and len(self.commands) <= bounds.batch_reads_max
+            and connection.reserve_replies(self.commands)
+        )
+
+    def _admit_again(self) -> Any:
+        """The gate's verdict at EXEC: the node and the user's rules may have changed by now."""
+        front, caller = self._front, self.connection.caller
+        caller.is_queueing = False
+        if self.is_broken:
+            return ExecAbort("Transaction discarded because of previous errors.")
+        for at, (row, words) in enumerate(self.commands):
+            verdict = front.gate.admit(caller, row, words)
+            if verdict is None:
+                if caller.is_restricted:
+                    self.commands[at] = front.permissions.signed(self.connection, row, words)
+            elif isinstance(verdict, OutOfMemory):
+                return ExecAbort(f"Transaction discarded because of: {verdict.wire()}")
+            elif isinstance(verdict, (NoPerm, CommandError)):  # as in Redis, the others still run
+                self.commands[at] = row.failing(verdict), words
+            else:
+                return verdict
+        if front.gate.router is not None:
+            try:
+                self.slot, self._all_have_keys = front.rows.router.common_slot(self.commands)
+            except CrossSlot as error:
+                return error
+        if self._priced > 1 and _steps_of(self.commands, front.host) > TRANSACTION_STEPS_MAX:
+            return ExecAbort(
+                "Transaction discarded because of: its commands would hold up the cluster for too "
+                "long; send them in several transactions"
+            )
+        return front.gate.unavailable()
+
+    def _as_one_read(self, command: Row) -> Row:
+        together = Row("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
+        together.read, together.read_count = True, len(self.commands)
+        together.whole = command  # by default it is its own, and only a collection could free it
+        return together
+
+    def _run_reads(self, host: Any, _: Any) -> Any:
+        """Run a transaction that only reads, and return its reply. Each read can fail alone."""
+        if self.slot is not None:
+            self._front.rows.router.check(self.slot)
+        for row, words in self.commands:
+            self.encode(row.perform(host, words))
+        return self._reply()
+
+    def deliver(self, value: Any, source: Any) -> None:
+        if self._instead is None:
+            self._keep(value)
+        if self._is_pipelined and not self.waiting:
+            # The client's next answer may follow in this very batch, so we cannot wait to settle.
+            self.connection.take(self._reply(), None)
+            self.connection.wake(self._front.proposer.dirty)
+
+    def _keep(self, value: Any) -> None:
+        if self._watch is not None:
+            if not isinstance(value, list):  # else the answers are in `out`
+                self._instead = value
+        elif self._is_read:
+            self._instead = value
+        elif self.slot is not None and isinstance(value, REDIRECTIONS):
+            self._instead = value  # the slot has moved, so none of the commands runs
+        else:
+            self.encode(value)
+
+    def encode(self, value: Any) -> None:
+        """Encode the next answer, or an error if the reply grows too large."""
+        row, begin, proto = self.commands[self._answered][0], len(self.out), self.connection.proto
+        self._answered += 1
+        if isinstance(value, Wait):
+            value = value.at_once
+        encode_into(self.out, value, proto, row)
+        if len(self.out) > REPLY_BYTES_MAX:
+            del self.out[begin:]
+            error = f"the answers of a transaction have at most {REPLY_BYTES_MAX:,} bytes"
+            encode_into(self.out, CommandError(error), proto, row)
+
+    def refuse(self, error: RaftException) -> None:
+        """A write's error wins over a read's TRYAGAIN, because the write may have happened."""
+        if self._instead is None or not isinstance(error, TryAgain):
+            self._instead = error
+        if self._watch is not None:
+            self._front.watching.forget(self._watch)
+        Origin.refuse(self, error)
+
+    def proceed(self) -> None:
+        """Answer EXEC when the last command is answered."""
+        if self.reads:
+            self._front.reader.run_reads(self)
+        if self._is_awaited and not self.waiting:
+            self._is_awaited = False
+            self.connection.unblock(self._reply(), None)
+
+    def _reply(self) -> Any:
+        if self._instead is not None or self.connection.mute:
+            return self._instead
+        return {"bypass": f"*{self._answered}\r\n".encode("ascii") + self.out}
+
+
+def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
+    """Raise the errors that Redis finds before it queues a subcommand."""
+    chosen = spec.chosen_by(words)
+    if spec.is_built_in and len(words) > 1:
+        if chosen is spec:
+            raise subcommand_error(spec.name, words[1])
+        if len(words) < abs(chosen.arity) or 0 < chosen.arity < len(words):
+            raise arity_error(chosen.name)
+
+
+def _at_once(value: Any) -> Any:
+    """No command waits inside a transaction."""
+    if not isinstance(value, ParkedReply):
+        return value
+    value.leave(value.otherwise)
+    return value.otherwise
+
+
+def _steps_of(commands: list[tuple[Row, list[str]]], host: Any) -> int:
+    """Estimate the work of commands from the present data, with the prices of scripts.
+
+    Those for pages and areas are far too high as long as the reply is unknown.
+    """
+    steps = 0
+    for row, words in commands:
+        spec, context = row.spec, inside(host, database_at(row.offset))
+        if spec.price is not None and not spec.pages and spec.group != "geo":
+            named = [spec.alias_of or spec.name, *words[1:]]
+            steps += min(spec.price(context, named, None), COMMAND_STEPS_MAX)
+    return steps
+
+
+def discard(connection: Connection) -> WatchEntry | None:
+    """End a client's transaction, if it has one, and its watch. Returns the watch."""
+    if isinstance(connection.transaction, Transaction):
+        connection.transaction = None
+    connection.caller.is_queueing = False
+    watched: WatchEntry | None = connection.front.watching.leave(connection)
+    return watched
+
+
+def refused(connection: Connection, row: Row | None, error: RaftException) -> RaftException:
+    """The gate has refused a command, which spoils its transaction. Returns the error to send."""
+    if row is not None and row.name == "exec" and connection.caller.is_authenticated:
+        discard(connection)
+        return ExecAbort(f"Transaction discarded because of: {error.wire().removeprefix('ERR ')}")
+    if isinstance(connection.transaction, Transaction):
+        connection.transaction.is_broken = True
+    return error

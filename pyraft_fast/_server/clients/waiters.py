@@ -1,0 +1,370 @@
+"""Blocking commands: their callers wait at this node until a key has something for them.
+
+A caller joins the queue of each key that it named. When an entry touches the key, waiting commands
+run again. Commands that consume elements are woken oldest first, one per element; all others are
+woken together. A caller that finds nothing keeps its place. Waiting needs no log entry and no
+polling: only an attempt that finds something goes through the log.
+
+If a caller disconnects while an element is being taken for it, the element is put back. A caller
+in this process that stops waiting may ask again (see `Future`), so its waiter is only set aside.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from weakref import WeakSet
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.spec import Source
+from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast._server.replica.reader import NOOP_SCORE_MIN
+from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, TryAgain, WrongType
+from pyraft_fast.future import Future
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Store
+    from pyraft_fast._server.clients.front import Front
+    from pyraft_fast._server.replica.row import Row
+
+Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
+# A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
+# Waiters that only read are under None.
+Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
+STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
+AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
+
+
+class Waiter(ParkedReply):
+    """A blocked caller, and the future of its answer."""
+
+    __slots__ = (
+        "__weakref__", "born", "database", "has_missed", "has_resumed", "is_trying", "keys",
+        "pending_error", "row", "timer", "wait", "waits",
+    )  # fmt: skip
+
+    def __init__(self, waits: Waits, row: Row, words: Any, offset: int, now: float) -> None:
+        super().__init__(words, offset)
+        self.waits = waits
+        self.row = row
+        self.database = database_at(offset)
+        self.born = now
+        self.keys: tuple[Any, ...] = ()
+        self.otherwise: Any = None
+        self.wait: Wait | None = None  # returned by its command when it found nothing
+        self.is_trying = False
+        self.pending_error: RaftException | None = None  # if its attempt finds nothing
+        self.has_missed = False  # a key was touched during the attempt
+        self.has_resumed = False  # its caller polls, and so will come for the answer
+        self.timer: asyncio.TimerHandle | None = None
+
+    def leave(self, answer: Any) -> None:
+        self.waits.end(self, answer)
+
+    def abandon(self) -> None:
+        """Cancel the wait. Safe to call from any thread."""
+        with contextlib.suppress(RuntimeError):  # a closed loop has no waiters
+            self.waits.loop.call_soon_threadsafe(self.leave, None)
+
+    def done(self) -> bool:
+        """Whether it has its answer. Asking does not resume it: only its caller can do that."""
+        return self._done
+
+    def _pause_changed(self) -> None:
+        waits = self.waits
+        try:
+            waits.loop.call_soon_threadsafe(waits.pause if self.is_paused else waits.resume, self)
+        except RuntimeError:
+            self.set(TryAgain("the node is not running; the command was not executed"))
+
+    def _put_back(self) -> bool:
+        if not self.can_give_back(self.value):
+            return False
+        try:
+            self.waits.loop.call_soon_threadsafe(self.waits.give_back, self, self.value)
+        except RuntimeError:
+            return False
+        return True
+
+    def can_give_back(self, answer: Any) -> bool:
+        """Whether an answer holds elements that its command knows how to put back."""
+        if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
+            return False
+        return self.row.spec.give_back is not None
+
+
+class WaiterCall(Call):
+    """One run of a waiter's command."""
+
+    __slots__ = ("promised", "waiter")
+
+    waiter: Waiter
+    promised: tuple[Any, ...]  # its keys in `Front.promised`
+
+    def deliver(self, value: Any, source: Any) -> None:
+        """Park at once, so that no later entry can touch the keys unnoticed."""
+        if isinstance(value, Wait):
+            self.waiter.waits.park(self.waiter, value)
+        super().deliver(value, source)
+
+
+class Waits:
+    """All blocked callers of this node. Loop thread only."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, front: Front) -> None:
+        self.loop = loop
+        self._front = front
+        # Waiters by database and key. Stores check here whether a changed key matters.
+        self._queues: dict[int, dict[Any, Queues]] = {}
+        self.put_back_elsewhere: Callable[[Any, int], None] | None = None  # in another group
+        self.waiters: dict[Waiter, None] = {}
+        self._paused: WeakSet[Waiter] = WeakSet()  # only their callers' futures keep them
+        self._new: deque[Waiter] = deque()  # their first attempt is yet to start
+        self._starts = 0  # in this turn
+
+    def count_parked(self) -> int:
+        """Count the waiters whose first attempt has found nothing."""
+        return sum(waiter.wait is not None for waiter in self.waiters)
+
+    def begin(self, row: Row, words: Any, offset: int) -> Future:
+        """Run a command that may wait; the future gets its answer."""
+        waiter = Waiter(self, row, words, offset, self.loop.time())
+        self.waiters[waiter] = None
+        self._queues.setdefault(waiter.database, {})  # watch this database from now on
+        self._new.append(waiter)
+        self._start_some()
+        return waiter
+
+    def _start_some(self) -> None:
+        while self._new and self._starts < STARTS_PER_TURN:
+            if not self._starts:
+                self.loop.call_soon(self._next_turn)
+            self._starts += 1
+            waiter = self._new.popleft()
+            waiter.row.noop_score = NOOP_SCORE_MIN  # if there seems to be nothing, skip the log
+            self._front.reader.sample_noop(waiter.row, list(waiter.cmd))
+            self._try(waiter)
+
+    def _next_turn(self) -> None:
+        self._starts = 0
+        self._start_some()
+
+    def _words(self, waiter: Waiter) -> Any:
+        """The words of the next attempt; None if there is nothing to try."""
+        revise = None if waiter.wait is None else waiter.wait.revise
+        # A program's handler may pass on the `Wait` of one of ours, but has words of its own.
+        is_ours = waiter.row.spec.source is Source.BUILT_IN
+        if revise is None or self._front.gate.loading or not is_ours:
+            return list(waiter.cmd)
+        try:
+            return revise(list(waiter.cmd), self._store(waiter.database).data.get)
+        except RaftException as error:
+            self.end(waiter, error)
+            return None
+
+    def _try(self, waiter: Waiter) -> None:
+        if waiter.is_trying or waiter not in self.waiters:
+            waiter.has_missed = True
+            return
+        words = self._words(waiter)
+        if words is None:
+            return
+        waiter.is_trying = True
+        attempt = WaiterCall(words, waiter.worker_offset, Future(words))
+        attempt.waiter, attempt.promised = waiter, ()
+        if waiter.wait is not None and waiter.wait.takes:
+            waiter.row.noop_score = 0  # there is something now
+            attempt.promised = waiter.keys
+            for key in waiter.keys:
+                self._front.promised[key] = self._front.promised.get(key, 0) + 1
+        attempt.future.add_done_callback(lambda done: self._tried(attempt, done.value))
+        self._front.calls.resume(attempt, waiter.row)
+
+    def _tried(self, attempt: WaiterCall, value: Any) -> None:
+        waiter, promised = attempt.waiter, self._front.promised
+        waiter.is_trying = False
+        for key in attempt.promised:
+            promised[key] -= 1
+            if not promised[key]:
+                del promised[key]
+        if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
+            value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
+        if isinstance(value, (Wait, *SURELY_NOT)) and waiter.pending_error is not None:
+            self.end(waiter, waiter.pending_error)
+            return
+        if isinstance(value, Wait):  # it is parked
+            self.pause(waiter)
+            if waiter.has_missed:  # the answer was on hold
+                self._try(waiter)
+            return
+        if isinstance(value, SURELY_NOT) and waiter.keys:
+            self.loop.call_later(AGAIN_SECONDS, self._try, waiter)  # it keeps waiting
+            self.pause(waiter)
+            return
+        is_gone = waiter.done()
+        keys = waiter.keys
+        if waiter.is_paused and not waiter.has_resumed and waiter.can_give_back(value):
+            is_gone = True
+            self._set_aside(waiter)
+        else:
+            self.end(waiter, value)
+        if is_gone and not isinstance(value, BaseException):
+            self.give_back(waiter, value)
+        self.touched({waiter.database: keys})  # there may be more for the next one
+
+    def pause(self, waiter: Waiter) -> None:
+        """Set a waiter aside if its caller has stopped waiting. An attempt finishes first."""
+        if waiter.is_paused and not waiter.is_trying:
+            self._set_aside(waiter)
+
+    def _set_aside(self, waiter: Waiter) -> None:
+        if waiter in self.waiters:
+            self._remove(waiter)
+            waiter.keys, waiter.wait = (), None
+            self._paused.add(waiter)
+
+    def resume(self, waiter: Waiter) -> None:
+        """Try again for a caller that is back. Its timeout still counts from the call."""
+        waiter.has_resumed = True
+        if waiter in self._paused and not waiter.done():
+            self._paused.remove(waiter)
+            self.waiters[waiter] = None
+            self._try(waiter)
+
+    def give_back(self, waiter: Waiter, value: Any) -> None:
+        """Put back the elements that were taken for a caller that has gone."""
+        words_of = waiter.row.spec.give_back
+        for words in () if words_of is None else words_of(waiter.cmd, value):
+            self._put_back(words, waiter.worker_offset)
+
+    def _put_back(self, words: Any, offset: int) -> None:
+        """Write an element back. We have the only copy, so retry after any definite failure."""
+        call = Call(words, offset, Future(words))
+        call.future.add_done_callback(lambda done: self._was_put_back(words, offset, done.value))
+        self._front.calls.write_last(call)
+
+    def _was_put_back(self, words: Any, offset: int, value: Any) -> None:
+        if isinstance(value, Moved) and self.put_back_elsewhere is not None:
+            self.put_back_elsewhere(words, offset)
+        elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
+            self.loop.call_later(AGAIN_SECONDS, self._put_back, words, offset)
+
+    def park(self, waiter: Waiter, wait: Wait) -> None:
+        """Queue a waiter under its keys, after its command has found nothing."""
+        waiter.has_missed = False
+        if waiter.keys or waiter.done():
+            return  # it has kept its place, or does not need one any more
+        waiter.keys, waiter.otherwise, waiter.wait = wait.keys, wait.otherwise, wait
+        waiter.cmd = waiter.cmd if wait.words is None else wait.words
+        queues = self._queues[waiter.database]
+        for key in wait.keys:
+            queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None
+        if wait.seconds is not None:
+            at = waiter.born + wait.seconds
+            waiter.timer = self.loop.call_at(at, self.end, waiter, wait.otherwise)
+
+    def end(self, waiter: Waiter, answer: Any) -> None:
+        """Give a waiter its answer, if it has none."""
+        self._remove(waiter)
+        waiter.set(answer)
+
+    def _remove(self, waiter: Waiter) -> None:
+        self.waiters.pop(waiter, None)
+        if waiter.timer is not None:
+            waiter.timer.cancel()
+        if waiter.wait is not None and not waiter.done():
+            self._leave(waiter, self._queues[waiter.database], _group_of(waiter.wait))
+
+    def _leave(self, waiter: Waiter, queues: dict[Any, Queues], group: tuple[Any] | None) -> None:
+        for key in waiter.keys:
+            del queues[key][group][waiter]
+            if not queues[key][group]:
+                del queues[key][group]
+            if not queues[key]:
+                del queues[key]
+
+    def dismiss(self, waiter: Waiter, error: RaftException) -> None:
+        """End a wait with `error`, unless an attempt that is under way finds something."""
+        if waiter.is_trying:
+            waiter.pending_error = error
+        else:
+            self.end(waiter, error)
+
+    def dismiss_clients(self, error: RaftException) -> int:
+        """Answer blocked clients with `error`, close them, and return their number.
+
+        Callers in this process keep waiting, since they have no other node to go to.
+        """
+        clients = self._front.clients.values()
+        blocked = [(one, one.parked) for one in clients if isinstance(one.parked, Waiter)]
+        for client, waiter in blocked:
+            client.close()
+            self.dismiss(waiter, error)
+        return len(blocked)
+
+    def end_all(self, error: RaftException) -> None:
+        """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""
+        for waiter in [*self.waiters, *self._paused]:
+            row = waiter.row
+            if waiter.is_trying and row.write and row.spec.give_back is None:
+                waiter.pending_error = error
+            else:
+                self.end(waiter, error)
+
+    def start_tracking(self) -> None:
+        """Start recording changes to keys that have waiters."""
+        for database, queues in self._queues.items():
+            self._store(database).tracker.ask(queues)
+
+    def stop_tracking(self) -> Keys:
+        """Stop recording, and return the keys that were touched."""
+        hits = {}
+        for database in self._queues:
+            tracker = self._store(database).tracker
+            tracker.ask(None)
+            hits[database] = tracker.take_hits()
+        return hits
+
+    def _store(self, database: int) -> Store:
+        return self._front.host.store.databases.enter(database)
+
+    def touched(self, keys: Keys) -> None:
+        """Wake the waiters of keys that may have changed."""
+        with self._front.reader.read_queue.lock:  # machines' commands are tried on the data
+            for database, names in keys.items():
+                self._touched(database, names)
+
+    def _touched(self, database: int, keys: Iterable[Any]) -> None:
+        queues = self._queues[database]
+        for key in keys:
+            if key not in queues:
+                continue
+            value = self._store(database).data.get(key)
+            for group, queue in list(queues[key].items()):
+                if group is None:
+                    chosen = [waiter for waiter in queue if _capacity(waiter, key, value) > 0]
+                else:  # wake only as many as there are elements
+                    chosen = list(islice(queue, max(0, _capacity(next(iter(queue)), key, value))))
+                for waiter in chosen:
+                    if group is not None and waiter.row.write:
+                        self._try(waiter)  # ahead of whatever the pushing client sends next
+                    else:
+                        self.loop.call_soon(self._try, waiter)
+
+    def all_touched(self) -> None:
+        """Check every waiter after a snapshot has replaced the data."""
+        self.touched({database: list(queues) for database, queues in self._queues.items()})
+
+
+def _group_of(wait: Wait) -> tuple[Any] | None:
+    return (wait.share,) if wait.takes else None
+
+
+def _capacity(waiter: Waiter, key: Any, value: Any) -> int:
+    return 0 if waiter.wait is None else waiter.wait.room(key, value)

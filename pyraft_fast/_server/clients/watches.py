@@ -1,0 +1,169 @@
+"""WATCH, and the EXEC that depends on it.
+
+WATCH logs its keys under a number that is unique in this session. EXEC logs that number and the
+transaction's writes as one command. Each node then checks that the watch is intact, and runs all of
+the writes or none (`_commands.state.watches`). Reads between them run only on this node.
+
+UNWATCH and DISCARD are answered at once. Once a second, this node proposes an entry that removes
+its unused watches, including those from before a restart.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.watches import (
+    EXEC,
+    LEVEL,
+    UNWATCH,
+    WATCH,
+    Watch,
+    WatchEntry,
+    cost_of,
+)
+from pyraft_fast._limits import WATCH_BYTES_MAX
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.replica.apply import PIGGYBACKED
+from pyraft_fast._server.replica.row import NOWHERE
+from pyraft_fast._server.replica.rows import nowhere
+from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast.errors import CommandError
+from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import NIL_ARRAY
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.words import Words
+    from pyraft_fast._server.clients.connection import Connection
+    from pyraft_fast._server.clients.front import Front
+    from pyraft_fast._server.clients.transactions import Transaction
+
+INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
+
+
+class ClientWatches:
+    """The watches of this node's clients. Loop thread only."""
+
+    def __init__(self, front: Front, shard: Shard) -> None:
+        self._front = front
+        self._shard = shard
+        self._databases = front.host.store.databases
+        watches = front.host.store.watches
+        watches.execute = self._execute
+        watches.counts = self._counts
+        self.by_client: dict[Connection, WatchEntry] = {}
+        self._waiting: dict[Watch, Transaction] = {}  # their EXEC is in flight
+        self._number = 0
+
+    # Clients
+
+    def watch(self, client: Connection, keys: list[str]) -> None:
+        """Propose a watch; the client is answered when it is applied. Raises RaftException."""
+        error = self._shard.versions.need(LEVEL, WATCH)
+        if client.offset == NOWHERE:
+            error = nowhere()
+        if error is not None:
+            raise error
+        known = self.by_client.get(client)
+        nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
+        if nbytes > WATCH_BYTES_MAX:
+            raise CommandError(f"a client can watch at most {WATCH_BYTES_MAX:,} bytes of keys")
+        proposer = self._front.proposer
+        if known is None:
+            known = self._new()
+        number = database_at(client.offset)
+        is_new = number not in known.databases
+        words = [WATCH, list(known.watch), keys, is_new, *((number,) if number else ())]
+        proposer.write(client, words, SYSTEM_OFFSET)
+        databases = (*known.databases, number) if is_new else known.databases
+        self.by_client[client] = WatchEntry(known.watch, nbytes, databases)
+
+    def _new(self) -> WatchEntry:
+        self._number += 1
+        watch = Watch(self._shard.applier.incarnation, self._front.proposer.start, self._number)
+        return WatchEntry(watch, 0, ())
+
+    def leave(self, client: Connection) -> WatchEntry | None:
+        """Remove and return a client's watch."""
+        return self.by_client.pop(client, None)
+
+    def propose(self, transaction: Transaction, watched: WatchEntry | None) -> Watch:
+        """Log a transaction that runs only if its watch is intact and its slot is still here.
+
+        Returns the name of the entry, which is that of the watch. Raises CommandError.
+        """
+        condition = [] if transaction.slot is None else [transaction.slot, watched is not None]
+        watched = watched or self._new()
+        writes = [
+            [row.offset, *words] if row.offset else words
+            for row, words in transaction.commands
+            if row.write
+        ]
+        databases = () if watched.databases == (0,) else watched.databases
+        words = [EXEC, [*watched.watch, *condition], writes, *databases]
+        self._front.proposer.write(transaction, words, SYSTEM_OFFSET)
+        self._waiting[watched.watch] = transaction
+        return watched.watch
+
+    def forget(self, watch: Watch) -> None:
+        """Forget a transaction that has been answered with an error."""
+        self._waiting.pop(watch, None)
+
+    def second_passed(self) -> None:
+        """Propose removing this node's unused watches."""
+        clients, proposer = self._front.clients, self._front.proposer
+        for client in [one for one in self.by_client if one.id not in clients]:
+            del self.by_client[client]
+        used = {watched.watch for watched in self.by_client.values()}
+        incarnation = self._shard.applier.incarnation
+        known = [store.watches.of(incarnation) for store in self._databases.all()]
+        unused = {watch for watches in known for watch in watches} - used
+        if unused and proposer.serving and not (proposer.full or self._front.gate.unavailable()):
+            words = [UNWATCH, list(map(list, sorted(unused)))]
+            proposer.write(Call(words, SYSTEM_OFFSET, Future(words)), words, SYSTEM_OFFSET)
+
+    # The log
+
+    def _counts(self) -> bool:
+        """Whether a replicated command is running, rather than a read on this node alone."""
+        applier = self._shard.applier
+        return applier.applying and not applier.position & PIGGYBACKED
+
+    def _execute(self, node: Context, words: Words) -> Any:
+        """Apply a watched EXEC. Returns nil if the watch is broken."""
+        _, name, writes, *databases = words
+        watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)
+        transaction = self._waiting.pop(watch, None)
+        known = [self._databases.enter(number).watches for number in databases or (0,)]
+        is_whole = all(watches.is_whole(watch) for watches in known)
+        for watches in known:
+            watches.end(watch)
+        if slot is not None:
+            self._front.rows.router.check(slot)
+        if is_watched and not is_whole:
+            return NIL_ARRAY
+        store, applier = node.store, self._shard.applier
+        store.tracker.end(EXEC, store.data, store.deadlines)  # each write is tracked by itself
+        place = applier.position
+        if transaction is None:
+            for number, write in enumerate(writes, 1):
+                self._run(write, place | number << INSIDE_BITS)
+            return []
+        left = enumerate(writes, 1)
+        for row, asked in transaction.commands:
+            if row.write:
+                number, write = next(left)
+                answer = self._run(write, place | number << INSIDE_BITS)
+            else:
+                applier.position = place | PIGGYBACKED
+                answer = row.perform(node, asked)
+            transaction.encode(answer)
+        return []
+
+    def _run(self, words: Words, position: int) -> Any:
+        """Run one write of the transaction. Its position seeds its random numbers."""
+        self._shard.applier.position = position
+        offset, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)
+        return self._shard.applier.run_inner(offset, words)

@@ -1,0 +1,210 @@
+"""Records the outcome of each log entry, and compares a replay with what was recorded.
+
+An example: a node acknowledges `bank.pay a` at entry 50 and is killed. It starts again with another
+`FEE` in its environment, so entry 50 stores 80 instead of 99. The node notices that before it
+answers anybody, and stalls (`upgrades.standstill`): it fetches the data from another node, or
+exits if there is none.
+
+A single node only warns if a plain handler may be the cause. Programs written for pyraft call
+`time.time()` in handlers, and must keep starting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._native._digest import Outcome
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.upgrades.programs import Unable
+from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
+from pyraft_fast._storage.disk import Disk
+from pyraft_fast._storage.outcomes import OutcomeFiles, OutcomeRecord
+
+SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
+CURE: Final = (
+    "The command probably depends on something outside the log that has changed, such as a "
+    "setting, the time zone or the processor. Undo that change, start the node and stop it cleanly "
+    "(Ctrl-C or SIGTERM), so that its commands need not run again. A single node can also keep the "
+    "new results in place of the acknowledged ones: start it with --accept-changes"
+)
+
+
+class OutcomeLog:
+    """The recorded outcomes of one shard. Loop thread only."""
+
+    def __init__(
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        versions: Versions,
+        disk: Disk,
+    ) -> None:
+        self._disk = disk
+        self._host = host
+        self._loop = loop
+        self._settings = settings
+        self._versions = versions
+        self._outcome: Outcome = host.store.outcome
+        self._files: OutcomeFiles | None = None
+        self._incarnation = 0
+        # By index, for the entries still to be replayed.
+        self._recorded: dict[int, OutcomeRecord] = {}
+        self._spans: list[tuple[int, int, int]] = []  # (since, index, term) that records cover
+        self.recorded_index = 0  # the last entry that an earlier run has recorded
+        self._since = 0  # entries after this one are not in any record yet
+        self._previous_index = 0  # the previous file has no entry after this one
+        self.unwritten: list[bytes] = []
+        self._will_sync = False
+        self._warned: set[str] = set()
+
+    def open(self, incarnation: int, snapshot_index: int) -> None:
+        """Load what earlier runs have recorded, each time that consensus starts on new files."""
+        if self._files is not None and incarnation == self._incarnation:
+            return
+        self.close()
+        self._incarnation = incarnation
+        self._files = OutcomeFiles(self._settings.folder, self._host.nid, incarnation, self._disk)
+        try:
+            for record in self._files.read():
+                if record.index > snapshot_index:
+                    self._load(record)
+        except OSError as error:
+            self._warn_of_disk(error)
+        self._previous_index = self.recorded_index
+
+    def _load(self, record: OutcomeRecord) -> None:
+        since, index, term, machines, keys = record
+        if machines or keys or index in self._recorded:
+            self._recorded[index] = record
+        if self._spans and self._spans[-1][1:] == (since, term):
+            since = self._spans.pop()[0]
+        self._spans.append((since, index, term))
+        self.recorded_index = max(self.recorded_index, index)
+
+    def skip_to(self, index: int) -> None:
+        """The data are those of a snapshot of `index` now."""
+        self._since = index
+
+    def check(self, index: int, term: int) -> None:
+        """Compare the outcome of the entry that was just applied, or else record it.
+
+        Call it for each entry that has an outcome, and for every entry up to `recorded_index`.
+        Raises Unable if the outcome differs and the node must not go on.
+        """
+        machines, keys = self._outcome.machines, self._outcome.keys
+        is_news = True
+        if index <= self.recorded_index:
+            before = self._before(index, term, bool(machines or keys))
+            is_news = bool(machines or keys) if before is None else before != (machines, keys)
+            if before is not None and is_news:
+                self._differs(index, before[0] != machines)
+        if is_news and self._files is not None:
+            self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
+        self._since = index
+
+    def _before(self, index: int, term: int, has_outcome: bool) -> tuple[int, int] | None:
+        """The digests that an entry had in an earlier run, or None if they are not known.
+
+        With `--fsync everysec`, a power cut can take entries that were recorded. Those that get
+        their indexes later have a higher term.
+        """
+        record = self._recorded.pop(index, None)
+        if record is not None:
+            return (record.machines, record.keys) if record.term == term else None
+        spans = self._spans if has_outcome else ()
+        is_covered = any(low < index <= high and term <= last for low, high, last in spans)
+        return (0, 0) if is_covered else None
+
+    def _differs(self, index: int, is_machine: bool) -> None:
+        names = sorted(set(self._outcome.log[::2]))[:NAMES_SHOWN]
+        what = " or ".join(map(repr, names)) or "a built-in command"
+        text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
+        versions = self._versions
+        is_excused = versions.accepts_changes or (self._outcome.has_handlers and not is_machine)
+        if versions.has_others or not is_excused:
+            raise Unable(text, index, is_begun=True, cure=CURE)
+        if what not in self._warned:
+            self._warned.add(what)
+            self._host.log_warn(
+                f"{text}, so acknowledged data have changed; a write must depend on nothing but "
+                "its arguments and the data (see node.now() and node.random)"
+            )
+
+    def write(self) -> None:
+        """Write the new records, before the replies to their entries are sent."""
+        if self._append() and not self._will_sync and self._settings.fsync != "never":
+            self._will_sync = True
+            self._loop.call_later(SYNC_SECONDS, self._sync)
+
+    def _append(self) -> bool:
+        records = b"".join(self.unwritten)
+        self.unwritten.clear()
+        try:
+            if self._files is not None:
+                self._files.append(records)
+        except OSError as error:
+            self._warn_of_disk(error)
+            return False
+        return True
+
+    def _sync(self) -> None:
+        """Sync in a thread, one sync at a time. Records written meanwhile need another one."""
+        files = self._files
+        if files is None:
+            return
+        since = self._since
+
+        def synced(done: asyncio.Future[None]) -> None:
+            error = None if done.cancelled() else done.exception()
+            if isinstance(error, OSError):
+                self._warn_of_disk(error)
+            self._will_sync = self._since != since
+            if self._will_sync:
+                self._loop.call_later(SYNC_SECONDS, self._sync)
+
+        try:
+            self._loop.run_in_executor(None, files.sync).add_done_callback(synced)
+        except RuntimeError:  # no threads are available once the main thread has ended
+            self._will_sync = False
+            with contextlib.suppress(OSError):
+                files.sync()
+
+    def tick(self, index: int, term: int) -> None:
+        """Record that the entries up to `index` had no further outcome. This is worth no sync."""
+        if self._outcome.is_on and self._files is not None and index > self._since:
+            self.unwritten.append(self._files.encode(self._since, index, term, 0, 0))
+            self._since = index
+            self._append()
+
+    def snapshot_taken(self, index: int) -> None:
+        """Drop the previous file if no replay needs it any more."""
+        if self._files is not None and index >= self._previous_index:
+            self._previous_index = max(self._since, self.recorded_index)
+            self._recorded.clear()
+            self._spans.clear()
+            try:
+                self._files.rotate()
+            except OSError as error:
+                self._warn_of_disk(error)
+
+    def close(self) -> None:
+        """Write what is left, and record nothing further."""
+        if self.unwritten:
+            self._append()
+        files, self._files = self._files, None
+        if files is not None:
+            with contextlib.suppress(OSError):
+                files.close()
+
+    def _warn_of_disk(self, error: OSError) -> None:
+        reason = error.strerror or str(error)
+        if reason not in self._warned and self._files is not None:
+            self._warned.add(reason)
+            self._host.log_warn(
+                f"cannot use {self._files.path}: {reason}; a replay after a crash may not be "
+                "checked in full"
+            )

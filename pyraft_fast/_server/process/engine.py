@@ -1,0 +1,632 @@
+"""Runs a node's serving loop in a thread, and gives other threads safe access to it.
+
+`start` acquires the folder, lock and ports in the caller's thread, so errors are raised there.
+`stop` releases them within its time limit, even if something hangs. In between, commands from other
+threads are queued to the loop, and futures carry the answers back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import socket
+import ssl
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any, Final, Protocol
+
+from pyraft_fast._commands.blocking import PendingRead
+from pyraft_fast._commands.gate import Caller
+from pyraft_fast._commands.state.copies import copied, handed_out
+from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._config.address import Address
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.loop import new_loop
+from pyraft_fast._ipc.os_threads import run_greenlets, start_thread
+from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._security.files import check_files
+from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.clients.calls import Call, too_many_calls
+from pyraft_fast._server.divergence.marker import refuse_diverged
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.process import child, forks, node_status, startup, usage
+from pyraft_fast._server.process.protected_mode import exposure
+from pyraft_fast._server.process.restore import restored
+from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.replica.consensus_link import ConsensusRequest
+from pyraft_fast._server.replica.members import NOBODY, Members
+from pyraft_fast._server.replica.roles import NO_ROLE
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._server.replica.shard import Spawn
+from pyraft_fast._storage.lock import lock_folder
+from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.read_level import ReadLevel, parse_level
+
+logger = logging.getLogger(__name__)
+
+STOP_SECONDS: Final = 5.0
+SETTLE_SECONDS_MAX: Final = 10.0  # after a start, for members to report their commands
+HANDLER: Final = Caller(is_nested=True)
+CALLS_PER_TURN: Final = 1024  # in-process commands dispatched before sockets are polled again
+SpawnMaker = Callable[[Settings, socket.socket, int], Spawn]
+CHILD_STOP_SHARE: Final = 0.75  # of the stop timeout, for handing over leadership
+
+
+class RemoteEngine(Protocol):
+    """The node in another process of this server; see `relay`. Its methods are the engine's."""
+
+    status: dict[str, Any]  # some of its INFO fields
+
+    def submit(self, words: Sequence[Any], offset: int) -> Future: ...
+    def catch_up(self) -> Future: ...
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead: ...
+    def cluster(self) -> int: ...
+
+
+class Engine:
+    """Starts and stops a node, and runs in-process commands. Safe to use from any thread.
+
+    Tests pass `spawn(settings, peer_listener, lock_fd)` to replace the consensus process.
+    """
+
+    uses_folder = True  # a stand-in that does not must neither lock it nor join its owner
+
+    def __init__(
+        self,
+        host: Host,
+        settings: Settings,
+        spawn: SpawnMaker = child.spawner,
+    ) -> None:
+        self._host = host
+        self.configure(settings)
+        self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere
+        self.lock: Callable[[], int] | None = None  # set if the folder is already locked for us
+        self._spawn = spawn
+        self._lock = threading.Lock()
+        self._is_started = False
+        self._ident = 0  # of that thread, while it runs
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self.on_event: Callable[[], None] | None = None  # called when the role may have changed
+        self._callbacks = Callbacks(host)
+        self._service: NodeService | None = None
+        self._listeners: list[socket.socket] = []
+        self._lock_fd = -1
+        self._calls: deque[Call] = deque()
+        self._calls_queued = False
+        self._ended = threading.Event()
+        self._ended.set()
+
+    def configure(self, settings: Settings) -> None:
+        """Use these settings from the next start on."""
+        self._host.store.databases.users.ask_for(settings.password)  # before any port opens
+        self.settings = settings
+        self.port = settings.port
+        self.where = Address(settings.bind_host, settings.port)  # an IP while it runs
+
+    def _elsewhere(self) -> RemoteEngine | None:
+        """Where calls go, unless they go to this process."""
+        remote = self.remote
+        return None if remote is None or self.in_loop() else remote()
+
+    def _reported(self) -> dict[str, Any] | None:
+        """The node's INFO fields, if it is in another process."""
+        remote = None if self._loop is not None and self.running else self._elsewhere()
+        return None if remote is None else remote.status
+
+    # Status
+
+    @property
+    def role(self) -> str:
+        """leader, follower, candidate, learner, joining or removed."""
+        if (info := self._reported()) is not None:
+            return str(info.get("role", NO_ROLE.role))
+        service = self._service
+        return service.shard.role.role if service is not None else NO_ROLE.role
+
+    @property
+    def leader(self) -> str:
+        """The leader's id, or "" if none is known."""
+        if (info := self._reported()) is not None:
+            return str(info.get("leader_nid", ""))
+        service = self._service
+        return service.shard.role.leader_nid if service is not None else ""
+
+    @property
+    def term(self) -> int:
+        """The current term, as consensus last said."""
+        if (info := self._reported()) is not None:
+            return int(info.get("term", 0))
+        service = self._service
+        return service.shard.role.term if service is not None else 0
+
+    @property
+    def applied_index(self) -> int:
+        """Index of the last applied log entry."""
+        if (info := self._reported()) is not None:
+            return int(info.get("index", 0))
+        service = self._service
+        return service.shard.applier.index if service is not None else 0
+
+    @property
+    def snapshot_index(self) -> int:
+        """Index of the newest snapshot (0: none)."""
+        if (info := self._reported()) is not None:
+            return int(info.get("snapshot_index", 0))
+        service = self._service
+        return service.shard.saving.index if service is not None else 0
+
+    @property
+    def members(self) -> Members:
+        """The membership as of the last applied entry."""
+        service = self._service
+        return service.shard.applier.members if service is not None else NOBODY
+
+    def cluster(self) -> int:
+        """The id of the cluster that the change feed belongs to, or 0 if that is not known yet."""
+        remote = self._elsewhere()
+        return self.members.cluster if remote is None else remote.cluster()
+
+    @property
+    def random(self) -> SeededRandom:
+        """A random source that gives a handler the same numbers on every node.
+
+        Other threads get a separate one, so that they cannot disturb a handler's sequence.
+        """
+        service = self._service
+        if service is None or not self.in_loop():
+            return SeededRandom(time.time_ns())
+        return service.shard.applier.rng
+
+    @property
+    def started_ms(self) -> int:
+        """The time of this start, in epoch milliseconds."""
+        service = self._service
+        return service.shard.started_ms if service is not None else 0
+
+    @property
+    def running(self) -> bool:
+        """Whether the serving thread is running."""
+        return not self._ended.is_set()
+
+    def info(self) -> dict[str, Any]:
+        """The fields for INFO; see `_commands.admin.info`."""
+        if (reported := self._reported()) is not None:
+            return {**node_status.gather(self._host, self.settings, None), **reported}
+        return node_status.gather(self._host, self.settings, self._service)
+
+    def observe(self) -> Future:
+        """Gather the figures for monitoring, on the serving loop."""
+        future = Future(("observe",))
+        gather = partial(usage.gather, self._host, self.settings)
+        return self._in_loop_soon(future, lambda service: future.set(gather(service)))
+
+    def may_view(self, name: str, password: str) -> bool:
+        """Whether this user may see the node's status."""
+        return self.knows_users and self._host.store.databases.users.may_view(name, password)
+
+    @property
+    def knows_users(self) -> bool:
+        """Whether the node knows enough of the users to say who may see its status."""
+        service = self._service
+        if service is None or not service.shard.started.done():
+            return False
+        return service.shard.is_current or (
+            service.startup_guard.has_copy and service.startup_guard.allows(["info"])
+        )
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """The context for a new TLS client, or None without `--tls-port`. Raises TryAgain."""
+        if not self.settings.tls_port:
+            return None
+        ports = None if self._service is None else self._service.ports
+        if ports is None:
+            raise TryAgain("the node is not running in this process, so it has no certificate")
+        return ports.tls_context()
+
+    def reset_stats(self) -> None:
+        """Zero the counters."""
+        if self._service is not None:
+            self._service.front.stats.reset()
+            self._service.shard.read_queue.reset_stats()
+            self._service.shard.rows.failures.clear()
+            self._service.shard.rows.reset_stats()
+            self._service.shard.proposer.refused.reset()
+            self._service.shard.proposer.commits.reset()
+            self._service.shard.callbacks.failures = 0
+            self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0
+
+    def in_loop(self) -> bool:
+        """Whether the caller runs in the serving thread, and so must not block."""
+        return self._ident == threading.get_ident()
+
+    def in_direct_read(self) -> bool:
+        """Whether this thread of the program is inside a read. The serving thread waits for it."""
+        direct = None if self._service is None or self._loop is None else self._service.direct
+        return direct is not None and direct.thread == threading.get_ident()
+
+    # Starting and stopping
+
+    def start(self) -> None:
+        """Start the node; returns when it serves clients on its port.
+
+        Raises StartError when the folder or a port cannot be had, or when recovery fails.
+        """
+        with self._lock:
+            if self._is_started:
+                return
+            try:
+                self._acquire_resources()
+                self._start_thread()
+            except BaseException as error:
+                self._undo_start()
+                if isinstance(error, (OSError, RuntimeError)):  # no descriptor, no thread left
+                    raise StartError(f"node {self.settings.nid} cannot start: {error}") from error
+                raise
+        service = self._service
+        try:
+            if service is not None:
+                service.shard.started.get()
+                self._host.log_info(f"serves clients at {self.where}")
+        except RaftException as error:
+            self.stop(0.5)
+            raise StartError(str(error)) from None
+
+    def _acquire_resources(self) -> None:
+        settings = self.settings
+        startup.make_folder(settings.folder)
+        self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
+        startup.clean_folder(settings.folder, settings.nid)
+        settings.load = settings.load or restored(settings.folder, settings.nid)
+        refuse_diverged(settings.folder, settings.nid)
+        for line in check_files(settings) + startup.doubts(settings):
+            self._host.log_warn(line)
+        self._listeners.extend(startup.listen_for_node(settings))  # each as soon as it is open
+        self.where = Address(*self._listeners[0].getsockname()[:2])
+        self.port = self.where.port
+        for line in exposure(settings):
+            self._host.log_warn(line)
+
+    def _start_thread(self) -> None:
+        loop = new_loop()
+        client_listener, peer_listener, *others = self._listeners
+        self._loop = loop
+        forks.watch(self)
+        self._callbacks = Callbacks(self._host, self.on_event)
+        self._service = NodeService(
+            self._host,
+            self.settings,
+            self._callbacks,
+            loop,
+            self._spawn(self.settings, peer_listener, self._lock_fd),
+        )
+        self.settings.on_change = self._settings_changed
+        self._service.stopped.add_done_callback(lambda _: loop.call_soon(loop.stop))
+        self._ended.clear()
+        self._callbacks.start()
+        loop.call_soon(self._service.start, client_listener, others)
+        self._is_started = True
+        start_thread(partial(self._run, loop, self._service), f"pyraft-serving-{self.settings.nid}")
+
+    def _undo_start(self) -> None:
+        """Release whatever a failed start has acquired."""
+        self._callbacks.stop(0)
+        self._is_started = False
+        self._ended.set()
+        self._release_resources()
+        if self._loop is not None:
+            self._loop.close()
+
+    def _run(self, loop: asyncio.AbstractEventLoop, service: NodeService) -> None:
+        # A write to a closed socket must not kill a program that has restored SIGPIPE's default.
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGPIPE})
+        asyncio.set_event_loop(loop)
+        run_greenlets(loop)
+        self._ident = threading.get_ident()
+        try:
+            while not service.stopped.done():
+                try:
+                    loop.run_forever()
+                except BaseException:  # sys.exit() in a callback that ran in this thread
+                    logger.exception("the serving thread of node %s failed", self.settings.nid)
+                    service.shard.fail("its serving thread failed; see the lines above", 1)
+            loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
+            loop.run_until_complete(loop.shutdown_default_executor())
+        finally:
+            asyncio.set_event_loop(None)
+            loop.close()
+            self._ident = 0
+            self._ended.set()
+            self._refuse_calls()  # from now on `submit` sees `_ended` and refuses calls itself
+
+    def stop_with_all(self) -> None:
+        """Make `stop` wait for the other nodes' last writes, because they are stopping, too."""
+        if self._service is not None:
+            self._service.all_stop = True
+
+    def stop(self, timeout: float = STOP_SECONDS) -> None:
+        """Shut down cleanly and release all resources, within about `timeout` seconds.
+
+        In the serving thread it only starts the shutdown.
+        """
+        loop, service = self._loop, self._service
+        if not self._is_started or loop is None or service is None:
+            return
+        with contextlib.suppress(RuntimeError):  # the loop is closed already
+            loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
+        if self.in_loop() or self.in_direct_read():
+            return
+        while not self._ended.wait(timeout) and service.shard.writes_last:
+            pass
+        with self._lock:
+            if not self._is_started or self._service is not service:
+                return
+            if not self._ended.is_set():
+                logger.error("the serving thread did not stop within %s s", timeout)
+            self._release_resources()
+            self._is_started = False
+        self._callbacks.notify("on_shutdown")
+        self._callbacks.stop(timeout)
+
+    def join(self, timeout: float | None = None) -> bool:
+        """Wait until the loop has ended. Returns False after `timeout` seconds."""
+        return self._ended.wait(timeout)
+
+    def _release_resources(self) -> None:
+        for listener in self._listeners:
+            listener.close()
+        self._listeners = []
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+            self._lock_fd = -1
+
+    def forked(self) -> None:
+        """In a forked child: release the copies of the node's descriptors."""
+        self._loop = None
+        if not self.in_loop():
+            self._ident = 0  # a new thread may get the same id
+        self._release_resources()
+        if self._service is not None:
+            self._service.front.release_sockets()
+            if self._service.direct is not None and not self.in_direct_read():
+                self._service.direct.thread = 0
+
+    # Commands of this process
+
+    def submit(self, words: Sequence[Any], offset: int = 0) -> Future:
+        """Run a command. The future gets its reply or its error.
+
+        Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
+        """
+        is_list = type(words) is list  # the other tests are slow
+        if not is_list and (not isinstance(words, Iterable) or isinstance(words, (str, bytes))):
+            future = Future(words, offset)
+            future.set(CommandError(f"a command is a list of words, not {words!r:.200}"))
+            return future
+        if self.remote is not None and (remote := self._elsewhere()) is not None:
+            return remote.submit([*words], offset)
+        return self.submit_here(words, offset)
+
+    def submit_read(self, words: list[Any], level: ReadLevel | None, may_wait: bool) -> Future:
+        """Run a machine's read at `level`, or at the node's. If it can, it runs in this thread."""
+        service = self._service
+        direct = None if service is None or self._loop is None else service.direct
+        # A read does not overtake calls that the serving thread has yet to see.
+        if direct is not None and not self._calls and not self.in_loop():
+            answer = direct.run(words, level)
+            if answer is not None:
+                return answer
+        if level is None:
+            return self.submit(words)
+        if direct is not None and not may_wait and self._elsewhere() is None:
+            return self.submit_here(words, 0, level)
+        # Blocked commands and other processes know only the node's level.
+        if parse_level(self.settings.reads).covers(level):
+            return self.submit(words)
+        return self._submit_caught_up(words)
+
+    def _submit_caught_up(self, words: list[Any]) -> Future:
+        future, caught_up = Future(words), self.catch_up()
+        future.giver = caught_up.giver
+
+        def submit(done: Future) -> None:
+            source = done if isinstance(done.value, BaseException) else self.submit(words)
+            future.follow(source, lambda value: value)
+
+        caught_up.add_done_callback(submit)
+        return future
+
+    def submit_here(
+        self, words: Sequence[Any], offset: int, level: ReadLevel | None = None
+    ) -> Future:
+        """`submit` in this process, even if `remote` is set."""
+        future = Future(words, offset)
+        try:
+            call = Call(copied([*words]), offset, future)
+        except Exception as error:
+            future.set(CommandError(f"the words cannot be copied: {type(error).__name__}: {error}"))
+            return future
+        service = self._service
+        if service is not None and (self.in_loop() or self.in_direct_read()):
+            future.giver = threading.get_ident()
+            direct = None if self.in_loop() else service.direct
+            if direct is not None and not direct.allows_inside(level):
+                future.set(TryAgain("this call interrupts a read, and cannot wait for newer data"))
+                return future
+            if service.handling or not self.in_loop():
+                self._submit_inside(service, call)
+                return future
+        if service is not None and level is not None:
+            call.read_mode = service.shard.read_queue.level(level)
+        is_lent = service is not None and self._loop is not None and service.shard.proposer.is_lent
+        # A write does not overtake calls that the serving thread has yet to see.
+        if service and is_lent and not (offset or self._calls) and service.send_lent(call):
+            return future
+        if len(self._calls) >= CALLS_MAX:
+            call.finish(too_many_calls())
+            return future
+        self._calls.append(call)
+        loop = self._loop
+        if loop is None or self._ended.is_set():
+            self._refuse_calls()
+        elif not self._calls_queued:
+            self._calls_queued = True
+            try:
+                loop.call_soon_threadsafe(self._dispatch_calls)
+            except RuntimeError:
+                self._refuse_calls()
+        return future
+
+    def _submit_inside(self, service: NodeService, call: Call) -> None:
+        row: Any = service.shard.rows.find_at(call.offset, call.words[0]) if call.words else None
+        verdict = service.front.gate.admit(HANDLER, None if row is None else row.whole, call.words)
+        if verdict is not None:
+            call.finish(verdict)
+        elif not row.write:  # runs inside the calling handler
+            value = row.perform(self._host, call.words)
+            # At level 1 the handler gets the stored object itself, as on older nodes.
+            call.finish(handed_out(value) if self._host.store.level > 1 else value)
+        elif not (service.front.reader.alone and self.in_loop()):
+            call.finish(
+                CommandError(
+                    f"a handler cannot send {row.name!r} through the log of its own node; call "
+                    "its function, or do it from another thread"
+                )
+            )
+        else:
+            service.call(call)
+
+    def _dispatch_calls(self) -> None:
+        self._calls_queued = False
+        calls, service = self._calls, self._service
+        if service is None:
+            return
+        # The queue has gathered the calls already. Sending them in the loop's next turn would cost
+        # a system call, and a wait for the interpreter if the program keeps that busy.
+        shard = service.shard
+        sends, asks = shard.proposer.take_turn(), shard.read_queue.take_turn()
+        try:
+            for _ in range(min(len(calls), CALLS_PER_TURN)):
+                service.call(calls.popleft())
+            shard.settle()
+        finally:
+            if sends:
+                shard.proposer.end_turn()
+            if asks:
+                shard.read_queue.end_turn()
+        if calls and self._loop is not None and not self._calls_queued:
+            self._calls_queued = True  # clients have their turn before the rest
+            self._loop.call_soon(self._dispatch_calls)
+
+    def _refuse_calls(self) -> None:
+        self._calls_queued = False
+        while True:
+            try:
+                call = self._calls.popleft()
+            except IndexError:
+                return
+            call.finish(TryAgain("the node is not running; the command was not executed"))
+
+    def _ask(self, name: str, *fields: Any) -> Future:
+        future, request = Future((name, *fields)), ConsensusRequest(name, fields)
+        return self._in_loop_soon(future, lambda service: service.shard.ask(future, request))
+
+    def _settings_changed(self) -> None:
+        """Apply changed settings. Called from any thread."""
+        if self.in_loop() and self._service is not None:
+            self._service.apply_settings()
+        else:
+            self._in_loop_soon(Future(("config",)), NodeService.apply_settings)
+
+    def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
+        """Schedule `action`, which completes `future`, on the serving loop. Returns `future`."""
+        if self.in_loop() or self.in_direct_read():
+            future.giver = threading.get_ident()
+        loop, service = self._loop, self._service
+        if loop is not None and service is not None and self.running:
+            with contextlib.suppress(RuntimeError):  # the loop has just closed
+                loop.call_soon_threadsafe(action, service)
+                return future
+        if self._elsewhere() is None:
+            future.set(TryAgain("the node is not running; nothing was done"))
+        else:
+            future.set(TryAgain("the node is in another process; use a RAFT command instead"))
+        return future
+
+    def catch_up(self) -> Future:
+        """Completes when this node serves and has every acknowledged write, or with an error."""
+        remote = self._elsewhere()
+        return self.catch_up_here() if remote is None else remote.catch_up()
+
+    def catch_up_here(self) -> Future:
+        """`catch_up` in this process, even if `remote` is set."""
+        future = Future(("catch up",))
+
+        def has_read(service: NodeService, reading: Future) -> None:
+            is_young = service.shard.applier.founded_ms >= service.shard.started_ms
+            age = service.system.monotonic() - service.born
+            if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling(is_young):
+                future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
+            else:
+                future.set(service.shard.gate.unavailable() or reading.value)
+
+        def read(service: NodeService) -> None:
+            service.front.reader.catch_up().add_done_callback(partial(has_read, service))
+
+        return self._in_loop_soon(future, read)
+
+    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
+        """Run a function of this program as a read; see `machines.followers`."""
+        remote = self._elsewhere()
+        return self.read_here(name, function) if remote is None else remote.read(name, function)
+
+    def read_here(self, name: str, function: Callable[[], Any]) -> PendingRead:
+        """`read` in this process, even if `remote` is set."""
+        pending = PendingRead(name)
+
+        def begin(service: NodeService) -> None:
+            row = Row(
+                name, lambda node, words: function(), 1, UNLIMITED, service.shard.rows.failures
+            )
+            row.read = True
+            waiting = service.waits.begin(row, [name], 0)
+            waiting.add_done_callback(lambda done: pending.set(done.value))
+            pending.parked(waiting.abandon)
+            service.shard.settle()
+
+        self._in_loop_soon(pending, begin)
+        return pending
+
+    def change(self, op: str, nid: str, addr: str = "") -> Future:
+        """Change the membership: op as `RaftNode.request_change` says; the answer is True."""
+        return self._ask("change", op, nid, addr)
+
+    def transfer(self, nid: str = "") -> Future:
+        """Hand leadership to `nid` ("": whoever is most up to date)."""
+        return self._ask("transfer", nid)
+
+    def status(self) -> Future:
+        """Ask consensus for its status, as a dict."""
+        return self._ask("status")
+
+    def begin_backup(self) -> Future:
+        """Start a backup for a client to download. The answer is its name."""
+        future = Future(("backup",))
+        return self._in_loop_soon(future, lambda at: at.shard.saving.backups.begin(future))
+
+    def read_backup(self, name: str, offset: int) -> Future:
+        """Read a piece of a backup; see `Backups.read`."""
+        future = Future(("backup",))
+        self._in_loop_soon(future, lambda at: at.shard.saving.backups.read(future, name, offset))
+        return future
+
+    def checkpoint(self, filename: str | None = None) -> Future:
+        """Write a snapshot, and copy it to `filename` if given. The answer is the path."""
+        future = Future(("checkpoint",))
+        return self._in_loop_soon(future, lambda at: at.shard.saving.want(future, filename))

@@ -1,0 +1,66 @@
+"""Makes sure that a node's failure is noticed, even in a program that never checks.
+
+The reason goes to standard error if no log handler takes it. The process exits with the node's
+status, unless the program has read that status. Nothing here ends the process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import sys
+from typing import Final
+
+from pyraft_fast._native._system import exit_with
+from pyraft_fast._server.process.log_output import handler_for
+
+
+class Exit:
+    """How a node ended. `status` is 0 and `reason` is empty unless it failed."""
+
+    def __init__(self) -> None:
+        self.status = 0
+        self.reason = ""
+
+    def begin(self) -> None:
+        """Reset for a new start."""
+        self.see()
+        self.status, self.reason = 0, ""
+
+    def fail(self, status: int, reason: str) -> None:
+        """Record a failure, and make `status` the exit status of the process."""
+        self.status, self.reason = status, reason
+        _unseen[self] = None
+        _notify()
+
+    def see(self) -> None:
+        """The program has read the status, so leave the exit status to it."""
+        if self in _unseen:
+            del _unseen[self]
+            _notify()
+
+
+_unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest first
+
+
+def _notify() -> None:
+    exit_with(next((one.status for one in list(_unseen)), 0))
+
+
+def has_log_handler(logger: logging.Logger, level: int) -> bool:
+    """Whether the program has a log handler that accepts `level`."""
+    at: logging.Logger | None = logger if logger.isEnabledFor(level) else None
+    while at is not None:
+        if any(h.level <= level and type(h) is not logging.NullHandler for h in at.handlers):
+            return True
+        at = at.parent if at.propagate else None
+    return False
+
+
+def print_error(line: str) -> None:
+    """Write a line to standard error, unless it is closed or nothing reads it."""
+    if sys.stderr is not None and not getattr(sys.stderr, "closed", False):
+        handler = handler_for(sys.stderr)
+        handler.handle(logging.makeLogRecord({"msg": line}))
+        with contextlib.suppress(OSError, ValueError):
+            handler.flush()

@@ -1,0 +1,198 @@
+"""Connects a service to `sharding`. In a cluster of one group, nothing here is started."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from pyraft_fast._commands.table import unknown_command
+from pyraft_fast._native._routing import slot_of
+from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.replica.consensus_link import ConsensusRequest
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.sharding.agent import Agent
+from pyraft_fast._server.sharding.backups import group_logs
+from pyraft_fast._server.sharding.commands import GroupCommands
+from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast._server.sharding.router import ARRIVING
+from pyraft_fast._server.sharding.slots import NONE
+from pyraft_fast._server.sharding.state import FIRST, FROZEN, LEVEL
+from pyraft_fast._server.sharding.views import TopologyView
+from pyraft_fast.errors import ConfigError, RaftException
+from pyraft_fast.future import Future
+
+
+class GroupHost(Protocol):
+    """The parts of `Service` that are used here."""
+
+    shard: Shard
+    front: Front
+    readiness: Readiness
+    waits: Any
+    status: dict[str, Any]
+
+    def propose(self, level: int, words: list[Any]) -> Future: ...
+
+
+class GroupReplica(Replica):
+    """Loop thread only."""
+
+    def __init__(self, service: GroupHost) -> None:
+        shard = self._shard = service.shard
+        super().__init__(shard.host, shard.settings, shard.loop, shard.rows.router)
+        self.agent: Agent | None = None
+        self._service = service
+        self._has_joined = self._is_grouped = False
+        self._owned = self._served = NONE
+        self.router.on_change = self._changed
+        if self.settings.group_number is not None:
+            self._begin()
+        elif left_out := sorted(one.parent.name for one in group_logs(self.settings.folder)):
+            self.host.log_warn(
+                f"{', '.join(dict.fromkeys(left_out))} in {self.settings.folder} will not run, "
+                "because --groups is missing; add it, or delete the folders of removed groups"
+            )
+
+    def _begin(self) -> None:
+        agent = self.agent = Agent(self)
+        self.router.commands = GroupCommands(agent).table()
+        self._shard.gate.router = self.router
+        self.host.store.channels.relay = agent.relay.publish
+        self._service.waits.put_back_elsewhere = agent.relay.put_back
+
+    def _end(self, agent: Agent) -> None:
+        """The cluster has given up its groups. A node that is told to be in one begins anew."""
+        self._is_grouped, self._owned, self._served = False, NONE, NONE
+        if self._shard.is_current:
+            self.host.log_warn("this cluster has no groups any more, and serves plain clients")
+        if self.settings.group_number is not None:
+            self._shard.gate.router = self.router
+            return
+        agent.stop()
+        self.agent, self.router.commands = None, {}
+        self.host.store.channels.relay = self._service.waits.put_back_elsewhere = None
+
+    def _announce(self) -> None:
+        has_keys = any(store.data for store in self.host.store.databases.selectable())
+        log = self.host.log_warn if has_keys else self.host.log_info
+        log(
+            "this cluster has become group 0, because a node was started with --groups or --group. "
+            "Applications need cluster clients, and get CROSSSLOT for keys in several slots; "
+            "CLUSTER UNGROUP is the way back"
+        )
+
+    def _changed(self) -> None:
+        """Tell this node's clients what a change of the group's state means for them."""
+        state, front = self.router.state, self._service.front
+        if state is None:
+            if self.agent is not None:
+                self._end(self.agent)
+            return
+        if not self._is_grouped and state.number == FIRST and self._shard.is_current:
+            self._announce()
+        self._is_grouped = True
+        if self.agent is None:  # another node has turned this cluster into group 0
+            try:
+                self._begin()
+            except ConfigError as error:
+                self._shard.fail(str(error), 1)
+            for client in list(front.clients.values()):
+                if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
+                    client.lapse(RaftException("the cluster is being divided into groups"))
+        if self.agent is None:
+            return
+        self.agent.wake()
+        if state.number and state.cluster and not self._has_joined:
+            self._has_joined = True
+            self._check_early_clients()
+        move = None if state.export is None else state.export.move
+        served = state.owned - move.slots if move and move.phase == FROZEN else state.owned
+        if self._served - served:
+            self.host.store.changes.tracking.forget()
+        if self._owned - state.owned:
+            self.loop.call_soon(self._send_away)
+        self._owned, self._served = state.owned, served
+        front.resume()
+
+    def _check_early_clients(self) -> None:
+        """Clients that came before the group had the cluster's users must authenticate."""
+        for client in self._service.front.clients.values():
+            if client.caller.provisional is None:  # `Permissions.review` deals with the others
+                client.caller.is_authenticated = False
+        self.host.store.databases.users.refresh()  # lets them in again if the cluster is open
+
+    def _send_away(self) -> None:
+        """Redirect the clients that wait or listen in slots which have left."""
+        router, waits = self.router, self._service.waits
+        for waiter in list(waits.waiters):
+            slot = router.slot(waiter.row.name, waiter.cmd)
+            if slot >= 0 and router.table[slot] >= ARRIVING:
+                waits.dismiss(waiter, router.topology.redirect(slot))
+        subscriptions.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
+
+    def share(self, level: int, words: list[Any]) -> Future:
+        """Change users or settings: in all groups, if there are several."""
+        return self.agent.change(words) if self.agent else self._service.propose(level, words)
+
+    def figures(self) -> dict[str, Any]:
+        """The figures for monitoring."""
+        return (
+            {}
+            if self.agent is None or self.router.is_joining
+            else TopologyView(self.agent).figures()
+        )
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is on its way to other groups that a stop would lose."""
+        return self.agent is None or self.agent.relay.is_idle
+
+    def stop(self) -> None:
+        super().stop()
+        if self.agent is not None:
+            self.agent.links.close()
+
+    # Replica
+
+    @property
+    def is_current(self) -> bool:
+        shard = self._shard
+        return shard.is_current and shard.role.serving and shard.gate.unavailable() is None
+
+    @property
+    def leader(self) -> str:
+        return self._shard.role.leader_nid
+
+    def used_bytes(self) -> int:
+        return int(self._shard.memory.info()["used_memory"])
+
+    def members(self) -> list[dict[str, Any]]:
+        peers = {peer.get("nid"): peer for peer in self._service.status.get("peers", [])}
+        members = self._shard.applier.members.members
+        return [{**peers.get(member.nid, {}), **member._asdict()} for member in members]
+
+    def why_not_ready(self) -> str:
+        return self._service.readiness.why_not()
+
+    def propose(self, words: list[Any], level: int = LEVEL) -> Future:
+        return self._service.propose(level, words)
+
+    def write(self, words: list[Any], offset: int) -> Future:
+        call, row = Call(words, offset, Future(words)), self._shard.rows.find_at(offset, words[0])
+        if row is None or not row.write:
+            raise unknown_command(words)
+        self._service.front.calls.resume(call, row)
+        return call.future
+
+    def catch_up(self) -> Future:
+        return self._shard.reader.catch_up()
+
+    def transfer(self, nid: str) -> Future:
+        done = Future(("transfer",))
+        self._shard.ask(done, ConsensusRequest("transfer", [nid]))
+        return done
+
+    def resume_clients(self) -> None:
+        self._service.front.resume()

@@ -1,0 +1,149 @@
+"""Gathers the fields for INFO and related commands from what the serving loop already knows.
+
+Nothing here waits. Those about consensus come from its last status, which is at most a second old.
+`_commands.admin.info` documents the keys.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any, Final
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._limits import CLIENTS_MAX
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.replica.members import MemberInfo
+from pyraft_fast._server.replica.roles import LETTERS, REMOVED
+from pyraft_fast._version import VERSION
+
+PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")
+
+
+def known_members(service: NodeService) -> list[MemberInfo]:
+    """List the members. A removed node leaves itself out, although its own log still lists it."""
+    is_out = service.shard.role.role == REMOVED
+    nid = service.settings.nid
+    return [m for m in service.shard.applier.members.members if not (is_out and m.nid == nid)]
+
+
+def members_of(service: NodeService) -> list[dict[str, Any]]:
+    """List the members, with their progress if this node leads."""
+    peers = {peer.get("nid"): peer for peer in service.status.get("peers", [])}
+    listed = []
+    for member in known_members(service):
+        shown: dict[str, Any] = {"nid": member.nid, "addr": member.addr, "role": member.role}
+        progress = peers.get(member.nid, {})
+        for name in (*PROGRESS, "ready"):
+            if name in progress:
+                shown[name] = progress[name]
+        listed.append(shown)
+    return listed
+
+
+def _links(settings: Settings) -> str:
+    """Describe how nodes authenticate each other."""
+    shown = ["secret"] if settings.has_secret else []
+    return ",".join([*shown, "tls"] if settings.tls_cluster else shown) or "open"
+
+
+def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
+    """Return the role to display: a learner that is never promoted is an observer."""
+    if role == "learner" and any(m.nid == nid and m.role == "observer" for m in members):
+        return "observer"
+    return role
+
+
+def _statistics(service: NodeService) -> dict[str, Any]:
+    """Return client, command and memory statistics. The command statistics are live objects."""
+    return {
+        **service.shard.memory.info(),
+        "connected_clients": len(service.front.clients),
+        "clients_max": service.front.clients_max,
+        "evicted_clients": service.front.stats.evicted,
+        "command_stats": service.shard.rows.command_stats,
+        "other_stats": (service.shard.rows.unknown, service.shard.proposer.refused),
+        "tracking_clients": len(service.host.store.changes.tracking.clients),
+    }
+
+
+def _snapshots(service: NodeService) -> dict[str, Any]:
+    writer = service.shard.saving.writer
+    return {
+        "saving": writer.busy,
+        "last_save_ok": not writer.last_error,
+        "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
+        "forks": writer.forks,
+        "last_fork_us": writer.last_fork_us,
+    }
+
+
+def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[str, Any]:
+    """Return one flat dict. Without a service, it has only the fields known before the start."""
+    found: dict[str, Any] = {
+        "version": VERSION,
+        "nid": settings.nid,
+        "addr": settings.addr,
+        "clients_max": CLIENTS_MAX,
+        "process_id": os.getpid(),
+        "config_file": settings.config_file,
+        "fsync": settings.fsync,
+        "reads": settings.reads,
+        "password": settings.password is not None,
+        "tls_port": settings.tls_port or 0,
+        "links": _links(settings),
+        "role": "joining",
+        "state": "c",
+    }
+    if service is None:
+        return found
+    role, stats, status = service.shard.role, service.front.stats, service.status
+    wal = dict(status.get("wal", {}))
+    members = known_members(service)
+    found.update(
+        run_id=f"{service.shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        cluster=service.shard.cluster or status.get("cluster", 0),
+        incarnation=service.shard.applier.incarnation,
+        uptime_seconds=int(service.system.monotonic() - service.born),
+        waiting_clients=service.waits.count_parked(),
+        connections_total=stats.connections,
+        connections_rejected=stats.rejected,
+        commands_total=stats.commands,
+        commands_per_second=stats.per_second,
+        input_bytes=stats.bytes_in,
+        output_bytes=stats.bytes_out,
+        handlers_failed=sum(service.shard.rows.failures.values()),
+        callbacks_failed=service.shard.callbacks.failures,
+        loading=service.front.gate.loading
+        or (service.readiness.is_replaying and not service.shard.is_current),
+        last_save_seconds=service.shard.saving.seconds,
+        **_snapshots(service),
+        log_commands=service.shard.applier.commands,
+        snapshot_index=service.shard.saving.index,
+        role=_part_of(role.role, settings.nid, members),
+        state=LETTERS.get(role.role, "c"),
+        term=role.term,
+        index=service.shard.applier.index,
+        commit_index=max(service.shard.applier.index, int(status.get("commit", 0) or 0)),
+        last_index=int(status.get("last", 0) or 0),
+        leader_nid=role.leader_nid,
+        leader_addr=role.leader_addr,
+        serving=role.serving,
+        members=members_of(service),
+        voters=[member.nid for member in members if member.role == "voter"],
+        learners=[member.nid for member in members if member.role != "voter"],
+        observers=[member.nid for member in members if member.role == "observer"],
+        syncs=wal.pop("syncs", []),
+        wal=wal,
+        links_unproven=status.get("links_unproven", []),
+        consensus_pid=service.shard.consensus.pid if service.shard.consensus is not None else 0,
+        consensus_restarts=service.shard.restarts.total,
+        **{f"reads_{level}": count for level, count in service.shard.read_queue.reads.items()},
+        pending_batches=service.shard.proposer.pending_batches,
+        **service.shard.guard.info(),
+        **service.shard.versions.info(),
+        clock_off_ms=service.shard.clocks.off_ms,
+        **service.readiness.info(),
+        **_statistics(service),
+    )
+    return found

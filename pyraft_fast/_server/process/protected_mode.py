@@ -1,0 +1,61 @@
+"""Warnings about unprotected ports, and protected mode."""
+
+from __future__ import annotations
+
+from pyraft_fast._config.address import OPTIONAL, is_loopback
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.process.startup import host_of, resolve_host
+from pyraft_fast.errors import Denied
+
+
+def exposure(settings: Settings) -> list[str]:
+    """Return a warning for each way that strangers could access the node."""
+    warnings = []
+    if settings.has_peer_auth and settings.accept_unproven:
+        warnings.append(
+            "--accept-unproven lets nodes connect without authentication; when all nodes have "
+            "their secret or certificate, start this one without it"
+        )
+    if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
+        return warnings
+    if _lets_anyone_in(settings) and not settings.protected:
+        warnings.append(
+            f"other machines can reach port {settings.port}, and it needs no password, so anyone "
+            "can read and change all data. Set one with --requirepass, or keep other machines out "
+            "with --protected"
+        )
+    if not (settings.has_peer_auth or _is_private(settings.bind_host)):
+        warnings.append(
+            f"other machines can reach port {settings.port + 1}, so anyone can act as a node of "
+            "this cluster: give all nodes the same --cluster-secret-file"
+        )
+    return warnings
+
+
+def _is_private(host: str) -> bool:
+    return is_loopback(host) or is_loopback(resolve_host(host))
+
+
+def _lets_anyone_in(settings: Settings) -> bool:
+    """Whether a port serves clients that have neither a password nor a certificate."""
+    is_certified = settings.tls_port == settings.port and settings.tls_auth_clients == "yes"
+    return settings.password is None and not is_certified
+
+
+def refuse_stranger(settings: Settings, lets_in: bool, peer: str, local: str) -> Denied | None:
+    """Return Redis' error for a client that protected mode keeps out, or None.
+
+    `lets_in` means that the user `default` needs no password. `peer` and `local` are the two ends
+    of the connection. A node on 10.0.0.1 does not listen on loopback, so clients on its machine
+    connect from 10.0.0.1 to 10.0.0.1.
+    """
+    host = host_of(peer)
+    if not (settings.protected and lets_in) or is_loopback(host) or host == host_of(local) != "":
+        return None
+    return Denied(
+        "Redis is running in protected mode because protected mode is enabled and no password is "
+        "set for the default user. In this mode connections are only accepted from the node's own "
+        "machine. If you want to connect from external computers, start the node with "
+        "--requirepass, or without --protected, or send 'CONFIG SET protected-mode no' from the "
+        "machine that it runs on."
+    )

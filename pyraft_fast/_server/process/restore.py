@@ -1,0 +1,168 @@
+"""`-l` and `restore`: puts a backup into a node's empty folder, to start a new cluster from.
+
+The backup is one of our snapshots or one of pyraft's. Its items are rewritten as a snapshot in the
+node's folder. Consensus founds a cluster on it, and other nodes receive it like any snapshot. If
+the node finds an existing cluster instead, the file is removed.
+
+A node that already has a log ignores `-l`, so the flag can stay in a service's command line.
+`restore` does the same work before the start, and leaves a marker file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast._commands.state.agreement import Agreement, read_agreement
+from pyraft_fast._commands.state.codes import TREE, WATCH, freeze, shift_clock, thaw
+from pyraft_fast._commands.state.counters import advance_counters
+from pyraft_fast._commands.types import RedisList
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._entry import crc32c
+from pyraft_fast._server.process.startup import make_folder
+from pyraft_fast._server.sharding.backups import refuse_old_groups, refuse_part
+from pyraft_fast._storage import legacy, names, snapshot
+from pyraft_fast._storage.disk import OS_DISK, failed
+from pyraft_fast._storage.segments import is_blank
+from pyraft_fast.errors import CommandError, StorageError
+
+_TOP_BYTES: Final = 4096
+_TEXT_STARTS: Final = b"{"  # pyraft's snapshot is a dict literal; ours starts with a length
+Items = Iterator[tuple[Any, int, Any, int | None]]
+
+
+def import_snapshot(path: str, settings: Settings) -> str:
+    """Copy the backup at `path` into this node's folder, and return its fingerprint.
+
+    Does nothing and returns "" if the node has a log. Raises StorageError if `path` is not a
+    snapshot.
+    """
+    make_folder(settings.folder)
+    if has_log(settings.folder, settings.nid):
+        return ""
+    if settings.group_count == 1:  # `--groups` checks this before it creates its new groups
+        refuse_old_groups(settings.folder)
+    return put_beside(path, settings.folder, settings.nid)
+
+
+def has_log(folder: str, nid: str) -> bool:
+    """Whether a node has a log that was ever used. Raises StorageError."""
+    return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
+
+
+def put_beside(path: str, folder: str, nid: str) -> str:
+    """Write a new cluster's first snapshot, and return the backup's fingerprint.
+
+    Raises StorageError if `path` is not a snapshot.
+    """
+    top = _top(path)
+    if top.lstrip().startswith(_TEXT_STARTS):
+        items, now = legacy_items(path), time.time_ns() // 1_000_000
+    elif snapshot.MAGIC.encode() not in top and not path.endswith(names.SNAPSHOT):
+        raise StorageError(f"{path} is not a snapshot of this program or of pyraft")
+    else:
+        meta = snapshot.verify_snapshot(path)
+        agreement = read_agreement(meta.agreement) if meta.agreement else Agreement()
+        now = meta.time_ms + agreement.shift_ms
+        items = _by_the_wall(refuse_part(path, snapshot.read_items(path)), agreement.shift_ms)
+        items = advance_counters(items, agreement, max(time.time_ns() // 1000, now * 1000))
+    target = names.joined(folder, names.load_name(nid))
+    head = snapshot.Meta(
+        cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
+    )
+    with contextlib.suppress(OSError):  # left by an interrupted start
+        os.unlink(target + names.TEMPORARY)
+    snapshot.write_snapshot(target, head, items)
+    return _fingerprint(path)
+
+
+def restore(path: str, folder: str, nid: str) -> None:
+    """Prepare a node's next start from this backup. Raises StorageError."""
+    refuse_old_groups(folder)
+    message = put_beside(path, folder, nid)
+    mark = names.joined(folder, names.restore_name(nid))
+    try:
+        with open(mark, "w") as file:
+            file.write(message)
+            file.flush()
+            os.fsync(file.fileno())
+        OS_DISK.fsync_dir(folder)
+    except OSError as error:
+        raise failed("write", mark, error) from error
+
+
+def restored(folder: str, nid: str) -> str:
+    """Return the fingerprint of the backup that `restore` prepared for this start, or ""."""
+    try:
+        with open(names.joined(folder, names.restore_name(nid))) as file:
+            message = file.read(_TOP_BYTES)
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise failed("read", names.restore_name(nid), error) from error
+    return "" if has_log(folder, nid) else message
+
+
+def _by_the_wall(items: Items, shift_ms: int) -> Items:
+    """Convert deadlines for a new cluster, whose log clock starts equal to the wall clock.
+
+    In the file they are on the old log's clock or, if negative, on the wall clock
+    (`_commands.state.store`).
+    """
+    for key, code, plain, deadline in items:
+        if code == WATCH:  # belongs to a client of the old cluster
+            continue
+        if deadline is not None:
+            deadline = deadline + shift_ms if deadline >= 0 else -deadline
+        shift_clock(code, plain, shift_ms)
+        yield key, code, plain, deadline
+
+
+def _fingerprint(path: str) -> str:
+    """Identify a file by its size and checksum. Raises StorageError."""
+    size = checksum = 0
+    try:
+        with open(path, "rb") as file:
+            while part := file.read(MIB):
+                size += len(part)
+                checksum = crc32c(part, checksum)
+    except OSError as error:
+        raise StorageError(f"cannot read {path}: {error.strerror}") from None
+    return f"{size} bytes, crc32c {checksum:08x}"
+
+
+def _top(path: str) -> bytes:
+    """Read enough of a file's start to tell its format. Raises StorageError."""
+    try:
+        with open(path, "rb") as file:
+            return file.read(_TOP_BYTES)
+    except OSError as error:
+        raise StorageError(f"cannot read {path}: {error.strerror}") from None
+
+
+def legacy_items(path: str) -> Items:
+    """Yield the items of a pyraft snapshot, converted to our types.
+
+    Raises StorageError with the key whose value cannot be stored.
+    """
+    found = legacy.read(path)
+    for key, value in found.items.items():
+        deadline = found.ttl.get(key)
+        try:
+            code, plain = freeze(modern(value))
+        except CommandError as error:
+            raise StorageError(f"{path}: key {key!r}: {error}") from None
+        yield key, code, plain, None if deadline is None else round(deadline * 1000)
+
+
+def modern(value: Any) -> Any:
+    """Convert pyraft's lists to RedisList and its nested dicts to trees; keep other values."""
+    if isinstance(value, list):
+        return RedisList(value)
+    if isinstance(value, dict) and any(isinstance(entry, dict) for entry in value.values()):
+        return thaw(TREE, value)
+    return value

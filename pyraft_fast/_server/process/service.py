@@ -1,0 +1,273 @@
+"""Connects a shard to its front. Everything here runs in the serving loop, and never blocks."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._commands.acl.users import LEVEL as USERS_LEVEL
+from pyraft_fast._commands.admin import shared_settings
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.clients import connection_commands
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.connection import Fanout
+from pyraft_fast._server.clients.direct import DirectReads
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.permissions import Permissions
+from pyraft_fast._server.clients.ports import Ports
+from pyraft_fast._server.clients.sentinel_events import SentinelEvents
+from pyraft_fast._server.clients.startup_guard import StartupGuard
+from pyraft_fast._server.clients.subscriptions import close_all
+from pyraft_fast._server.clients.tracking import TrackingTable
+from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.clients.watches import ClientWatches
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.process.groups import GroupReplica
+from pyraft_fast._server.process.outage import Outage
+from pyraft_fast._server.process.protected_mode import refuse_stranger
+from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
+from pyraft_fast._server.process.system import OS, ServingSystem
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.roles import REMOVED
+from pyraft_fast._server.replica.row import UNLIMITED, Row, fail
+from pyraft_fast._server.replica.shard import Shard, Spawn
+from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain
+from pyraft_fast.future import Future
+
+STATUS_SECONDS: Final = 1.0
+
+
+class NodeService:
+    """A running node. Other threads may only read its attributes."""
+
+    _listener: socket.socket
+    _others: Sequence[socket.socket]
+
+    def __init__(
+        self,
+        host: Host,
+        settings: Settings,
+        callbacks: Callbacks,
+        loop: asyncio.AbstractEventLoop,
+        spawn: Spawn,
+        system: ServingSystem = OS,
+    ) -> None:
+        self.host, self.settings, self.loop, self.system = host, settings, loop, system
+        commands = connection_commands.COMMANDS
+        shard = self.shard = Shard(
+            host,
+            settings,
+            callbacks,
+            loop,
+            spawn,
+            commands,
+            self,
+            system,
+            system.make_snapshot_writer,
+        )
+        front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
+        self.direct = DirectReads(shard, front)
+        self.readiness = Readiness(shard)
+        self.startup_guard = StartupGuard(shard, self.readiness)
+        self.waits = shard.rows.waits = Waits(loop, front)
+        front.slow_log.choose(settings)
+        front.limit_clients(settings)
+        shard.memory.evict_clients = front.memory.enforce
+        front.watching = ClientWatches(front, shard)
+        stranger = partial(refuse_stranger, settings)
+        front.permissions = Permissions(front, self.startup_guard, shard.applier, stranger)
+        self.grouping = GroupReplica(self)
+        store = host.store
+        users, channels, changes = store.databases.users, store.channels, store.changes
+        users.propose = partial(self.grouping.share, USERS_LEVEL)
+        users.catch_up = shard.reader.catch_up
+        channels.broadcaster = Fanout(front, shard.applier)
+        changes.tracking = TrackingTable(front, shard.applier, changes.switched)
+        changes.share = self._share
+        self.switching = SentinelEvents(channels, host.nid, settings.sentinel_name)
+        self._is_removed = False
+        self._outage = Outage(host, settings, self._send_away)
+        self.status: dict[str, Any] = {}
+        self.born = system.monotonic()
+        self.stopped = Future(("stop",))
+        self.all_stop = False  # the whole cluster is stopping
+        self.ports: Ports | None = None
+        self._stop: ShutdownSequence | None = None
+
+    def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
+        """Start consensus. The listeners accept clients once the data are loaded."""
+        self._listener, self._others = listener, others
+        for name in self.shard.rows.hidden():
+            self.host.log_warn(
+                f"handler {name!r} is never called by clients: {name} is a connection command; "
+                "give it another name"
+            )
+        self.shard.begin()
+
+    def apply_settings(self) -> None:
+        """Apply settings that CONFIG SET or the program has changed."""
+        self.front.slow_log.choose(self.settings)
+        self.front.limit_clients(self.settings)
+        self.host.store.changes.choose_events(self.settings.notify_events)
+        self.shard.memory.check()
+
+    # Called by the shard
+
+    def currency_changed(self) -> None:
+        """The shard has caught up with the log, or has fallen behind."""
+        if self.shard.is_current:
+            self.startup_guard.open()
+            self.front.permissions.review()
+            self.front.resume()
+        else:
+            self.startup_guard.close()
+        self.readiness.changed()
+
+    def open(self) -> None:
+        """The data are loaded for the first time, so clients may connect."""
+        self.startup_guard.begin()
+        try:
+            self.ports = Ports(
+                self.loop, self.front, self.settings, self._listener, self._others,
+                self.system.make_client_port,
+            )  # fmt: skip
+        except ConfigError as error:  # a file has changed since the node began to start
+            self.shard.fail(str(error), 1)
+        else:
+            self.shard.started.set(True)
+        self.refresh_status()
+
+    def role_changed(self) -> None:
+        if (self.shard.role.role == REMOVED) != self._is_removed:
+            self._removal_changed()
+        self.switching.role_changed(self.shard.role)
+        self.readiness.changed()
+        self._check_outage()
+
+    def _check_outage(self) -> None:
+        if not (self._is_removed or self.shard.is_stopping):
+            self._outage.check(self.shard.role.serving, self.loop.time())
+
+    def _send_away(self) -> None:
+        """The node is cut off, so clients that wait for others' writes should try another one."""
+        reason = "this node cannot reach a majority"
+        error = ClusterDown(f"{reason}; the command was not executed, ask another node")
+        if count := self.waits.dismiss_clients(error):
+            self.host.log_warn(f"disconnecting {count} blocked clients: {reason}")
+        close_all(self.host, reason)
+
+    def _removal_changed(self) -> None:
+        """The node has left the cluster, or is back. Once it is out, nothing is worth waiting for.
+
+        No write of this node takes effect after the entry that removes it. If that entry has not
+        arrived, the writes that were sent may have come before it.
+        """
+        shard, out = self.shard, "this node was removed from the cluster"
+        is_applied = shard.drain_to_removal()
+        self._is_removed = not self._is_removed
+        if not self._is_removed:
+            shard.gate.closed = refusal() if shard.is_stopping else None
+            return
+        error = ClusterDown(f"{out}; the command was not executed, ask another node")
+        sent: RaftException = Uncertain(f"{out}; the write may have happened before")
+        shard.gate.closed = error
+        shard.proposer.drop_session(error if is_applied else sent)
+        shard.refuse_unsent(error)
+        shard.settle()  # attempts that were in flight get their own errors first
+        self.waits.end_all(error)
+        close_all(self.host, out)
+
+    def entries_skipped(self) -> None:
+        self.grouping.loads += 1
+        close_all(self.host, "this node loads a snapshot and skips the messages before it")
+
+    def resume(self) -> None:
+        self.front.resume()
+
+    def halt(self) -> None:
+        self.front.halt()
+
+    def has_waiters(self) -> bool:
+        """Whether a client waits for the writes of others, listens to them, or caches keys."""
+        store = self.host.store
+        return bool(self.waits.waiters or store.channels.clients or store.changes.tracking.clients)
+
+    def ended(self) -> None:
+        if self._stop is not None:
+            self._stop.over()
+
+    # Requests of this process
+
+    @property
+    def handling(self) -> bool:
+        """Whether a handler is running. Commands from this thread then come from that handler."""
+        return self.shard.applier.applying or self.front.reader.alone or self.front.reader.reading
+
+    def call(self, call: Call) -> None:
+        """Run an in-process command."""
+        if self.shard.is_ending():
+            call.finish(refusal())
+        else:
+            self.front.stats.commands += 1
+            self.front.calls.submit(call)
+
+    def send_lent(self, call: Call) -> bool:
+        """Try to propose a write without the serving thread. Any thread may call this."""
+        if not self.front.calls.send_lent(call, self.system.monotonic()):
+            return False
+        self.front.stats.commands += 1
+        self.shard.arm_from_outside()
+        return True
+
+    def propose(self, level: int, words: list[Any]) -> Future:
+        """Propose a system command. It is refused unless all nodes support `level`."""
+        call = Call(words, SYSTEM_OFFSET, Future(words))
+        row = Row(words[0], fail, 1, UNLIMITED, {})
+        row.write, row.offset = True, SYSTEM_OFFSET
+        row.refusal = self.shard.gate.unavailable() or self.shard.versions.need(level, words[0])
+        self.front.calls.resume(call, row)
+        return call.future
+
+    def _share(self, values: dict[str, str]) -> Future | None:
+        """Change settings on all nodes. None: for now they can be changed only on this one."""
+        shard, level = self.shard, shared_settings.LEVEL
+        if not (shard.reader.alone and shard.is_current) or shard.versions.need(level, "config"):
+            return None
+        return self.grouping.share(level, [shared_settings.SHARE, values])
+
+    # Every second
+
+    def refresh_status(self) -> None:
+        """Keep the status that INFO shows no older than a second."""
+        if self.shard.is_stopping:
+            return
+        if self.shard.consensus is not None:
+            self.shard.ask_status(self._status_received)
+        self.shard.second_passed()
+        self._check_outage()
+        self.front.second_passed(self.settings.idle_seconds_max)
+        self.startup_guard.save()
+        if self.ports is not None:
+            self.ports.second_passed()
+        self.front.watching.second_passed()
+        self.loop.call_later(STATUS_SECONDS, self.refresh_status)
+
+    def _status_received(self, status: dict[str, Any]) -> None:
+        self.status = status
+        self.readiness.second_passed(status)
+        self.shard.clocks.update_status(status)
+        self.switching.update_members(self.shard.applier.members.members)
+        self.switching.update_status(status.get("peers", []))
+
+    def stop(self, seconds: float) -> None:
+        """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""
+        if not self.shard.is_stopping:
+            self.shard.is_stopping = True
+            self.startup_guard.save()
+            self._stop = ShutdownSequence(self, self.ports)
+            self._stop.begin(seconds)

@@ -1,0 +1,186 @@
+"""Graceful shutdown: every client learns whether its command ran.
+
+    finish    refuse new commands with TRYAGAIN; commit, apply and answer those in flight
+    leave     hand over leadership, disconnect from the other nodes, apply what is committed,
+              and write a last snapshot if one is needed
+    end       stop consensus, then close the connections
+
+From `leave` on, a refusal also closes its connection, before the client can send another command.
+Idle connections close last. Each step has a time limit, so a fault may cause UNCERTAIN answers but
+cannot prevent the shutdown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, Protocol
+
+from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.ports import Ports
+from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.process.groups import GroupReplica
+from pyraft_fast._server.replica.consensus_link import ConsensusRequest
+from pyraft_fast._server.replica.readiness import Readiness
+from pyraft_fast._server.replica.roles import NO_ROLE
+from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast.errors import RaftException, TryAgain
+from pyraft_fast.future import Future
+
+POLL_SECONDS: Final = 0.01
+LEAVE_SECONDS_MAX: Final = 1.2  # longer than consensus tries to hand over
+END_SECONDS_MAX: Final = 0.5
+QUIET_SECONDS: Final = 0.25  # without new entries, when the whole cluster stops
+SILENT_SECONDS: Final = 0.05  # before idle connections are closed
+UNREAD_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
+
+
+def refusal() -> TryAgain:
+    """The error for a command that came too late."""
+    return TryAgain("the node is stopping; the command was not executed")
+
+
+class ShutdownHost(Protocol):
+    """The parts of `NodeService` that a shutdown uses."""
+
+    loop: asyncio.AbstractEventLoop
+    shard: Shard
+    front: Front
+    readiness: Readiness
+    waits: Waits
+    grouping: GroupReplica
+    all_stop: bool
+
+
+class ShutdownSequence:
+    """The shutdown of one service. Loop thread only."""
+
+    def __init__(self, service: ShutdownHost, ports: Ports | None) -> None:
+        self._service = service
+        self._ports = ports
+        self._until = 0.0  # deadline for commands in flight, in loop time
+        self._silent_at = 0.0  # when idle connections are closed
+        self._seen = (0, 0.0)  # the last applied index, and when it changed
+        self._is_over = False
+
+    def begin(self, seconds: float) -> None:
+        """Start a shutdown that takes at most `seconds`."""
+        service = self._service
+        now = service.loop.time()
+        self._until = now + seconds - LEAVE_SECONDS_MAX
+        self._seen = service.shard.applier.index, now
+        if self._ports is not None:
+            self._ports.stop_accepting()
+        service.shard.restarts.cancel()
+        service.waits.end_all(refusal())
+        service.shard.gate.closed = service.shard.gate.closed or refusal()
+        service.shard.proposer.reclaim()
+        service.front.calls.retry()
+        service.front.resume()
+        service.readiness.report()
+        self._finish()
+
+    # Finish
+
+    def _finish(self) -> None:
+        service = self._service
+        if self._is_over:  # consensus has ended
+            return
+        if not (service.shard.role.serving or service.shard.proposer.is_awaited_sent):
+            self._refuse_rest()  # there is no leader to send it to
+        may_wait = service.shard.can_answer and service.loop.time() < self._until
+        if may_wait and not self._is_finished():
+            service.loop.call_later(POLL_SECONDS, self._finish)
+        else:
+            self._leave()
+
+    def _is_finished(self) -> bool:
+        """Whether all commands are answered, and no other node needs this one for a majority."""
+        service = self._service
+        now, index = service.loop.time(), service.shard.applier.index
+        if index != self._seen[0]:
+            self._seen = index, now
+        if service.all_stop and now - self._seen[1] < QUIET_SECONDS:
+            return False
+        is_idle = service.shard.requests.idle and service.grouping.is_idle
+        return is_idle and service.front.is_answered()
+
+    def _refuse_rest(self) -> None:
+        """Refuse unsent commands, and then any that were waiting behind them.
+
+        All sent commands must have been answered, or replies would be out of order.
+        """
+        service, refused = self._service, refusal()
+        is_awaited = True
+        while is_awaited:
+            service.shard.refuse_unsent(refused)
+            service.shard.settle()
+            is_awaited = (
+                service.shard.proposer.is_awaited
+                or not service.shard.read_queue.idle
+                or bool(service.front.reader.postponed)
+            )
+
+    # Leave
+
+    def _leave(self) -> None:
+        service, consensus = self._service, self._service.shard.consensus
+        service.shard.expiry.lead(False)
+        service.front.is_parting = True
+        self._silent_at = service.loop.time() + SILENT_SECONDS
+        if consensus is None:
+            self.over()
+            return
+        left = Future(("leave",))
+        left.add_done_callback(lambda _: self._left())
+        consensus.request(
+            service.shard.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
+        )
+        service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
+
+    def _left(self) -> None:
+        """Continue after consensus has left the cluster, timed out or died."""
+        if not self._is_over:
+            self._service.shard.apply_remaining()
+            self._service.shard.write_last(self._end)
+
+    # End
+
+    def _end(self) -> None:
+        service = self._service
+        if service.shard.consensus is not None:
+            service.shard.consensus.shutdown()
+            service.loop.call_later(END_SECONDS_MAX, self.over)
+
+    def over(self) -> None:
+        """Kill consensus if it still runs, and fail everything that waits for it."""
+        if self._is_over:
+            return
+        self._is_over = True
+        service = self._service
+        service.grouping.stop()
+        service.shard.drop_consensus()
+        self._refuse_rest()
+        service.shard.guard.stop()
+        before = service.shard.role
+        service.shard.role = RoleStatus(NO_ROLE.role, before.term, "", "", False)
+        if before.role == "leader":
+            service.shard.callbacks.notify("on_leader_lost")
+        # Leave time to read and refuse commands that were pipelined behind the last answers.
+        self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
+        self._close()
+
+    def _close(self) -> None:
+        """Close the remaining connections once their clients have read the output."""
+        service = self._service
+        now = service.loop.time()
+        if now >= self._silent_at:
+            service.front.close_clients()
+        if service.front.clients and now < self._silent_at + UNREAD_SECONDS_MAX:
+            service.loop.call_later(POLL_SECONDS, self._close)
+            return
+        if self._ports is not None:
+            self._ports.close()
+        if not service.shard.started.done():
+            service.shard.started.set(RaftException("the node was stopped while it started"))
+        service.stopped.set(True)

@@ -1,0 +1,219 @@
+"""Prepares a node's folder and ports, and warns about likely configuration mistakes."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._storage import names
+from pyraft_fast._storage.lock import lock_folder
+from pyraft_fast._storage.snapshot import remove_leftovers
+from pyraft_fast.errors import StartError, StorageError
+
+CLIENT_BACKLOG: Final = 511
+PEER_BACKLOG: Final = 128
+NIDS_SHOWN: Final = 8
+
+
+def make_folder(folder: str) -> None:
+    """Create the folder and check that it is writable. Raises StartError."""
+    try:
+        Path(folder).mkdir(parents=True, exist_ok=True)
+    except FileExistsError:
+        raise StartError(f"{folder} is a file, not a folder") from None
+    except OSError as error:
+        raise StartError(f"cannot make folder {folder}: {error.strerror}") from None
+    if not os.access(folder, os.W_OK | os.X_OK):
+        raise StartError(f"folder {folder} is not writable by this user")
+
+
+def clean_folder(folder: str, nid: str) -> None:
+    """Remove half-written snapshots. The caller must hold the lock.
+
+    Raises StartError if that fails, or if `pyraft-fast recover` was interrupted.
+    """
+    try:
+        if any(mark in os.listdir(folder) for mark in names.recover_marks(nid)):
+            raise StartError(
+                f"`pyraft-fast recover` of node {nid} in {folder} was interrupted; run it again to "
+                "finish it"
+            )
+        remove_leftovers(folder, nid)
+    except StorageError as error:
+        raise StartError(str(error)) from None
+    except OSError as error:
+        raise StartError(f"cannot list {folder}: {error.strerror}") from None
+
+
+def doubts(settings: Settings) -> list[str]:
+    """Return warnings about settings that work but are probably mistakes. Raises StartError."""
+    warnings = _doubts_about_address(settings)
+    if settings.clients_allowed < settings.clients_max != Settings.clients_max:
+        warnings.append(
+            f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
+            f"{settings.clients_allowed:,}; raise it with `ulimit -n` or LimitNOFILE"
+        )
+    folder, nid = settings.folder, settings.nid
+    try:
+        files = os.listdir(folder)
+    except OSError as error:
+        raise StartError(f"cannot list {folder}: {error.strerror}") from None
+    if names.segments(files, nid):
+        return warnings
+    if found := names.nids(files):
+        _refuse_swapped(settings, found)
+        shown = ", ".join(found[:NIDS_SHOWN])
+        warnings.append(
+            f"node {nid} has no files in {folder} and starts without data; the folder has files of "
+            f"{shown}; to use them, give that id with -i"
+        )
+    if settings.alone_in_list:
+        warnings.append(
+            f"the member list names node {nid} itself and nobody else, so it founds a cluster of "
+            "one; to join another one list a member of it with -e, and give this node an id of its "
+            "own with -i"
+        )
+    return warnings
+
+
+def _refuse_swapped(settings: Settings, found: list[str]) -> None:
+    """Raise StartError if an empty node was given the folder of another listed member."""
+    folder, nid = settings.folder, settings.nid
+    for other, address in settings.others:
+        if other in found and not _is_in_use(folder, other):
+            raise StartError(
+                f"{folder} has the files of node {other}, which the list says is at {address}, and "
+                f"none of node {nid}. If folders were swapped, give each node its own; if node "
+                f"{nid} is to start without data, give it an empty folder"
+            )
+
+
+def _is_in_use(folder: str, nid: str) -> bool:
+    """Whether a running node holds these files."""
+    try:
+        lock = lock_folder(folder, nid, 0.0, traceless=True)
+    except StartError:
+        return True
+    if lock >= 0:
+        os.close(lock)
+    return False
+
+
+def _doubts_about_address(settings: Settings) -> list[str]:
+    """Return warnings if other nodes cannot reach the advertised address."""
+    host = host_of(settings.addr)
+    if host in ANYWHERE or (is_loopback(host) and _lists_other_machines(settings)):
+        listening = f", and --bind {host} to listen everywhere" if host in ANYWHERE else ""
+        return [
+            f"other nodes are told to reach this one at {settings.addr}, which to them means their "
+            f"own machine; give an address of this machine with -a{listening}"
+        ]
+    if not is_loopback(settings.bind_host) and is_loopback(resolve_host(settings.bind_host)):
+        return [
+            f"{settings.bind_host} resolves to a loopback address (see /etc/hosts), so nobody "
+            "else can reach this node; give an address of this machine with -a, or add "
+            "--bind 0.0.0.0 to listen everywhere"
+        ]
+    if is_loopback(settings.bind_host) and host[0].isdigit() and not is_loopback(host):
+        return [
+            f"other nodes are told to reach this one at {settings.addr}, but it listens only on "
+            f"{settings.bind}; add {host} to the addresses to bind"
+        ]
+    return []
+
+
+def host_of(address: str) -> str:
+    """The host in HOST:PORT."""
+    return address.rpartition(":")[0].strip("[]")
+
+
+def _lists_other_machines(settings: Settings) -> bool:
+    hosts = [host_of(address) for _, address in settings.others]
+    return any(host[:1].isdigit() and not is_loopback(host) for host in hosts)
+
+
+def resolve_host(host: str) -> str:
+    """The IP that `listen` would bind for `host`, or "" if it does not resolve."""
+    try:
+        return str(_place(host, 0)[-1][0])
+    except OSError:
+        return ""
+
+
+def _place(host: str, port: int) -> tuple[Any, ...]:
+    """Family, type, protocol, name and address for a listening socket. Raises OSError."""
+    found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    # Prefer IPv4: `localhost` may resolve to both, and redis-cli connects to 127.0.0.1.
+    return min(found, key=lambda info: info[0] != socket.AF_INET)
+
+
+def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
+    """Yield the main listener for clients, the one for other nodes, and any others for clients.
+
+    Raises StartError.
+    """
+    main, port, binds = settings.bind_host, settings.port, settings.binds
+    is_alone = len(binds) == 1
+    yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
+    peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
+    yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
+    hosts = [main, *(one.removeprefix(OPTIONAL) for one in binds)]
+    taken: set[str] = set()
+    for host in hosts:
+        address = resolve_host(host) or host
+        if address in taken or (OPTIONAL + host in binds and host != main and not _is_here(host)):
+            continue  # as with `localhost 127.0.0.1`
+        taken.add(address)
+        if host != main:
+            yield listen(host, port, CLIENT_BACKLOG, "for clients", has_both_families=False)
+        if settings.tls_port and settings.tls_port != port:
+            yield listen(host, settings.tls_port, CLIENT_BACKLOG, "for TLS", "--tls-port", is_alone)
+
+
+def _is_here(host: str) -> bool:
+    """Whether this machine has the address."""
+    try:
+        family, kind, protocol, _, where = _place(host, 0)
+        with socket.socket(family, kind, protocol) as probe:
+            probe.bind(where)
+    except OSError:
+        return False
+    return True
+
+
+def listen(
+    host: str, port: int, backlog: int, purpose: str, flag: str = "-a",
+    has_both_families: bool = True,
+) -> socket.socket:  # fmt: skip
+    """A non-blocking listening socket; raises StartError naming the port and what to do.
+
+    With `has_both_families`, the host `::` takes IPv4 clients too.
+    """
+    try:
+        family, kind, protocol, _, where = _place(host, port)
+        listener = socket.socket(family, kind, protocol)
+    except OSError as error:
+        raise StartError(f"cannot listen on {host}:{port}: {error.strerror}") from None
+    try:
+        if family == socket.AF_INET6 and not has_both_families:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind(where)
+        listener.listen(backlog)
+        listener.setblocking(False)
+    except OSError as error:
+        listener.close()
+        if error.errno == errno.EADDRINUSE:
+            hint = f"is in use; stop the program that holds it or choose another port with {flag}"
+        elif error.errno == errno.EADDRNOTAVAIL:
+            hint = f"cannot be bound: {host} is not an address of this machine; see --bind"
+        else:
+            hint = f"cannot be bound: {error.strerror}"
+        raise StartError(f"port {port} ({purpose}) on {host} {hint}") from None
+    return listener

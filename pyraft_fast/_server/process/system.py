@@ -1,0 +1,22 @@
+"""The serving process's `System`, which also accepts clients and forks for snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.clients.acceptor import ClientPort
+from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
+
+
+@dataclass(frozen=True)
+class ServingSystem(System):
+    """Adds the two classes that need real sockets and real processes."""
+
+    make_client_port: Callable[..., ClientPort] = ClientPort
+    make_snapshot_writer: Callable[..., SnapshotWriter] = SnapshotWriter
+
+
+OS: Final = ServingSystem()

@@ -1,0 +1,88 @@
+"""What monitoring shows of a node beyond INFO: its processes, disk and certificates."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._config.settings import NO_EVICTION, Settings
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.process import node_status
+from pyraft_fast._server.process.service import NodeService
+
+TICKS: Final = os.sysconf("SC_CLK_TCK")
+PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
+REACHED_MS_MAX: Final = 5000  # since the last contact with a member
+CPU_AT, RSS_AT = 11, 21  # fields of /proc/PID/stat, counted after the name
+
+
+class Usage(NamedTuple):
+    """The resource usage of a process."""
+
+    cpu_seconds: float
+    memory_bytes: int
+
+
+def usage_of(pid: int) -> Usage:
+    """Read a process's usage. Returns zeros if it does not exist."""
+    try:
+        with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
+            fields = file.read().rpartition(")")[2].split()
+        spent = int(fields[CPU_AT]) + int(fields[CPU_AT + 1])
+        return Usage(spent / TICKS, int(fields[RSS_AT]) * PAGE_BYTES)
+    except (OSError, ValueError, IndexError):
+        return Usage(0.0, 0)
+
+
+def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, Any]:
+    """Return the fields of INFO plus those for monitoring. Loop thread only."""
+    found = node_status.gather(host, settings, service)
+    service.readiness.report()  # the other nodes must know before a probe does
+    writer, ports = service.shard.saving.writer, service.ports
+    found.update(
+        credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
+        evicts=settings.eviction != NO_EVICTION,
+        processes={
+            "serving": usage_of(os.getpid()),
+            "consensus": usage_of(found["consensus_pid"]),
+        },
+        databases={
+            str(store.number): (len(store.data), len(store.deadlines))
+            for store in host.store.databases.selectable()
+            if store.data or not store.number
+        },
+        commits=service.shard.proposer.commits,
+        rounds=service.shard.read_queue.round_times,
+        written_total=service.shard.applier.commands_total,
+        snapshot_bytes=writer.last_bytes,
+        snapshot_took_seconds=writer.last_seconds,
+        snapshot_failures=writer.failures,
+        services={one.name: dict(one.facts()) for one in settings.services},
+        recent=list(service.shard.recent),
+        time=time.time(),
+        **_disk(settings.folder),
+        **_reached(found),
+        **service.grouping.figures(),
+    )
+    return found
+
+
+def _disk(folder: str) -> dict[str, int]:
+    try:
+        disk = os.statvfs(folder)
+    except OSError:
+        return {}
+    unit = disk.f_frsize
+    return {"disk_bytes": disk.f_blocks * unit, "disk_free_bytes": disk.f_bavail * unit}
+
+
+def _reached(found: dict[str, Any]) -> dict[str, int]:
+    """On a leader, count the voters with recent contact, including itself."""
+    if found["role"] != "leader":
+        return {}
+    others = [
+        one for one in found["members"] if one["nid"] != found["nid"] and one["role"] == "voter"
+    ]
+    near = sum(0 <= one.get("contact_ms", -1) <= REACHED_MS_MAX for one in others)
+    return {"voters_reached": near + (found["nid"] in found["voters"])}

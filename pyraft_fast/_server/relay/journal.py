@@ -1,0 +1,203 @@
+"""Sends the owner's machines to the clients that follow them: first a copy, then every change.
+
+Values travel as they are stored, so the owner decodes nothing. A client gets a new copy after
+anything but a plain change, such as a snapshot or a migration, or if it falls too far behind.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final
+
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._limits import FEED_BYTES_MAX, MIB
+from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines.state import Part
+from pyraft_fast.machines.versions import catalog
+
+FRAME_ITEMS_MAX: Final = 1000
+FRAME_BYTES: Final = 1 * MIB  # a frame ends with the item that exceeds this
+AGAIN_SECONDS: Final = 0.1  # after the node could not be copied
+
+
+def _pieces(rows: Iterator[list[Any]]) -> Iterator[list[list[Any]]]:
+    """Group rows that end with a stored value, so that no frame stalls a process."""
+    while True:
+        piece, size = [], 0
+        for row in islice(rows, FRAME_ITEMS_MAX):
+            if type(row[-1]) is Packed:
+                row[-1] = unpacked(row[-1])[1]
+            piece.append(row)
+            size += len(row[-1]) if isinstance(row[-1], (str, bytes)) else 0
+            if size > FRAME_BYTES:
+                break
+        if not piece:
+            return
+        yield piece
+
+
+class Journal:
+    """Collects changes in the serving thread, and passes them to `followers` in `loop`."""
+
+    def __init__(
+        self, engine: Engine, machines: Machines, store: Store, loop: asyncio.AbstractEventLoop
+    ) -> None:
+        self.engine = engine
+        self.followers: set[Follower] = set()
+        self._machines = machines
+        self.store = store
+        self._loop = loop
+        self._updates: list[list[Any]] = []
+        self._versions: Any = None  # the catalog and the agreement that the copies were made with
+
+    # In the serving thread
+
+    def changed(self, part: Part) -> None:
+        """See `feed.FeedListener`."""
+        ends = part.ends
+        names = {*part.changes, *part.deadlines} if ends or part.deadlines else ()
+        deadlines = {name: ends.get(name) for name in names}
+        self._add(part, dict(part.changes), deadlines, [*part.removed])
+
+    def expired(self, part: Part, name: str) -> None:
+        """See `feed.FeedListener`."""
+        self._add(part, {name: None}, {}, [])
+
+    def replaced(self) -> None:
+        """See `feed.FeedListener`."""
+        self._updates = []
+        soon(self._loop, self._send, None)
+
+    def _add(self, part: Part, *update: Any) -> None:
+        if self.followers:
+            if not self._updates:
+                asyncio.get_running_loop().call_soon(self.flush)  # when no command is half done
+            self._updates.append([self.store.version, part.title, *update])
+
+    def flush(self) -> None:
+        """Send the changes so far, and the time. Call it between two commands."""
+        store = self.store
+        versions = dict(store.databases.enter(MACHINES).data), store.agreement
+        if versions != self._versions:
+            self._versions = versions
+            self.replaced()
+        updates, self._updates = self._updates, []
+        soon(self._loop, self._send, [store.version, store.now_ms, updates])
+
+    def copy(self, follower: Follower) -> None:
+        """Give a follower the machines as they are now. Raises TryAgain during a migration."""
+        store, lineages = self.store, self._machines.versions.lineages
+        for name, lineage in lineages.items():
+            if lineage.entry.converting:
+                raise TryAgain(f"{name} is being migrated")
+        feed = self._machines.feed
+        feed.listener = self
+        missing, records = feed.history()
+        self.flush()
+        stores = [store.databases.enter(MACHINES)]
+        stores += [one for name in lineages for one in catalog.stores_of(store.databases, name)]
+        # Stored values are immutable, so references are enough.
+        tables = [
+            (one.number, [*dict.keys(one.data)], [*dict.values(one.data)], dict(one.deadlines))
+            for one in stores
+        ]
+        begin = frame("begin", store.agreement.encode(), store.version, store.now_ms)
+        loaded = frame("loaded", feed.cluster(), missing)
+
+        def frames() -> Iterator[bytes]:
+            yield begin
+            for title, names, values, ends in tables:
+                items = zip(names, values, strict=True)
+                for piece in _pieces([name, ends.get(name), value] for name, value in items):
+                    yield frame("items", title, piece)
+            rows = ([r.entry, r.place, r.part.title, r.name, r.stored] for r in records)
+            for piece in _pieces(rows):
+                yield frame("history", piece)
+            yield loaded
+
+        soon(self._loop, follower.restart, frames())
+
+    # In the owner's loop
+
+    def _send(self, updates: list[Any] | None) -> None:
+        """Pass on updates, or None if the copies are void."""
+        data = None if updates is None else frame("updates", *updates)
+        for follower in self.followers:
+            follower.add(data)
+
+
+class Follower:
+    """What is still to be sent to one client. Owner's loop only."""
+
+    def __init__(self, journal: Journal, channel: Channel) -> None:
+        self._journal = journal
+        self._channel = channel
+        self._is_current = False  # it has a copy, or gets one before `_updates`
+        self._copy: Iterator[bytes] = iter(())
+        self._updates: list[bytes] = []
+        self._updates_bytes = 0
+        self._syncs: list[int] = []  # requests to answer after the updates
+        self._news = asyncio.Event()
+        journal.followers.add(self)
+        self._task = asyncio.create_task(self._run())
+
+    def close(self) -> None:
+        """The client is gone."""
+        self._journal.followers.discard(self)
+        self._task.cancel()
+
+    def restart(self, copy: Iterator[bytes]) -> None:
+        """Send a new copy, and the updates that follow it."""
+        self.add(None)
+        self._copy, self._is_current = copy, True
+
+    def add(self, updates: bytes | None) -> None:
+        """Queue updates, or None if the client needs a new copy."""
+        if updates is None or self._updates_bytes > FEED_BYTES_MAX:
+            self._is_current, self._updates, self._updates_bytes = False, [], 0
+        elif self._is_current:
+            self._updates.append(updates)
+            self._updates_bytes += len(updates)
+        self._news.set()
+
+    def sync(self, number: int) -> None:
+        """Answer a request once the client has everything that was acknowledged before it."""
+
+        def queue(done: Future) -> None:
+            if isinstance(done.value, BaseException):
+                self._channel.send(answer_frame(number, done.value))
+            else:
+                self._syncs.append(number)
+                self._news.set()
+
+        pending = self._journal.engine.read_here("sync", self._journal.flush)
+        pending.add_done_callback(lambda done: soon(self._channel.loop, queue, done))
+
+    async def _run(self) -> None:
+        while True:
+            self._news.clear()
+            error = None
+            if not self._is_current:
+                try:
+                    await self._journal.engine.read_here("copy", lambda: self._journal.copy(self))
+                    continue  # `restart` has been called
+                except Exception as refusal:
+                    error = refusal
+            copy, updates, syncs = self._copy, self._updates, self._syncs
+            self._copy, self._updates, self._syncs, self._updates_bytes = iter(()), [], [], 0
+            for data in copy:
+                self._channel.send(data)
+                await asyncio.sleep(0)  # answers to commands go out in between
+                await self._channel.has_space.wait()
+            for data in (*updates, *(answer_frame(number, error) for number in syncs)):
+                self._channel.send(data)
+            await self._channel.has_space.wait()
+            await (self._news.wait() if error is None else asyncio.sleep(AGAIN_SECONDS))

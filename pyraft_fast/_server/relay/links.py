@@ -1,0 +1,167 @@
+"""A client's two ways to the node: through the owner, or directly once it has taken over.
+
+Methods return errors instead of raising them. Relay loop only.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from itertools import count
+from typing import Any, Protocol
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._native._entry import unpackb
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.relay.channel import Channel, frame, read_answer, soon
+from pyraft_fast._server.relay.mirror import Mirror
+from pyraft_fast.errors import TryAgain, Uncertain
+from pyraft_fast.future import Future
+
+
+class Link(Protocol):
+    """A way to the node."""
+
+    is_leaving: bool  # the node stops, or the connection is gone
+
+    def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
+        """Run a command, whose words are `prefix` and then the packed `words`."""
+
+    def catch_up(self) -> Future:
+        """See `Engine.catch_up`."""
+
+    async def read(
+        self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
+    ) -> Any:
+        """See `Engine.read`. `on_wait` may be called when the function has to wait."""
+
+
+async def value_of(future: Future, caller: Future | None = None) -> Any:
+    """Wait for a value or an error. The future is paused and abandoned along with `caller`."""
+    loop = asyncio.get_running_loop()
+    arrived = asyncio.Event()
+    future.add_done_callback(lambda _: soon(loop, arrived.set))
+    if caller is not None:
+        caller.depend_on(future)
+    await arrived.wait()
+    return future.value
+
+
+class LocalLink:
+    """The node in this process."""
+
+    is_leaving = False
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
+        """See `Link`."""
+        return self._engine.submit_here([*prefix, *unpackb(words)], offset)
+
+    def catch_up(self) -> Future:
+        """See `Link`."""
+        return self._engine.catch_up_here()
+
+    async def read(
+        self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
+    ) -> Any:
+        """See `Link`."""
+        pending = self._engine.read_here(name, function)
+        try:
+            return await value_of(pending)
+        finally:
+            pending.leave()
+
+
+class OwnerRequest(Future):
+    """The owner's answer. Any thread may pause or abandon it, and the owner is told."""
+
+    __slots__ = ("notify",)
+
+    notify: Callable[[], object]
+
+    def abandon(self) -> None:
+        """See `Future`."""
+        super().abandon()
+        self.notify()
+
+    def _pause_changed(self) -> None:
+        self.notify()
+
+
+class OwnerLink(Channel):
+    """The connection to the owner. `closed` gets the fields of `ended`, or None."""
+
+    def __init__(self, mirror: Mirror, on_status: Callable[[dict[str, Any]], None]) -> None:
+        super().__init__()
+        self.is_leaving = False
+        self.closed = Future(("owner",))
+        self.on_status = on_status
+        self.on_begin, self.on_items = mirror.begin, mirror.add_items
+        self.on_history, self.on_loaded = mirror.add_history, mirror.finish
+        self.on_updates = mirror.update
+        self._mirror = mirror
+        self._numbers = count()
+        self._requests: dict[int, OwnerRequest] = {}
+        self._ended: tuple[int, str] | None = None
+
+    def connection_lost(self, error: Exception | None) -> None:
+        super().connection_lost(error)
+        self.is_leaving = True
+        self._mirror.void()
+        requests, self._requests = self._requests, {}
+        for request in requests.values():
+            request.set(Uncertain("the process with the node ended before it answered"))
+        self.closed.set(self._ended)
+
+    def on_answer(self, number: int, *answer: Any) -> None:
+        request = self._requests.pop(number)
+        request.set(read_answer(*answer))
+
+    def on_leaving(self) -> None:
+        self.is_leaving = True
+
+    def on_ended(self, status: int, reason: str) -> None:
+        self._ended = status, reason
+
+    def _ask(self, name: str, *fields: Any) -> Future:
+        request, number = OwnerRequest((name,)), next(self._numbers)
+        request.notify = lambda: soon(self.loop, self._notify, number)
+        if self.transport is None:
+            request.set(TryAgain("the process with the node has ended; nothing was executed"))
+        else:
+            self.send(frame(name, number, *fields))
+            self._requests[number] = request
+        return request
+
+    def _notify(self, number: int) -> None:
+        with contextlib.suppress(KeyError):  # it has been answered
+            request = self._requests[number]
+            self.send(frame("interest", number, request.is_paused, request.is_abandoned))
+
+    def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
+        """See `Link`."""
+        return self._ask("submit", prefix, words, offset)
+
+    def catch_up(self) -> Future:
+        """See `Link`."""
+        return self._ask("catch_up")
+
+    def sync(self) -> Future:
+        """Bring the mirror up to date, and keep it so."""
+        return self._ask("sync")
+
+    async def read(
+        self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
+    ) -> Any:
+        """See `Link`."""
+        while (error := await value_of(self.sync())) is None:
+            while self._mirror.is_loaded:
+                value = self._mirror.run(name, function)
+                if not isinstance(value, Wait):
+                    return value
+                on_wait(value)
+                await self._mirror.wait(value)
+        return error

@@ -1,0 +1,116 @@
+"""A client's copy of the machines, on which `node.until` and `node.changes` run as on a node.
+
+It uses the stores and the feed of the client's own node, which is not running. Relay loop only.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.state.agreement import read_agreement
+from pyraft_fast._commands.state.copies import handed_out
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines.feed import BufferedChange
+from pyraft_fast.machines.state import Part
+
+
+class Mirror:
+    """Applies what `journal` sends."""
+
+    def __init__(self, machines: Machines, store: Store) -> None:
+        self.cluster = 0  # its id, once there has been a copy
+        self.is_loaded = False
+        self._machines = machines
+        self._store = store
+        self._parts: dict[str, Part] = {}  # by title
+        self._history: list[list[Any]] = []
+        self._waits: dict[asyncio.Future[None], Wait] = {}
+        self._failures: dict[str, int] = {}
+
+    def begin(self, agreement: bytes, version: int, now_ms: int) -> None:
+        """Drop the old copy."""
+        self.void()
+        store = self._store
+        for lineage in self._machines.versions.lineages.values():
+            lineage.stop_views()
+            lineage.work.end()  # we may have been forked in the middle of a command
+        # They belong to a node that has run here before.
+        store.agreed = store.background_jobs.wake = None
+        store.clear()
+        store.agree(read_agreement(agreement))
+        store.version, store.now_ms, self._history = version, now_ms, []
+
+    def add_items(self, title: str, items: list[list[Any]]) -> None:
+        """Load a piece of a store."""
+        store = self._store.databases.enter(title)
+        for name, deadline, stored in items:
+            store.load_thawed(name, stored, deadline)
+
+    def add_history(self, rows: list[list[Any]]) -> None:
+        """Load a piece of the owner's feed, so that readers can resume at an earlier position."""
+        self._history += rows
+
+    def finish(self, cluster: int, missing: list[int]) -> None:
+        """The copy is complete."""
+        parts = self._parts = {}
+        for lineage in self._machines.versions.lineages.values():
+            lineage.examine()
+            release = lineage.releases.get(lineage.active)
+            if release is not None:
+                own = release.machine._fields, *release.tables.values()
+                parts.update({part.title: part for part in own})
+        rows, self._history = self._history, []
+        records = [
+            BufferedChange(entry, place, parts[title], name, stored)
+            for entry, place, title, name, stored in rows
+            if title in parts
+        ]
+        self._machines.feed.restore((missing[0], missing[1]), records)
+        self.cluster, self.is_loaded = cluster, True
+
+    def update(self, version: int, now_ms: int, updates: list[list[Any]]) -> None:
+        """Store the changes of some commands, and wake the conditions that have looked at them."""
+        touched: set[Any] = set()
+        self._store.now_ms = now_ms
+        for entry, title, changes, deadlines, removed in updates:
+            part = self._parts.get(title)
+            if part is None:  # the owner runs another version of the program
+                continue
+            self._store.version = entry
+            part.changes.update(changes)
+            part.deadlines.update(deadlines)
+            part.removed.update(removed)
+            part.put(self._store.databases.enter(title))
+            part.forget()
+            if self._waits:
+                touched.update([part.key], ((title, name) for name in changes))
+        self._store.version = version
+        for woken, wait in self._waits.items():
+            if not (woken.done() or touched.isdisjoint(wait.keys)):
+                woken.set_result(None)
+
+    def void(self) -> None:
+        """The copy is no longer kept up to date."""
+        self.is_loaded = False
+        for woken in self._waits:
+            if not woken.done():
+                woken.set_result(None)
+
+    def run(self, name: str, function: Callable[[], Any]) -> Any:
+        """Run a function as a read. The result may be an error, or a `Wait`."""
+        row = Row(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
+        return handed_out(row.perform(None, [name]))
+
+    async def wait(self, wait: Wait) -> None:
+        """Return when something that a read has looked at has changed, or the copy is void."""
+        woken = asyncio.get_running_loop().create_future()
+        self._waits[woken] = wait
+        try:
+            await woken
+        finally:
+            del self._waits[woken]

@@ -1,0 +1,143 @@
+"""The owner's side: runs the commands of its clients as if they were the program's own."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._native._entry import unpackb
+from pyraft_fast._server.clients.acceptor import ClientPort
+from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
+from pyraft_fast._server.relay.journal import Follower, Journal
+from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL, peer_of
+from pyraft_fast.future import Future
+
+STATUS_SECONDS: Final = 0.2
+CLOSE_SECONDS_MAX: Final = 0.5  # for clients to read their last answers
+INFO_FIELDS: Final = (
+    "index", "leader_addr", "leader_nid", "members", "process_id", "snapshot_index", "state",
+    "term",
+)  # fmt: skip
+
+
+class Owner:
+    """Serves clients from now on. Relay loop only. `resign` stops the node in this process."""
+
+    def __init__(
+        self, journal: Journal, listener: socket.socket, server_pid: int, resign: Callable[[], None]
+    ) -> None:
+        self.journal = journal
+        self.engine = journal.engine
+        self.greeting = GREETING.pack(PROTOCOL, server_pid)
+        self.resign = resign
+        self.clients: set[ClientChannel] = set()
+        self.is_leaving = False
+        self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
+        self._timer: asyncio.TimerHandle | None = None
+
+    def report(self) -> None:
+        """Send the node's status now, and regularly as long as there are clients."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self.clients:
+            info = self.engine.info()
+            status = {name: info[name] for name in INFO_FIELDS if name in info}
+            level = self.journal.store.level
+            data = frame("status", {**status, "role": self.engine.role, "level": level})
+            for client in self.clients:
+                if client.has_space.is_set():
+                    client.send(data)
+            self._timer = asyncio.get_running_loop().call_later(STATUS_SECONDS, self.report)
+
+    def leave(self) -> None:
+        """Tell the clients that the errors from now on are worth a retry with the next owner."""
+        self.is_leaving = True
+        for client in self.clients:
+            client.send(frame("leaving"))
+
+    async def close(self, ended: tuple[int, str] | None) -> None:
+        """Disconnect the clients. With `ended`, an exit status and its reason, they stop too."""
+        self._port.stop_accepting()
+        for client in self.clients:
+            if ended is not None:
+                client.send(frame("ended", *ended))
+            client.flush()
+            client.transport.close()
+        loop = asyncio.get_running_loop()
+        until = loop.time() + CLOSE_SECONDS_MAX
+        while self.clients and loop.time() < until:
+            await asyncio.sleep(0.005)
+        self._port.close()
+
+
+class ClientChannel(Channel):
+    """The connection to one client."""
+
+    def __init__(self, owner: Owner) -> None:
+        super().__init__()
+        self._owner = owner
+        self._calls: dict[int, ClientCall] = {}
+        self._follower: Follower | None = None
+
+    def connection_made(self, transport: Any) -> None:
+        super().connection_made(transport)
+        if peer_of(transport.get_extra_info("socket"))[1] != os.geteuid():
+            transport.abort()
+            return
+        transport.write(self._owner.greeting)
+        self._owner.clients.add(self)
+        self._owner.report()
+        if self._owner.is_leaving:
+            self.send(frame("leaving"))
+
+    def connection_lost(self, error: Exception | None) -> None:
+        super().connection_lost(error)
+        self._owner.clients.discard(self)
+        for call in self._calls.values():
+            call.abandon()
+        if self._follower is not None:
+            self._follower.close()
+
+    def on_submit(self, number: int, prefix: list[Any], words: bytes, offset: int) -> None:
+        self._begin(number, self._owner.engine.submit_here([*prefix, *unpackb(words)], offset))
+
+    def on_catch_up(self, number: int) -> None:
+        self._begin(number, self._owner.engine.catch_up_here())
+
+    def on_sync(self, number: int) -> None:
+        self._follower = self._follower or Follower(self._owner.journal, self)
+        self._follower.sync(number)
+
+    def on_interest(self, number: int, is_paused: bool, is_abandoned: bool) -> None:
+        call = self._calls.get(number)
+        if call is not None:
+            call.take_interest(is_paused, is_abandoned)
+
+    def on_resign(self) -> None:
+        self._owner.resign()
+
+    def _begin(self, number: int, future: Future) -> None:
+        future.add_done_callback(lambda _: soon(self.loop, self._answer, number, future.value))
+        self._calls[number] = ClientCall()
+        self._calls[number].depend_on(future)
+
+    def _answer(self, number: int, value: Any) -> None:
+        del self._calls[number]
+        self.send(answer_frame(number, value))
+
+
+class ClientCall(Future):
+    """Stands for a caller in a client. It passes on whether that caller is still waiting."""
+
+    __slots__ = ()
+
+    def take_interest(self, is_paused: bool, is_abandoned: bool) -> None:
+        """Do to the command what the client has done to its future."""
+        if is_abandoned:
+            self.abandon()
+        elif is_paused != self.is_paused:
+            self.is_paused = is_paused
+            self._pause_changed()

@@ -1,0 +1,97 @@
+"""How a process finds the owner of a node, or becomes the owner.
+
+The folder's lock decides who owns the node. The socket needs no password, because only the user who
+runs the node can open it, and that user can read the node's files anyway.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from typing import Final
+
+from pyraft_fast._server.process.startup import CLIENT_BACKLOG
+from pyraft_fast._storage.names import prefix
+from pyraft_fast.errors import StartError
+
+CREDENTIALS: Final = struct.Struct("iII")  # pid, uid and gid
+GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
+PROTOCOL: Final = b"relay 1\n"
+GREETING_SECONDS: Final = 1.0
+NAME_BYTES_MAX: Final = 80  # a socket's path has at most 107
+
+
+def socket_name(nid: str) -> str:
+    """The name of a node's socket. A very long id is replaced by its hash."""
+    if len(prefix(nid)) > NAME_BYTES_MAX:
+        nid = hashlib.sha256(prefix(nid).encode()).hexdigest()
+    return f"{prefix(nid)}.sock"
+
+
+@contextlib.contextmanager
+def _short_path(folder: str, nid: str) -> Iterator[str]:
+    """A path to the socket that is short enough, however long the folder's is."""
+    fd = os.open(folder, os.O_PATH | os.O_DIRECTORY)
+    try:
+        yield f"/proc/self/fd/{fd}/{socket_name(nid)}"
+    finally:
+        os.close(fd)
+
+
+def peer_of(connection: socket.socket) -> tuple[int, int]:
+    """The pid and the uid at the other end."""
+    found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
+    pid, uid, _ = CREDENTIALS.unpack(found)
+    return pid, uid
+
+
+def listen(folder: str, nid: str) -> socket.socket:
+    """Create the socket. The caller must hold the folder's lock. Raises OSError."""
+    remove(folder, nid)
+    with contextlib.ExitStack() as undo, _short_path(folder, nid) as path:
+        listener = undo.enter_context(socket.socket(socket.AF_UNIX))
+        listener.bind(path)
+        os.chmod(path, 0o600)  # nobody can connect before `listen`
+        listener.listen(CLIENT_BACKLOG)
+        undo.pop_all()
+    return listener
+
+
+def remove(folder: str, nid: str) -> None:
+    """Delete the socket. The caller must hold the folder's lock."""
+    with contextlib.suppress(OSError):
+        os.unlink(os.path.join(folder, socket_name(nid)))
+
+
+def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
+    """Connect to the owner. Returns None unless it is another process of this server.
+
+    Raises TimeoutError if the owner is too busy to say, and StartError if it is another user.
+    """
+    with contextlib.ExitStack() as undo:
+        connection = undo.enter_context(socket.socket(socket.AF_UNIX))
+        connection.settimeout(GREETING_SECONDS)
+        try:
+            with _short_path(folder, nid) as path:
+                connection.connect(path)
+            pid, uid = peer_of(connection)
+            if uid != os.geteuid():
+                raise PermissionError
+            greeting = connection.recv(GREETING.size)
+        except PermissionError:
+            raise StartError(
+                f"folder {folder} is in use by node {nid} of another user; processes that share a "
+                "node must run as one user, so start the node after changing the user"
+            ) from None
+        except TimeoutError:
+            raise
+        except OSError:  # it has no socket, or has just ended
+            return None
+        if greeting != GREETING.pack(PROTOCOL, server_pid) or pid == os.getpid():
+            return None
+        undo.pop_all()
+    return connection

@@ -1,0 +1,333 @@
+"""The lifecycle of a shared node in one process: as a client, as the owner, or first one and then
+both.
+
+Two threads do the work. One runs an event loop for the sockets. The other exists only in a client:
+it waits for the owner to end, and then races the other clients for the folder's lock.
+
+A forked child of a process that had started the node is a client from its first call on. It never
+takes over, since it has inherited the node in whatever state the fork found it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, Final, Protocol
+
+from pyraft_fast._ipc.loop import LoopThread
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.process import forks, startup
+from pyraft_fast._server.process.engine import Engine, RemoteEngine
+from pyraft_fast._server.relay import family, rendezvous
+from pyraft_fast._server.relay.channel import Channel, frame
+from pyraft_fast._server.relay.journal import Journal
+from pyraft_fast._server.relay.links import LocalLink, OwnerLink
+from pyraft_fast._server.relay.owner import Owner
+from pyraft_fast._server.relay.proxy import Proxy
+from pyraft_fast._storage.lock import LOCK_POLL_SECONDS, LOCK_SECONDS, lock_folder
+from pyraft_fast.errors import RaftException, StartError
+from pyraft_fast.future import Future
+from pyraft_fast.machines.commands import Machines
+
+BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
+PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop
+STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
+
+
+class SharingHost(Host, Protocol):
+    """The node as this module sees it."""
+
+    @property
+    def engine(self) -> Engine: ...
+
+    @property
+    def machines(self) -> Machines: ...
+
+    def shutdown(self) -> None:
+        """Begin to stop the node in this process."""
+
+
+class SharedNode:
+    """One run of a shared node, from `enter` to `close`. `serve` starts the node itself."""
+
+    def __init__(self, node: SharingHost, serve: Callable[[], None]) -> None:
+        self._node = node
+        self._engine = node.engine
+        self._serve = serve
+        self._folder = node.engine.settings.folder
+        self._server_pid = family.server_pid()
+        self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
+        self._is_child = False
+        self._reset()
+        forks.watch(self)
+
+    def _reset(self) -> None:
+        self._thread: LoopThread | None = None
+        self._standby: threading.Thread | None = None
+        self._is_ending = threading.Event()
+        self._locks: dict[str, threading.Lock] = {}
+        self._lock_fd = -1
+        self._listener: socket.socket | None = None
+        self._owner: Owner | None = None
+        self._proxy: Proxy | None = None
+        self._link: OwnerLink | None = None
+
+    @property
+    def is_relay_client(self) -> bool:
+        """Whether the node is not this process's to run."""
+        return self._lock_fd < 0
+
+    @property
+    def _joining(self) -> threading.Lock:
+        """Held during a takeover, or while a child joins.
+
+        It is made on first use, because gunicorn's workers turn to gevent only after the fork.
+        """
+        return self._locks.setdefault("joining", threading.Lock())
+
+    # Starting
+
+    def enter(self) -> bool:
+        """Become the owner, who must then start the node, or a client. Returns True for the owner.
+
+        Raises StartError if another program has the folder.
+        """
+        startup.make_folder(self._folder)
+        connection = self._find_at_start()
+        self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
+        if connection is None:
+            self._own()
+        else:
+            self._become_client(connection)
+        return connection is None
+
+    def _find(self) -> socket.socket | None:
+        """Connect to the owner, or lock the folder and return None.
+
+        Raises StartError if neither is possible now, and TimeoutError if the owner is busy.
+        """
+        try:
+            if self._is_child:
+                raise StartError("no process has it")
+            self._lock_fd = lock_folder(self._folder, self._node.nid, 0.0)
+        except StartError:
+            connection = rendezvous.connect(self._folder, self._node.nid, self._server_pid)
+            if connection is None:
+                raise
+            return connection
+        return None
+
+    def _find_at_start(self) -> socket.socket | None:
+        began = time.monotonic()
+        until = began + LOCK_SECONDS
+        while True:
+            try:
+                connection = self._find()
+            except StartError:
+                if time.monotonic() >= until:
+                    raise
+            except TimeoutError:
+                if time.monotonic() >= began + BUSY_SECONDS_MAX:
+                    raise StartError(
+                        f"the process that has node {self._node.nid} in {self._folder} is silent"
+                    ) from None
+            else:
+                if connection is None or not self._dismiss_reloader(connection):
+                    return connection
+                until = time.monotonic() + LOCK_SECONDS
+            time.sleep(LOCK_POLL_SECONDS)
+
+    def _dismiss_reloader(self, connection: socket.socket) -> bool:
+        """If our reloader has the node, make it stop: it would keep the old code forever."""
+        if rendezvous.peer_of(connection)[0] != family.reloader_pid():
+            return False
+        with connection, contextlib.suppress(OSError):
+            connection.sendall(frame("resign"))
+            while connection.recv(4096):
+                continue
+        return True
+
+    def _own(self) -> None:
+        """Serve clients. We keep the lock until they are told to look for a new owner."""
+        node, engine = self._node, self._engine
+        engine.lock = lambda: os.dup(self._lock_fd)
+        try:
+            listener = self._listener = rendezvous.listen(self._folder, node.nid)
+        except OSError as error:
+            node.log_warn(
+                f"cannot create a socket in {self._folder}, so only one worker can run: {error}"
+            )
+            return
+
+        def serve() -> None:
+            journal = Journal(engine, node.machines, node.store, asyncio.get_running_loop())
+            self._owner = Owner(journal, listener, self._server_pid, node.shutdown)
+
+        self._run(serve)
+
+    def _run(self, function: Callable[..., Any], *given: Any) -> Any:
+        """Call a function or a coroutine function in the loop, and wait for its result."""
+        done = Future((function.__name__,))
+
+        async def run() -> None:
+            try:
+                result = function(*given)
+                done.set(await result if inspect.isawaitable(result) else result)
+            except BaseException as error:
+                done.set(error)
+
+        if self._thread is None:
+            return None
+        loop = self._thread.loop
+        loop.call_soon_threadsafe(lambda: loop.create_task(run()))
+        return done.get()
+
+    # As a client
+
+    def _become_client(self, connection: socket.socket | None) -> Proxy:
+        def make() -> Proxy:
+            return Proxy(self._node, self._node.machines, asyncio.get_running_loop())
+
+        self._node.machines.feed.listener = None
+        self._node.machines.feed.has_ended = False
+        proxy: Proxy = self._run(make)
+        self._proxy = proxy
+        self._engine.remote = lambda: proxy
+        name = f"pyraft-standby-{self._node.nid}"
+        self._standby = threading.Thread(
+            target=self._stand_by, args=(proxy, connection), name=name, daemon=True
+        )
+        self._standby.start()
+        return proxy
+
+    def _stand_by(self, proxy: Proxy, connection: socket.socket | None) -> None:
+        while connection is not None or not self._is_ending.is_set():
+            if connection is not None:
+                self._follow(proxy, connection)
+                connection = None
+                self._is_ending.wait(PAUSE_SECONDS)
+                continue
+            try:
+                connection = self._find()
+            except (StartError, TimeoutError) as error:
+                proxy.trouble = str(error).partition(";")[0]
+                self._is_ending.wait(LOCK_POLL_SECONDS)
+                continue
+            if connection is None:
+                with self._joining:
+                    if not self._is_ending.is_set():
+                        self._take_over(proxy)
+                return
+
+    def _follow(self, proxy: Proxy, connection: socket.socket) -> None:
+        """Use this owner until it ends."""
+
+        async def connect() -> OwnerLink:
+            link = self._link = OwnerLink(proxy.mirror, proxy.report)
+            loop = asyncio.get_running_loop()
+            await loop.connect_accepted_socket(lambda: link, connection)
+            proxy.use(link)
+            if self._is_ending.is_set():
+                self._disconnect()
+            return link
+
+        pid = rendezvous.peer_of(connection)[0]
+        self._node.log_info(f"process {os.getpid()} works through the node in process {pid}")
+        connection.setblocking(False)
+        ended = self._run(connect).closed.get()
+        self._run(proxy.use, None)
+        if ended is not None:
+            self._is_ending.set()
+            status, reason = ended
+            if status:
+                self._node.fail(reason, status)
+            else:
+                self._node.shutdown()
+
+    def _take_over(self, proxy: Proxy) -> None:
+        node = self._node
+        node.log_info(f"process {os.getpid()} takes over the node")
+        self._own()
+        for left in reversed(range(STARTS_MAX)):
+            try:
+                self._serve()
+                break
+            except RaftException as error:
+                if not left:
+                    node.fail(str(error), 1)
+                if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
+                    return
+        self._run(proxy.use, LocalLink(self._engine), self._step_aside)
+
+    def _step_aside(self) -> None:
+        """Our own node is ready, so new calls need no proxy."""
+        self._engine.remote = None
+
+    def _disconnect(self) -> None:
+        if self._link is not None and self._link.transport is not None:
+            self._link.transport.abort()
+
+    # Stopping
+
+    def stop_takeover(self) -> None:
+        """Begin no takeover from now on, and wait for one that has begun."""
+        with self._joining:
+            self._is_ending.set()
+
+    def withdraw(self) -> None:
+        """Stop being a client, and announce that the node stops if it runs here."""
+        self.stop_takeover()
+        if self._proxy is not None:
+            self._run(self._proxy.close)
+            self._run(self._disconnect)
+        if self._standby is not None:
+            self._standby.join()
+        if self._owner is not None:
+            self._run(self._owner.leave)
+
+    def close(self, ended: tuple[int, str] | None) -> None:
+        """Release everything, after the node has stopped. See `Owner.close` for `ended`."""
+        if self._listener is not None:
+            rendezvous.remove(self._folder, self._node.nid)
+        if self._owner is not None:
+            self._run(self._owner.close, ended)
+        self._node.machines.feed.listener = None
+        self._engine.remote = self._engine.lock = None
+        if self._thread is not None:
+            self._thread.stop()
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+        self._reset()
+        self._is_child = False
+
+    # Forks
+
+    def forked(self) -> None:
+        """In a forked child: let go of the parent's lock and sockets."""
+        if self._thread is None and not self._is_child:
+            return
+        channels: Sequence[Channel | None] = [self._link, *getattr(self._owner, "clients", ())]
+        fds = [channel.fd for channel in channels if channel is not None]
+        fds += [] if self._listener is None else [self._listener.fileno()]
+        forks.release([fd for fd in fds if fd >= 0])
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+        if self._thread is not None:
+            self._thread.loop.set_exception_handler(lambda *_: None)  # its tasks never finish
+        self._forsaken.append(dict(vars(self)))
+        self._reset()
+        self._is_child = True
+        self._engine.remote = self._join_as_child
+
+    def _join_as_child(self) -> RemoteEngine | None:
+        with self._joining:
+            if self._proxy is None and not self._is_ending.is_set():
+                self._thread = LoopThread(f"pyraft-relay-{self._node.nid}")
+                self._become_client(None).has_status.wait(rendezvous.GREETING_SECONDS)
+        return self._proxy

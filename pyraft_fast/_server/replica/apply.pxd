@@ -1,0 +1,73 @@
+cimport cython
+
+from pyraft_fast._native._ahead cimport warm_entry
+from pyraft_fast._native._system cimport monotonic_ns, tick_ns
+from pyraft_fast._server.replica.origin cimport Origin
+from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.replica.command_stats cimport Stopwatch, CommandStats
+
+
+cdef class Applier:
+    cdef public object _system
+    cdef public object _host
+    cdef public object _rows
+    cdef public Stopwatch _stopwatch
+    cdef public Proposer _proposer
+    cdef public object _read_queue
+    cdef public list _dirty
+    cdef public object _membership_changed
+    cdef public object _track
+    cdef public bint _digesting
+    cdef list _checked
+    cdef object _outcomes
+    cdef unsigned long long _recorded_index
+    cdef bint _are_leases_paused
+    cdef public dict _foreign
+    cdef public object _has_new_others
+    cdef public object founded_ms
+    cdef public object sessions
+    cdef public unsigned long long incarnation
+    cdef public unsigned long long index
+    cdef public unsigned long long term
+    cdef public unsigned long long time_ms
+    cdef public long long position
+    cdef public bint applying
+    cdef public list ops
+    cdef tuple _authors
+    cdef public bytes membership
+    cdef public object members
+    cdef public long long commands
+    cdef public long long log_bytes
+    cdef public long long commands_total
+    cdef public object snapshot_wanted
+    cdef public object _rng
+    cdef public object _rng_seed
+    cdef public double _runs_until
+
+    cdef _take(self, head, record)
+    cdef _check_next(self, head)
+    cdef _advance(self, head)
+    @cython.locals(every=cython.ulonglong)
+    cdef _begin_digest(self, unsigned long long index)
+    @cython.locals(is_checked=bint)
+    cdef _moved(self, head)
+    @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list)
+    cdef _execute(self, source, list ops, dict known)
+    cdef _apply(self, list commands, Py_ssize_t done, dict known)
+    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin)
+    cdef Py_ssize_t _answer(
+        self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known
+    ) except -1
+    cdef list _own(self, head)
+    cdef _row_of(self, dict known, offset, words)
+    @cython.locals(
+        stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
+        now=cython.longlong
+    )
+    cdef _run_piggybacked(self, Row row, words, origin)
+    @cython.locals(
+        plain=Row, stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
+        now=cython.longlong
+    )
+    cdef _run(self, row, words, origin)

@@ -1,0 +1,62 @@
+"""Batches of writes on their way through the log.
+
+A batch's `ops` lists the recipients of its answers: an origin for each write, and a
+`PiggybackedRead` for each read between writes. Those reads run only on this node, and are not part
+of the payload.
+
+A session numbers its batches without gaps. A sent batch is kept until it is applied, even if its
+clients have timed out. So resending all of them in order is always safe, and closes any gap.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple, TypeAlias
+
+from pyraft_fast._native._entry import Batch
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.row import Row
+
+
+class PiggybackedRead(NamedTuple):
+    """A read that is executed between the commands of a batch."""
+
+    origin: Origin
+    row: Row
+    words: list[Any]
+
+
+Ops: TypeAlias = "list[Origin | PiggybackedRead]"
+
+
+class OpenBatch:
+    """A batch that still takes commands; `born` is the loop time of its first one."""
+
+    def __init__(self, born: float) -> None:
+        self.commands = Batch()
+        self.ops: Ops = []
+        self.born = born
+
+
+class SentBatch:
+    """A numbered batch. `ops` is None once its clients have timed out."""
+
+    def __init__(self, number: int, deadline: float) -> None:
+        self.number = number
+        self.deadline = deadline
+        self.count = 0
+        self.nbytes = 0  # of the payload
+        self.ops: Ops | None = []
+        self._parts: list[bytes] = []  # of the payload
+
+    def add(self, count: int, payload: bytes, ops: Ops) -> None:
+        """Record more commands that were sent as part of this batch."""
+        self.count += count
+        self.nbytes += len(payload)
+        self._parts.append(payload)
+        if self.ops is not None:
+            self.ops += ops
+
+    @property
+    def payload(self) -> bytes:
+        """All commands, encoded."""
+        return self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)

@@ -1,0 +1,36 @@
+cimport cython
+
+from pyraft_fast._native._system cimport monotonic_ns, tick_ns
+
+
+cdef class Times:
+    cdef public dict counts
+    cdef public long long count
+    cdef public long long sum_ns
+
+    @cython.locals(power=cython.int, which=cython.int)
+    cpdef add(self, long long took_ns, long long weight)
+    cpdef reset(self)
+
+
+cdef class CommandStats:
+    cdef public long long calls
+    cdef public long long failed
+    cdef public long long missed
+    cdef public long long refused
+    cdef public dict errors
+    cdef public long long rest
+    cdef public Times times
+
+    cpdef reset(self)
+
+
+cdef class Stopwatch:
+    cdef public long long slow_ns
+    cdef public object on_slow
+    cdef public bint is_exact
+    cdef public long long since
+
+    cpdef start(self)
+    @cython.locals(took=cython.longlong, is_one_of_many=cython.bint)
+    cpdef end(self, CommandStats stats, long long began, long long now, words, origin)

@@ -1,0 +1,145 @@
+"""Counts commands, times their handlers, and detects slow ones.
+
+Reading the clock is expensive next to a short handler. So we time the first runs of each command
+exactly, and then every 64th, with a weight of 64. Other runs use the kernel's coarse clock, which
+is good to a few milliseconds. If the slow threshold is lower than that, every run is timed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._native._system import monotonic_ns, tick_ns
+from pyraft_fast.errors import RaftException
+
+ALL_TIMED: Final = 64  # the first runs of a command
+ONE_IN: Final = 64  # the sampling rate after those
+NEVER_NS: Final = 1 << 62
+TICK_NS: Final = 10_000_000  # the longest kernel tick
+CODES_MAX: Final = 128  # distinct error codes; programs can invent their own
+STEPS: Final = 4  # buckets per power of two
+
+
+class Times:
+    """A histogram of durations. Each bucket is 14 to 25 % wide."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self.counts: dict[int, int] = {}
+        self.count = 0
+        self.sum_ns = 0
+
+    def add(self, took_ns: int, weight: int) -> None:
+        """Record a sample that stands for `weight` runs."""
+        power = 0
+        while took_ns >> power >= 8:
+            power += 1
+        which = power * 4 + max(took_ns >> power, 4)  # its first three bits
+        self.counts[which] = self.counts.get(which, 0) + weight
+        self.count += weight
+        self.sum_ns += took_ns * weight
+
+    def ends(self) -> list[tuple[int, int]]:
+        """List the upper bound in ns and the cumulative count of each non-empty bucket."""
+        total, found = 0, []
+        for which, count in sorted(self.counts.copy().items()):
+            total += count
+            power, step = divmod(which - STEPS, STEPS)
+            found.append(((step + STEPS + 1) << power, total))
+        return found
+
+    def share_ns(self, share: float) -> int:
+        """Return a quantile, or 0 if there are no samples."""
+        ends = self.ends()
+        return next((end for end, total in ends if total >= share * ends[-1][1]), 0)
+
+
+class CommandStats:
+    """This node's statistics for one command."""
+
+    def __init__(self) -> None:
+        self.times = Times()
+        self.reset()
+
+    def reset(self) -> None:
+        self.calls = 0
+        self.failed = 0  # answered with an error by the handler, or in its place
+        self.missed = 0  # answered with nil
+        self.refused = 0  # rejected before the handler ran
+        self.errors: dict[str, int] = {}  # failed and refused calls, by error code
+        self.rest = 0  # handler runs until the next sample
+        self.times.reset()
+
+    def fail(self, error: RaftException, count: int = 1) -> None:
+        """Count calls that were answered with an error."""
+        self.failed += count
+        self._record(error, count)
+
+    def refuse(self, error: RaftException) -> None:
+        """Count a call that was rejected."""
+        self.refused += 1
+        self._record(error, 1)
+
+    def _record(self, error: RaftException, count: int) -> None:
+        code = str(error.code or str(error).partition(" ")[0])[:32]
+        if code in self.errors or len(self.errors) < CODES_MAX:
+            self.errors[code] = self.errors.get(code, 0) + count
+
+
+Slow = Callable[[int, Any, Any], None]
+
+
+class Stopwatch:
+    """Times handlers. Loop thread only.
+
+    Call `start` before a series of handlers. Hot loops read the clocks inline, and call `end` only
+    if there is something to record:
+
+        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
+        stats.rest -= 1
+        ...                                               # the handler
+        now = tick_ns()
+        if began or now != stopwatch.since:
+            stopwatch.end(stats, began, now, words, origin)
+    """
+
+    def __init__(self) -> None:
+        self.slow_ns = NEVER_NS
+        self.on_slow: Slow | None = None
+        self.is_exact = False  # every run is timed
+        self.since = 0  # the last tick that was seen
+
+    def report(self, slow_ns: int, on_slow: Slow) -> None:
+        """Call `on_slow(took_ns, words, origin)` for each run of at least `slow_ns`."""
+        self.slow_ns, self.on_slow = slow_ns, on_slow
+        self.is_exact = slow_ns < TICK_NS
+
+    def start(self) -> None:
+        """Call before running a series of handlers."""
+        self.since = tick_ns()
+
+    def run(self, row: Any, subject: Any, words: Any, origin: Any) -> Any:
+        """Run and time a single handler."""
+        stats: CommandStats = row.stats
+        self.start()
+        began = monotonic_ns() if stats.rest == 0 or self.is_exact else 0
+        stats.rest -= 1
+        value = row.perform(subject, words)
+        self.end(stats, began, tick_ns(), words, origin)
+        return value
+
+    def end(self, stats: CommandStats, began: int, now: int, words: Any, origin: Any) -> None:
+        """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
+        took = now - self.since
+        self.since = now
+        if began:
+            took = monotonic_ns() - began
+            is_one_of_many = stats.times.count >= ALL_TIMED
+            if stats.rest < 0:  # this was a scheduled sample
+                stats.rest = ONE_IN - 1 if is_one_of_many else 0
+            stats.times.add(took, ONE_IN if is_one_of_many and not self.is_exact else 1)
+        if took >= self.slow_ns and self.on_slow is not None:
+            self.on_slow(took, words, origin)

@@ -1,0 +1,39 @@
+"""The membership as the serving process sees it.
+
+The payload of a membership entry is `[cluster, [[nid, addr, incarnation, role], ...], removed
+incarnations, bootstrap]` in msgpack.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from pyraft_fast._serialization import convert, unpackb
+
+
+class MemberInfo(NamedTuple):
+    """One member. `role` is voter, learner or observer."""
+
+    nid: str
+    addr: str
+    incarnation: int
+    role: str
+
+
+class Members(NamedTuple):
+    """Everyone in the cluster, and the incarnations that were removed from it."""
+
+    cluster: int
+    members: tuple[MemberInfo, ...]
+    removed: tuple[int, ...]
+
+
+NOBODY = Members(0, (), ())
+_LAYOUT: Final = tuple[int, tuple[MemberInfo, ...], tuple[int, ...], object]
+
+
+def read_members(payload: bytes) -> Members:
+    """Decode a membership payload, which may be empty. Raises ProtocolError if it is malformed."""
+    if not payload:
+        return NOBODY
+    return Members(*convert(unpackb(payload), _LAYOUT, "a membership entry")[:3])

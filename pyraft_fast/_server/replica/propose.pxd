@@ -1,0 +1,78 @@
+cimport cython
+
+from pyraft_fast._native._entry cimport add_command
+from pyraft_fast._native._system cimport monotonic_ns
+from pyraft_fast._server.replica.batches cimport OpenBatch, SentBatch
+from pyraft_fast._server.replica.bounds cimport Bounds
+from pyraft_fast._server.replica.origin cimport Origin
+from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.replica.command_stats cimport CommandStats, Times
+
+cdef Bounds bounds
+
+
+cdef class Proposer:
+    cdef public object _loop
+    cdef public object _sink
+    cdef public list dirty
+    cdef public object _resume
+    cdef public object _arm
+    cdef public Py_ssize_t batches_max
+    cdef public Py_ssize_t bytes_max
+    cdef public Py_ssize_t unsent_max
+    cdef public unsigned long long start
+    cdef public bint serving
+    cdef public bint full
+    cdef public OpenBatch open
+    cdef public long long serial
+    cdef public object _unsent
+    cdef public object _sent
+    cdef public SentBatch _growing
+    cdef public Py_ssize_t _unsent_bytes
+    cdef public Py_ssize_t _sent_bytes
+    cdef public unsigned long long _next_number
+    cdef public bint _turn_scheduled
+    cdef public Py_ssize_t _seen
+    cdef public Py_ssize_t _still
+    cdef public CommandStats refused
+    cdef public Times commits
+    cdef public unsigned long long _timed
+    cdef public long long _timed_ns
+    cdef public object _resent_after
+    cdef object _shortcut
+    cdef bint _was_lone
+    cdef readonly bint is_lent
+    cdef object _lent_lock
+
+    @cython.locals(nbytes=Py_ssize_t)
+    cpdef write(self, Origin origin, words, offset)
+    cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
+    @cython.locals(most=Py_ssize_t, is_long=cython.bint)
+    cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
+    cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
+    cpdef bint may_piggyback(self, Origin origin) except -1
+    cpdef piggyback(self, Origin origin, row, words)
+    @cython.locals(row=Row, writes=list, nbytes=Py_ssize_t)
+    cpdef write_together(self, Origin origin, Origin sender, list commands)
+    cdef _first(self, OpenBatch batch)
+    cdef _schedule(self)
+    @cython.locals(count=Py_ssize_t)
+    cdef bint _joins(self, OpenBatch batch, SentBatch sent) except -1
+    @cython.locals(count=Py_ssize_t)
+    cdef bint _may_grow(self, OpenBatch batch) except -1
+    @cython.locals(under_way=Py_ssize_t)
+    cdef bint _has_space(self, OpenBatch batch) except -1
+    cdef _close(self)
+    cdef OpenBatch _fresh(self)
+    cdef _send_unsent(self)
+    cdef OpenBatch _next_unsent(self)
+    cdef _relieve(self)
+    @cython.locals(count=Py_ssize_t, payload=bytes)
+    cdef _send(self, OpenBatch batch)
+    cdef _keep(self, SentBatch sent)
+    cpdef get_for_update(self)
+    cpdef reclaim(self)
+    @cython.locals(sent=SentBatch, payload=bytes)
+    cpdef bint send_lent(self, Origin origin, words, double now) except -1
+    cpdef list applied(self, unsigned long long number)
+    cdef SentBatch _next_sent(self)

@@ -1,0 +1,601 @@
+"""Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
+
+It does not know whether this node leads, because consensus forwards batches itself.
+
+A client's error depends on whether its batch got a number. If not, the write surely did not happen
+(CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
+the log accepts a session only without gaps.
+
+While the program sends one write at a time, the idle proposer is *lent* to its threads. One of them
+may then send the next batch itself, which saves waking the serving thread. The loop takes the
+proposer back before it touches the session.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
+from typing import Any, Final, NamedTuple, Protocol
+
+from pyraft_fast._limits import (
+    ANSWER_SECONDS_MAX,
+    LEADERLESS_SECONDS_MAX,
+    PENDING_BATCHES_MAX,
+    PENDING_BYTES_MAX,
+)
+from pyraft_fast._native._entry import Batch, add_command
+from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
+from pyraft_fast._native._system import monotonic_ns
+from pyraft_fast._server.replica.batches import OpenBatch, Ops, PiggybackedRead, SentBatch
+from pyraft_fast._server.replica.bounds import bounds
+from pyraft_fast._server.replica.command_stats import CommandStats, Times
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.rounds import ReadGroup
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
+
+SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
+ANSWER_SECONDS: Final = ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
+LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
+GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
+STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
+GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
+UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
+TIMED_ONE_IN: Final = 8  # batches; a power of two
+
+
+def timeout_clock(now: float, serving: bool) -> float:
+    """The time to compare deadlines with. Without a leader, commands time out earlier."""
+    return now if serving else now + (1 - LEADERLESS_SHARE) * ANSWER_SECONDS
+
+
+class ProposalSink(Protocol):
+    """The part of consensus that accepts batches."""
+
+    def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
+        """Send a batch, and return whether `add` can extend it. RESEND or a gap reports a loss."""
+
+    def add(self, count: int, payload: bytes) -> bool:
+        """Extend the last batch. Returns False if it has been taken or has no room."""
+
+    def is_behind(self) -> bool:
+        """Whether consensus has yet to read something that was sent."""
+
+
+class Shortcut(NamedTuple):
+    """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
+
+    Neither runs Python code, so no signal handler can interrupt the compiled `send_lent` half way.
+    """
+
+    put: Callable[[int, int, int, bytes], int]
+    wake: Callable[[], None]
+
+
+class Proposer:
+    """Open, unsent and sent batches of this node. Loop thread only, except for `send_lent`."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        dirty: list[Origin],
+        resume: Callable[[], None],
+        arm: Callable[[], None],
+    ) -> None:
+        self._loop = loop
+        self._sink: Any = None  # ProposalSink; None without consensus
+        self.dirty = dirty
+        self._resume = resume  # called when `full` has become false again
+        self._arm = arm  # schedules `sweep`
+        self.batches_max = PENDING_BATCHES_MAX  # sent and not applied
+        self.bytes_max = PENDING_BYTES_MAX  # of these
+        self.unsent_max = UNSENT_BATCHES_MAX
+        self.start = 0  # number of this serving session; 0: consensus is not there
+        self.serving = False  # whether a leader is known, so that sending makes sense
+        self.full = False  # back-pressure: connections must not add writes
+        self.open = OpenBatch(0.0)
+        self.serial = 0  # of the open batch
+        self._unsent: deque[OpenBatch] = deque()
+        self._sent: deque[SentBatch] = deque()
+        self._growing: SentBatch | None = None  # the last sent batch, while it can grow
+        self._unsent_bytes = self._sent_bytes = 0
+        self._next_number = 1
+        self._turn_scheduled = False
+        self._seen = 0  # commands in the open batch when it was last left open
+        self._still = 0  # turns since then that brought it none
+        self.refused = CommandStats()  # writes that failed without reaching their handler
+        self.commits = Times()  # from sending a batch to applying it here; one is timed at a time
+        self._timed = 0  # its number
+        self._timed_ns = 0  # when it left
+        self._resent_after = -1  # last applied number when everything was re-sent for a gap
+        self._shortcut: Shortcut | None = None
+        self._was_lone = False  # the batch that was applied last had a single command
+        self.is_lent = False
+        self._lent_lock = threading.Lock()  # held to send while it is lent, and to take it back
+
+    # Adding commands
+
+    def write(self, origin: Origin, words: Sequence[Any], offset: int) -> None:
+        """Put a write into the open batch; raises CommandError when it cannot be encoded."""
+        if origin.noop_writes:
+            self.propose_queued(origin)
+        batch = self.open
+        nbytes = add_command(batch.commands, words, offset)
+        self._enter(origin, batch, 1)
+        batch.ops.append(origin)
+        self._close_full(batch, nbytes)
+
+    def follow(self, origin: Origin) -> None:
+        """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
+        if not origin.reads:
+            self._enter(origin, self.open, 0)
+
+    def _enter(self, origin: Origin, batch: OpenBatch, writes: int) -> None:
+        """Join the open batch, and bring along the reads that `origin` sent earlier."""
+        if not batch.ops:
+            self._first(batch)
+        origin.wrote(self.serial, writes)
+        if origin.reads:
+            for group, row, words in origin.withdraw_reads():
+                self._counts_from(batch, origin, group)
+                self.piggyback(origin, row, words)
+
+    def _close_full(self, batch: OpenBatch, nbytes: int) -> None:
+        most = bounds.batch_commands_max
+        is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
+        if is_long or nbytes >= bounds.batch_bytes_soft:
+            self._close()
+            self._send_unsent()
+
+    def piggybacks_left(self, origin: Origin) -> int:
+        """How many more reads of `origin` may piggyback.
+
+        Back-pressure cannot delay their answers.
+        """
+        taken = origin.piggybacks if origin.batch_serial == self.serial else 0
+        return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
+
+    def may_piggyback(self, origin: Origin) -> bool:
+        """Whether the next read of an origin goes along with its write in the open batch."""
+        return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
+
+    def piggyback(self, origin: Origin, row: Row, words: list[Any]) -> None:
+        """Let a read piggyback on the open batch, behind the write of its origin there."""
+        self.open.ops.append(PiggybackedRead(origin, row, words))
+        origin.piggybacked(row)
+
+    def write_together(
+        self, origin: Origin, sender: Origin, commands: list[tuple[Row, list[str]]]
+    ) -> None:
+        """Put writes and reads into one batch, with nothing between them.
+
+        `origin` gets their answers. Among the other commands of `sender`, they count as one write.
+        Raises CommandError, and proposes none of them, if they do not fit.
+        """
+        if sender.noop_writes:
+            self.propose_queued(sender)
+        writes = []
+        for row, words in commands:
+            if row.write:
+                writes.append((row.offset, words))
+        try:
+            nbytes = self.open.commands.add_all(writes)
+        except CommandError:
+            if not self.open.ops:
+                raise
+            self._close()  # they may fit into one of their own
+            nbytes = self.open.commands.add_all(writes)
+        batch = self.open
+        self._enter(sender, batch, 1)
+        sender.count_rides(len(commands) - len(writes))
+        for row, words in commands:
+            batch.ops.append(origin if row.write else PiggybackedRead(origin, row, words))
+        origin.expect(len(commands))
+        self._close_full(batch, nbytes)
+
+    def write_ahead(self, words: Sequence[Any], offset: int) -> None:
+        """Queue a write ahead of all unsent ones. Its answer is dropped."""
+        batch, origin = OpenBatch(self._loop.time()), Origin()
+        batch.commands.add(words, offset)
+        batch.ops.append(origin)
+        origin.expect(1)
+        self._unsent.appendleft(batch)
+        self._unsent_bytes += batch.commands.nbytes
+        self._arm()
+        self._schedule()
+
+    def tick(self) -> None:
+        """Propose an empty batch, whose timestamp expires keys."""
+        self._unsent.append(OpenBatch(self._loop.time()))
+        self._arm()
+        self._schedule()
+
+    def propose_queued(self, origin: Origin) -> None:
+        """Propose the queued writes that we had hoped to answer without the log, in order."""
+        reads = origin.withdraw_reads()
+        while reads:
+            group, row, words = reads[0]
+            if row.write:
+                if origin.read_count > self.piggybacks_left(origin):
+                    break  # retried once the client has read the earlier answers
+                batch = self.open
+                try:
+                    self.write(origin, words, row.offset)
+                    self._counts_from(batch, origin, group)
+                    reads.popleft()
+                    continue
+                except CommandError as error:
+                    row = row.failing(error)
+            reads.popleft()
+            if self.may_piggyback(origin):
+                self.piggyback(origin, row, words)
+            else:
+                origin.queue_read(group, row, words)
+        for group, row, words in reads:
+            origin.queue_read(group, row, words)
+
+    def backdate(self, since: float) -> float:
+        """Count the open batch's time limit from `since`, and return its new deadline.
+
+        Part of the limit always remains. A batch that left with none would be UNCERTAIN at once.
+        """
+        since = max(since, self._loop.time() - LEADERLESS_SHARE * ANSWER_SECONDS)
+        self.open.born = min(self.open.born, since)
+        return since + ANSWER_SECONDS
+
+    def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
+        """Keep the deadline of a command that moves from `group` to `batch`.
+
+        Answers are given in order, so the whole batch inherits it.
+        """
+        if group.deadline:
+            since = max(group.deadline - ANSWER_SECONDS, origin.counts_from)
+            batch.born = min(batch.born, since)
+
+    def _first(self, batch: OpenBatch) -> None:
+        """Start a batch's timeout, and schedule sending it."""
+        batch.born = self._loop.time()
+        self._arm()
+        self._schedule()
+
+    # Sending
+
+    def _schedule(self) -> None:
+        if not self._turn_scheduled:
+            self.reclaim()
+            self._turn_scheduled = True
+            self._loop.call_soon(self.end_turn)
+
+    def take_turn(self) -> bool:
+        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        self.reclaim()
+        is_free, self._turn_scheduled = not self._turn_scheduled, True
+        return is_free
+
+    def end_turn(self) -> None:
+        """Send the open batch at the end of a turn, unless it is worth letting it grow."""
+        batch = self.open
+        self._turn_scheduled = False
+        if self._growing is not None and batch.ops and self._joins(batch, self._growing):
+            self._fresh()
+            return
+        if self._may_grow(batch):
+            self._schedule()
+            return
+        if batch.ops and (
+            self._has_space(batch) or self._loop.time() - batch.born >= GATHER_SECONDS
+        ):
+            self._close()
+        self._send_unsent()
+
+    def _joins(self, batch: OpenBatch, sent: SentBatch) -> bool:
+        """Add this turn's commands to the last sent batch, if consensus has not taken it yet."""
+        count = len(batch.commands)
+        if (
+            sent.ops is None
+            or not count  # only reads
+            or self._unsent
+            or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
+            or not self._has_space(batch)
+            or sent.count + count > bounds.batch_commands_max
+        ):
+            return False
+        payload = batch.commands.peek()
+        if not self._sink.add(count, payload):
+            self._growing = None
+            return False
+        sent.add(count, payload, batch.ops)
+        self._sent_bytes += len(payload)
+        return True
+
+    def _may_grow(self, batch: OpenBatch) -> bool:
+        """Whether to keep the batch open for another turn, while the previous one is in the pipe.
+
+        Consensus could not take it any sooner, and every node saves the work of one batch. We wait
+        only while commands keep arriving. Turns can be very short, so a few empty ones are allowed.
+        """
+        count = len(batch.ops)
+        self._still = 0 if count > self._seen else self._still + 1
+        self._seen = count
+        return (
+            count > 0
+            and self._still <= STILL_TURNS_MAX
+            and self._loop.time() - batch.born < GROW_SECONDS_MAX
+            and self._has_space(batch)
+            and self._sink.is_behind()
+        )
+
+    def _has_space(self, batch: OpenBatch) -> bool:
+        """Whether `batch` can be sent without overflowing the queue of the link to the leader.
+
+        A batch of any size may go when nothing else is in flight.
+        """
+        under_way = self._sent_bytes
+        return (
+            self.serving
+            and self.start != 0
+            and len(self._sent) < self.batches_max
+            and (not under_way or under_way + batch.commands.nbytes <= self.bytes_max)
+        )
+
+    def _close(self) -> None:
+        batch = self._fresh()
+        self._unsent.append(batch)
+        self._unsent_bytes += batch.commands.nbytes
+        if len(self._unsent) >= self.unsent_max or self._unsent_bytes >= self.bytes_max:
+            self.full = True
+
+    def _fresh(self) -> OpenBatch:
+        """Open a new batch, and return the previous one."""
+        batch = self.open
+        self.open = OpenBatch(0.0)
+        self.serial += 1
+        self._seen = self._still = 0
+        return batch
+
+    def _send_unsent(self) -> None:
+        while self._unsent and self._has_space(self._unsent[0]):
+            self._send(self._next_unsent())
+        if self.full:
+            self._relieve()
+
+    def _next_unsent(self) -> OpenBatch:
+        batch = self._unsent.popleft()
+        self._unsent_bytes -= batch.commands.nbytes
+        return batch
+
+    def _relieve(self) -> None:
+        """End back-pressure once the queue is half empty."""
+        if (
+            self.full
+            and len(self._unsent) <= self.unsent_max // 2
+            and self._unsent_bytes <= self.bytes_max // 2
+        ):
+            self.full = False
+            self._resume()
+
+    def _send(self, batch: OpenBatch) -> None:
+        sent = SentBatch(self._next_number, batch.born + ANSWER_SECONDS)
+        count = len(batch.commands)
+        payload = batch.commands.take()
+        sent.add(count, payload, batch.ops)
+        self._keep(sent)
+        grows = self._sink.propose(self.start, sent.number, count, payload)
+        self._growing = sent if grows else None
+
+    def _keep(self, sent: SentBatch) -> None:
+        """Make a batch the newest of the session."""
+        self._next_number += 1
+        self._sent.append(sent)
+        self._sent_bytes += sent.nbytes
+        if not self._timed and sent.number % TIMED_ONE_IN == 1:
+            self._timed, self._timed_ns = sent.number, monotonic_ns()
+
+    def resend(self) -> None:
+        """Resend all unapplied batches in order, after a gap or a change of leader or link."""
+        self.reclaim()
+        self._growing = None  # both copies must stay identical
+        for batch in self._sent:
+            self._sink.propose(self.start, batch.number, batch.count, batch.payload)
+
+    def gap_seen(self, applied: int) -> None:
+        """Resend once after the log skipped a batch. `applied` is the last one that it took."""
+        if self._resent_after != applied:
+            self._resent_after = applied
+            self.resend()
+
+    def set_serving(self, serving: bool) -> None:
+        """Record whether a leader is known."""
+        self.reclaim()
+        self.serving = serving
+        if serving:
+            self._schedule()
+
+    # Lending
+
+    def get_for_update(self) -> None:
+        """Let another thread send the next batch, if nothing is pending and the last was lone.
+
+        Concurrent writes are better off in the serving thread, where they share a batch and a sync.
+        """
+        is_ready = self.serving and self._shortcut is not None and not self._turn_scheduled
+        if is_ready and self._was_lone and not self.is_lent and self.idle:
+            self.is_lent = True
+
+    def reclaim(self) -> None:
+        """End the loan. A thread that is sending finishes first."""
+        if self.is_lent:
+            with self._lent_lock:
+                self.is_lent = False
+
+    def send_lent(self, origin: Origin, words: Sequence[Any], now: float) -> bool:
+        """Send a write from any thread, and end the loan. False: it was not sent.
+
+        `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
+        """
+        commands, sent = Batch(), SentBatch(0, now + ANSWER_SECONDS)
+        add_command(commands, words, 0)
+        payload = commands.take()
+        sent.add(1, payload, [origin])
+        # Create no containers under the lock: a garbage collection could run the program's code.
+        if not self._lent_lock.acquire(False):
+            return False
+        try:
+            if not self.is_lent or self._shortcut is None:
+                return False
+            sent.number = self._next_number
+            added = self._shortcut.put(self.start, sent.number, 1, payload)
+            if added == NOT_ADDED:
+                return False
+            origin.expect(1)
+            self._keep(sent)
+            if added == ADDED_WAKE:
+                self._shortcut.wake()
+            self.is_lent = False  # last, because the loop then goes on without the lock
+            return True
+        finally:
+            self._lent_lock.release()
+
+    # Answers
+
+    def applied(self, number: int) -> Ops | None:
+        """Retire batch `number`, and return the recipients of its answers."""
+        self.reclaim()
+        if not self._sent:
+            check(False, "an applied batch of this session is pending", number)
+        batch = self._next_sent()
+        if batch.number != number:
+            check(False, "batches apply in order", batch.number, number)
+        if batch.number == self._timed:
+            self._timed = 0
+            self.commits.add(monotonic_ns() - self._timed_ns, 1)
+        if self._unsent or self.full:
+            self._schedule()
+        self._was_lone = batch.count == 1
+        return batch.ops
+
+    def _next_sent(self) -> SentBatch:
+        batch = self._sent.popleft()
+        self._sent_bytes -= batch.nbytes
+        if batch is self._growing:
+            self._growing = None
+        return batch
+
+    def covered(self, number: int) -> None:
+        """Retire the batches up to `number`, which a snapshot covers. Their results are lost."""
+        self.reclaim()
+        self._timed = 0
+        error = Uncertain("the write was applied, but its result was lost with a snapshot install")
+        while self._sent and self._sent[0].number <= number:
+            batch = self._next_sent()
+            if batch.ops:
+                self._refuse(batch.ops, error)
+        if self._unsent or self.full:
+            self._schedule()
+
+    def new_session(
+        self, start: int, sink: ProposalSink | None, shortcut: Shortcut | None = None
+    ) -> None:
+        """Start numbering from 1 for a new consensus process."""
+        check(not self._sent, "a new session begins with nothing sent", len(self._sent))
+        self.start = start
+        self._sink, self._shortcut = sink, shortcut
+        self._next_number = 1
+        self._timed = 0
+        self._resent_after = -1
+        self._growing = None
+        self._schedule()
+
+    def drop_session(self, error: RaftException | None = None) -> None:
+        """Fail all sent batches when consensus ends. They may still take effect."""
+        error = error or Uncertain(
+            "the consensus process ended before the answer; the write may have happened"
+        )
+        self.reclaim()
+        self.start = 0
+        self.serving = False
+        self._shortcut = None
+        sent, self._sent = self._sent, deque()
+        self._sent_bytes = 0
+        for batch in sent:
+            if batch.ops:
+                self._refuse(batch.ops, error)
+
+    def refuse_unsent(self, error: RaftException) -> None:
+        """Fail all batches that have no number yet."""
+        while self._unsent:
+            self._refuse(self._next_unsent().ops, error)
+        if self.open.ops:
+            self._refuse(self._fresh().ops, error)
+        self._relieve()
+
+    def sweep(self, now: float) -> None:
+        """Fail overdue batches, and all earlier ones so that answers stay in order.
+
+        A later batch can be due first if it inherited a deadline (`_counts_from`).
+        """
+        if self.is_lent:
+            return
+        now = timeout_clock(now, self.serving)
+        oldest = now - ANSWER_SECONDS
+        is_open_late = bool(self.open.ops) and self.open.born <= oldest
+        unsent, sent = len(self._unsent), len(self._sent)
+        if not is_open_late:
+            unsent = up_to_last(batch.born <= oldest for batch in self._unsent)
+            if not unsent:
+                sent = up_to_last(batch.deadline <= now for batch in self._sent)
+        self._give_up_sent(sent)
+        error = ClusterDown("no leader is known or reachable; the command was not executed")
+        for _ in range(unsent):
+            self._refuse(self._next_unsent().ops, error)
+        if is_open_late:
+            self._refuse(self._fresh().ops, error)
+        if self._unsent or self.open.ops or self.full:
+            self._schedule()
+
+    def _refuse(self, ops: Ops, error: RaftException) -> None:
+        """Answer a batch's writes with `error`, and its reads with TRYAGAIN."""
+        self.refused.fail(error, len(ops))
+        retry = TryAgain("the read was behind a write without an answer; it was not executed")
+        for op in ops:
+            origin = op.origin if isinstance(op, PiggybackedRead) else op
+            origin.refuse(error if origin is op else retry)
+            origin.wake(self.dirty)
+
+    def _give_up_sent(self, count: int) -> None:
+        """Time out the first `count` sent batches. They stay in the session."""
+        error = Uncertain(
+            "no answer from the cluster in time; the write may have happened or may happen later"
+        )
+        for batch in islice(self._sent, count):
+            if batch.ops:
+                ops, batch.ops = batch.ops, None
+                self._refuse(ops, error)
+
+    @property
+    def idle(self) -> bool:
+        """Whether no batch is pending."""
+        return not (self._sent or self._unsent or self.open.ops)
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether any pending batch still has a client waiting."""
+        return self.is_awaited_sent or bool(self.open.ops) or any(b.ops for b in self._unsent)
+
+    @property
+    def is_awaited_sent(self) -> bool:
+        """Whether any sent batch still has a client waiting."""
+        return any(batch.ops for batch in self._sent)
+
+    @property
+    def pending_batches(self) -> int:
+        """How many sent batches the log has not applied yet."""
+        return len(self._sent)
+
+
+def up_to_last(late: Iterable[bool]) -> int:
+    """Count the items up to and including the last true one."""
+    return max((count for count, is_late in enumerate(late, 1) if is_late), default=0)

@@ -1,0 +1,43 @@
+cimport cython
+
+from pyraft_fast._native._ahead cimport warm_reads
+from pyraft_fast._native._system cimport monotonic_ns, tick_ns
+from pyraft_fast._server.replica.bounds cimport Bounds
+from pyraft_fast._server.replica.origin cimport Origin
+from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._server.replica.rounds cimport ReadMode, ReadGroup, Rounds
+from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.replica.command_stats cimport Stopwatch, CommandStats
+from pyraft_fast._commands.gate cimport Gate
+
+cdef Bounds bounds
+
+
+cdef class Reader:
+    cdef public object host
+    cdef public Proposer proposer
+    cdef public object read_queue
+    cdef public Stopwatch stopwatch
+    cdef public Gate gate
+    cdef public object holder
+    cdef public bint alone
+    cdef double _patient_until
+    cdef public list postponed
+    cdef public bint reading
+
+    cpdef read(self, Origin origin, Row row, words)
+    @cython.locals(level=ReadMode)
+    cdef ReadGroup join(self, Origin origin, Row row, words, ReadGroup group)
+    cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
+    @cython.locals(
+        group=ReadGroup, row=Row, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
+        is_timed=cython.bint, began=cython.longlong, now=cython.longlong
+    )
+    cpdef run_reads(self, Origin origin)
+    cdef bint is_noop(self, Origin origin, Row row, words) except -1
+    @cython.locals(rounds=Rounds, own=ReadGroup)
+    cdef ReadGroup join_noop(self, Origin origin, Row row, words, ReadGroup group)
+    cpdef bint write_noop(self, Origin origin, Row row, words) except -1
+    cdef bint _answer_noop(self, Origin origin, ReadGroup group, Row row, words) except -1
+    cpdef sample_noop(self, Row row, words)
+    cdef _try_noop(self, Row row, words)

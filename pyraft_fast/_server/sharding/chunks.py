@@ -1,0 +1,192 @@
+"""Keys and RAFT.ONCE sessions on their way to another group.
+
+A key travels with its values in all databases, in the form that snapshots use. It replaces whatever
+the target has under that name, so a key without values is a deletion. The values of large and busy
+keys follow such a deletion as `edits`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from functools import partial
+from typing import Any, Final
+
+from msgspec import Struct, field
+
+from pyraft_fast._commands.data.once import ANSWERS, SESSIONS
+from pyraft_fast._commands.state.codes import STREAM, freeze, shift_clock, shifted
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.types import ExpiringHash, SortedSet, Stream
+from pyraft_fast._limits import KIB, MOVED_KEY_BYTES_MAX
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._server.sharding.edits import (
+    COLLECTIONS,
+    EditRecorder,
+    key_of,
+    plain_key,
+    put_edits,
+)
+from pyraft_fast._server.sharding.router import DirtyKeys
+from pyraft_fast._server.sharding.state import ENTRY
+from pyraft_fast.errors import CommandError
+
+CHUNK_ITEMS = 1000  # which take a few milliseconds to pack or to apply
+CHUNK_BYTES: Final = 256 * KIB
+WHOLE_ITEMS_MAX = 10_000  # a longer collection goes in pieces
+SMALL_BYTES = 1 * KIB  # a key up to this size is simply copied again when it changes
+BUSY_KEYS_MAX: Final = 2000  # that are followed though not large; each may need a deadline later
+
+
+class Chunk(Struct):
+    """One log entry's worth of packed items."""
+
+    keys: list[bytes] = field(default_factory=list)
+    sessions: list[bytes] = field(default_factory=list)
+    edits: list[bytes] = field(default_factory=list)  # applied after the keys
+
+
+def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
+    """Remove some names from `waiting` and pack their current values. Raises CommandError.
+
+    `touched` records the writes. If it is an `EditRecorder`, the chunk also gets some of its edits.
+    """
+    chunk, size = Chunk(), 0
+    stores = [one for one in store.databases.selectable() if one.data]
+    editor = touched if isinstance(touched, EditRecorder) else None
+    for names, items, pack in (
+        (waiting.keys, chunk.keys, partial(_take_key, stores, touched)),
+        (waiting.sessions, chunk.sessions, partial(_pack_session, store)),
+    ):
+        while names and len(items) < CHUNK_ITEMS and size < CHUNK_BYTES:
+            if editor is not None and editor.is_copying:
+                break
+            item = pack(names.popitem()[0])
+            items.append(item)
+            size += len(item)
+    if editor is not None:
+        chunk.edits = editor.take(CHUNK_ITEMS, CHUNK_BYTES)
+    return chunk
+
+
+def _take_key(stores: list[Store], touched: DirtyKeys, key: Any) -> bytes:
+    touched.keys.pop(key, None)
+    touched.followed.pop(key, None)
+    if not isinstance(touched, EditRecorder):
+        if any(store.data.kind(key) is ExpiringHash for store in stores):
+            raise CommandError(
+                f"key {key!r:.100} has fields that expire; send RAFT.UPGRADE to both groups"
+            )
+        return _checked(key, _pack_key(stores, key, is_for_older=True))
+    if not any(_is_long(dict.get(store.data, key)) for store in stores):
+        packed = _pack_key(stores, key)
+        if len(packed) <= CHUNK_BYTES:
+            is_busy = touched.meets_busy_keys and len(packed) > SMALL_BYTES
+            if not is_busy or len(touched.followed) >= BUSY_KEYS_MAX:
+                return packed
+            touched.follow(key, [])
+            return _pack_key(stores, key, has_deadlines=False)
+    touched.follow(key, stores)
+    return _checked(key, packb([plain_key(key)]))
+
+
+def _is_long(value: Any) -> bool:
+    """Whether a collection is too large to pack at once, judged by its first item."""
+    if type(value) not in COLLECTIONS or not len(value):
+        return False
+    if type(value) is Stream:
+        first = value.entries.blocks[0][0][1:]
+    elif type(value) is dict:
+        first = next(iter(value.items()))
+    else:
+        first = [next(iter(value.scores if type(value) is SortedSet else value))]
+    item_bytes = sum(len(part) for part in first if isinstance(part, (str, bytes)))
+    return len(value) > WHOLE_ITEMS_MAX or len(value) * item_bytes > CHUNK_BYTES
+
+
+def _checked(key: Any, packed: bytes) -> bytes:
+    if len(packed) > MOVED_KEY_BYTES_MAX:
+        raise CommandError(
+            f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes; larger values move "
+            "after RAFT.UPGRADE in both groups"
+        )
+    return packed
+
+
+def _pack_key(
+    stores: list[Store], key: Any, has_deadlines: bool = True, is_for_older: bool = False
+) -> bytes:
+    item = [plain_key(key)]
+    for store in stores:
+        if key in store.data:
+            code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
+            if is_for_older and code == STREAM:  # below level 4, consumers have no active times
+                value[1] = [group[:6] for group in value[1]]
+            deadline = store.deadlines.get(key) if has_deadlines else None
+            item.append([store.number, code, value, deadline])
+    return packb(item)
+
+
+def _pack_session(store: Store, name: str) -> bytes:
+    sessions, answers = store.databases.enter(SESSIONS), store.databases.enter(ANSWERS)
+    number, deadline = sessions.data.get(name, 0), sessions.deadlines.get(name, 0)
+    return packb([name, number, deadline, answers.data.get(name)])
+
+
+def put_chunk(store: Store, chunk: Chunk, ahead_ms: int) -> None:
+    """Apply a chunk from a group whose clock is `ahead_ms` behind ours. Raises RaftException."""
+    names, by_database = [], defaultdict(list)
+    for plain, *values in map(unpackb, chunk.keys):
+        names.append(key_of(plain))
+        for number, *value in values:
+            by_database[number].append((names[-1], *value))
+    databases = store.databases
+    if max(by_database, default=0) >= databases.count:
+        raise CommandError(f"the target has only {databases.count} databases")
+    _delete(store, names)
+    for number, items in by_database.items():
+        databases.change(number, ENTRY, partial(_put_keys, items, ahead_ms))
+    databases.change(SESSIONS, ENTRY, partial(_put_sessions, chunk.sessions, ahead_ms))
+    put_edits(store, chunk.edits, ahead_ms)
+
+
+def _put_keys(items: list[Any], ahead_ms: int, store: Store) -> None:
+    for key, code, value, deadline in items:
+        shift_clock(code, value, ahead_ms)
+        store.load_item(key, code, value, shifted(deadline, ahead_ms))
+
+
+def _put_sessions(items: list[bytes], ahead_ms: int, sessions: Store) -> None:
+    """A session has one write under way, so only its highest number in any group matters."""
+    answers = sessions.databases.enter(ANSWERS).data
+    for name, number, deadline, answer in map(unpackb, items):
+        if number > sessions.data.get(name, 0):
+            sessions.data[name] = number
+            sessions.set_deadline(name, max(deadline + ahead_ms, sessions.deadlines.get(name, 0)))
+            answers.pop(name, None)
+            if answer is not None:
+                answers[name] = answer
+
+
+def take_names(names: list[Any]) -> list[bytes]:
+    """Remove one entry's worth of keys from a list, and pack them for `delete_names`."""
+    packed: list[bytes] = []
+    size = 0
+    while names and len(packed) < CHUNK_ITEMS and size < CHUNK_BYTES:
+        packed.append(packb(plain_key(names.pop())))
+        size += len(packed[-1])
+    return packed
+
+
+def delete_names(store: Store, packed: list[bytes]) -> None:
+    """Delete keys from all databases."""
+    _delete(store, [key_of(unpackb(name)) for name in packed])
+
+
+def _delete(main: Store, names: list[Any]) -> None:
+    def delete(found: list[Any], store: Store) -> None:
+        for key in found:
+            store.delete(key)
+
+    for store in main.databases.selectable():
+        if found := [key for key in names if key in store.data]:
+            main.databases.change(store.number, ENTRY, partial(delete, found))

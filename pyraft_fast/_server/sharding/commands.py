@@ -1,0 +1,191 @@
+"""The commands that work differently, or only, in a cluster of several groups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.admin.cluster import replicas_in
+from pyraft_fast._commands.data.functions import do_function
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import (
+    Handler,
+    Words,
+    arity_error,
+    cited,
+    integer,
+    option,
+    raw,
+    subcommand_error,
+    syntax_error,
+)
+from pyraft_fast._limits import SLOTS
+from pyraft_fast._native._routing import keys_in, slot_of
+from pyraft_fast._server.sharding.agent import Agent
+from pyraft_fast._server.sharding.codec import encode
+from pyraft_fast._server.sharding.entries import END, END_LEVEL, check_end
+from pyraft_fast._server.sharding.requests import GroupRequest
+from pyraft_fast._server.sharding.shared import FUNCTION
+from pyraft_fast._server.sharding.slots import Slots
+from pyraft_fast._server.sharding.state import ENTRY, FIRST
+from pyraft_fast._server.sharding.trust import ProofState
+from pyraft_fast._server.sharding.views import TopologyView
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.protocol.replies import Status
+
+COMMANDS: Final = Commands("cluster")
+OK: Final = Status("OK")
+LINK: Final = "raft.link"
+VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
+    "INFO": TopologyView.info, "MYID": TopologyView.myid, "NODES": TopologyView.nodes,
+    "SHARDS": TopologyView.shards,
+    "SLOTS": TopologyView.slots,
+}  # fmt: skip
+
+
+@COMMANDS.connection(
+    "RAFT.LINK <HELLO|PROVE|CALL> argument ...", "0.3.0", "Carries the calls between groups.",
+    before_auth=True, acl="connection", before_joining=True,
+)  # fmt: skip
+def link(connection: Any, words: Words) -> Any:
+    handler = connection.front.rows.router.commands.get(LINK)
+    if handler is None:
+        raise TryAgain("this node was not started with --group or --groups")
+    return handler(connection.caller, words)
+
+
+def _slot(word: Any) -> int:
+    slot = integer(word, "Invalid or out of range slot")
+    if not 0 <= slot < SLOTS:
+        raise CommandError("Invalid or out of range slot")
+    return slot
+
+
+class GroupCommands:
+    """The handlers of one node."""
+
+    def __init__(self, agent: Agent) -> None:
+        self._agent, self._replica, self._router = agent, agent.replica, agent.replica.router
+        # CLUSTER's subcommands besides VIEWS, each with its number of words; 0 stands for any.
+        self._subcommands: dict[str, tuple[Callable[[Words], Any], int]] = {
+            "KEYSLOT": (lambda words: slot_of(words[2]), 3),
+            "COUNTKEYSINSLOT": (lambda words: len(self._keys(words[2])), 3),
+            "GETKEYSINSLOT": (self._get_keys, 4),
+            "MIGRATESLOTS": (self._migrate, 0),
+            "GETSLOTMIGRATIONS": (
+                lambda _: self._read(lambda: TopologyView(agent).migrations()),
+                2,
+            ),
+            "CANCELSLOTMIGRATIONS": (lambda _: self._confirm(self._replica.log, "cancel"), 2),
+            "REPLICAS": (self._replicas, 3),
+            "SLAVES": (self._replicas, 3),
+            "FORGET": (self._forget, 3),
+            "UNGROUP": (self._ungroup, 2),
+            "HELP": (self._help, 2),
+        }
+
+    def table(self) -> dict[str, Handler]:
+        """The handlers by name."""
+        return {
+            "asking": lambda node, words: OK,
+            "cluster": self._cluster,
+            "raft.groups": lambda node, words: TopologyView(self._agent).groups(),
+            FUNCTION: self._function,
+            LINK: self._link,
+        }
+
+    def _link(self, caller: Any, words: Words) -> Any:
+        agent, step = self._agent, (option(words[1]), len(words))
+        if step == ("HELLO", 3):
+            caller.proof = ProofState(raw(words[2]))
+            return agent.trust.challenge(caller.proof)
+        if step == ("PROVE", 3):
+            return agent.trust.verify(caller.proof, words[2])
+        agent.trust.check(caller.proof, caller.is_authenticated and not caller.is_restricted)
+        if step != ("CALL", 6):
+            raise syntax_error()
+        request = GroupRequest(self._replica, agent.links, agent.gossip, words[2])
+        return self._replica.spawn(request.answer(words[3], words[4], raw(words[5])))
+
+    def _function(self, node: Context, words: Words) -> Any:
+        if option(words[1]) in ("DELETE", "FLUSH", "LOAD", "RESTORE"):
+            return self._agent.change([FUNCTION, *words[1:]])
+        return self._read(lambda: do_function(node, words))
+
+    def _read(self, function: Callable[[], Any]) -> Any:
+        async def read() -> Any:
+            return function()
+
+        return self._replica.answer(read)
+
+    def _confirm(self, act: Callable[..., Any], *arguments: Any) -> Any:
+        async def confirm() -> Status:
+            await act(*arguments)
+            return OK
+
+        return self._replica.answer(confirm)
+
+    def _cluster(self, node: Context, words: Words) -> Any:
+        name = option(words[1])
+        if name not in VIEWS and name not in self._subcommands:
+            raise subcommand_error("cluster", words[1])
+        run, count = self._subcommands.get(
+            name, (lambda _: VIEWS[name](TopologyView(self._agent)), 2)
+        )
+        if count and len(words) != count:
+            raise arity_error(f"cluster|{name.lower()}")
+        return run(words)
+
+    def _help(self, words: Words) -> list[Status]:
+        return [Status(f"CLUSTER {name}") for name in (*VIEWS, *self._subcommands)]
+
+    def _replicas(self, words: Words) -> list[str]:
+        return replicas_in(TopologyView(self._agent).nodes(), str(words[2]))
+
+    def _keys(self, word: Any) -> list[Any]:
+        slot, store = _slot(word), self._router.store
+        slots = Slots.of([(slot, slot)]) & self._router.joined.owned
+        return list(filter(store.has, keys_in(dict.keys(store.data), slots.flags))) if slots else []
+
+    def _get_keys(self, words: Words) -> list[Any]:
+        count = integer(words[3])
+        if count < 0:
+            raise CommandError("Invalid slot or number of keys")
+        return self._keys(words[2])[:count]
+
+    def _group_of(self, node_id: Any) -> int:
+        group = self._router.topology.group_of(str(node_id))
+        if group is None:
+            raise CommandError(f"Unknown node {cited(node_id):.128}")
+        return group
+
+    def _migrate(self, words: Words) -> Any:
+        """MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ...]"""
+        if len(words) > 2 * SLOTS:
+            raise CommandError("too many slot ranges")
+        wanted: list[tuple[int, Slots]] = []
+        at = 2
+        while at < len(words) or not wanted:
+            ends = (end for end in range(at + 3, len(words) - 1, 2) if option(words[end]) == "NODE")
+            end = next(ends, None)
+            # valkey-cli 9.1 sends a zero byte after this word.
+            if end is None or option(words[at]).rstrip("\0") != "SLOTSRANGE":
+                raise syntax_error()
+            numbers = [_slot(word) for word in words[at + 1 : end]]
+            try:
+                slots = Slots.of(zip(numbers[::2], numbers[1::2], strict=True))
+            except ValueError as error:
+                raise CommandError(str(error)) from None
+            wanted.append((self._group_of(words[end + 1]), slots))
+            at = end + 2
+        return self._confirm(self._replica.log, "plan", wanted)
+
+    def _ungroup(self, words: Words) -> Any:
+        check_end(self._router.joined)
+        if self._replica.settings.group_number is not None:
+            raise CommandError("first restart every node without --groups and --group")
+        return self._confirm(self._replica.propose, [ENTRY, END, encode([])], END_LEVEL)
+
+    def _forget(self, words: Words) -> Any:
+        return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

@@ -1,0 +1,286 @@
+"""Moves a large or busy key as a series of edits: its value in pieces, and then each write to it.
+
+An edit is a packed list that starts with its verb:
+
+    add key database code value        a piece of the value, or all of it
+    run key database now wall words    a command from `_commands.effects`, with the source's clocks
+    expire key database deadline
+    part bytes, ..., join              an edit that is too large for one log entry
+
+Such a key gets its deadline only once the slots are frozen. Otherwise its copy could expire while
+the write that extends its lifetime is still on the way.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import deque
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
+from types import SimpleNamespace
+from typing import Any, Final
+
+from pyraft_fast._commands.effects import effects_of
+from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state.codes import STREAM, freeze, shift_clock, shifted, thaw
+from pyraft_fast._commands.state.copies import FIXED
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.state.stream_codes import freeze_head
+from pyraft_fast._commands.types import (
+    ExpiringHash,
+    LongList,
+    RedisList,
+    RedisSet,
+    SortedSet,
+    Stream,
+)
+from pyraft_fast._commands.types.long_lists import LONG_MIN
+from pyraft_fast._commands.words import Words
+from pyraft_fast._limits import KIB
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._server.sharding.keys import keys_of
+from pyraft_fast._server.sharding.router import DirtyKeys
+from pyraft_fast._server.sharding.state import ENTRY, KEY, STORE
+from pyraft_fast.errors import CommandError, RaftException
+
+LEVEL: Final = 4  # the agreement level that both groups need
+COLLECTIONS: Final = frozenset({dict, LongList, RedisList, RedisSet, SortedSet, Stream})
+PIECE_ITEMS = 2000  # which take a few milliseconds to add to a collection
+PIECE_BYTES = 256 * KIB
+PIECE_WEIGHT: Final = 8  # a byte of a piece takes longer to apply than others
+
+
+def plain_key(key: Any) -> Any:
+    """Programs may use tuples as keys, which msgpack would turn into lists."""
+    return key if type(key) is str else list(freeze(key))
+
+
+def key_of(plain: Any) -> Any:
+    """The inverse of `plain_key`."""
+    return plain if type(plain) is str else thaw(*plain)
+
+
+# The source
+
+
+class EditRecorder(DirtyKeys):
+    """Records the writes to followed keys as edits, and only the names of all other keys.
+
+    For a followed key, the target's copy plus the queued edits is the current value.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.meets_busy_keys = False  # the keys that are copied now have changed more than once
+        self.queued_bytes = 0
+        self.queued = self.taken = 0  # counts of the items that have entered and left the queue
+        self._is_frozen = False
+        self._copies = 0  # items in the queue that yield the pieces of a value
+        # An item counts only while its key is followed under the same mark.
+        self._queue: deque[tuple[Any, object, bytes | Iterator[bytes]]] = deque()
+        self._parts: deque[bytes] = deque()  # of the edit that is being sent
+
+    @property
+    def has_edits(self) -> bool:
+        """Whether anything is queued."""
+        return bool(self._queue or self._parts)
+
+    @property
+    def is_copying(self) -> bool:
+        """Whether a value is partly sent. Further keys wait, so that few copies are in memory."""
+        return bool(self._copies or self._parts)
+
+    def follow(self, key: Any, stores: list[Store]) -> None:
+        """Queue a key's values in these stores, and from here on every write to it."""
+        self.followed[key] = object()
+        for store in stores:
+            if key in store.data:
+                head = ["add", plain_key(key), store.number]
+                self._copies += 1
+                self._append(key, _pieces(head, dict.__getitem__(store.data, key)))
+                if self._is_frozen:
+                    self._add_deadline(key, store)
+
+    def record(self, store: Store, name: str, words: Words, keys: list[Any], result: Any) -> None:
+        if self.followed.keys().isdisjoint(keys):
+            super().record(store, name, words, keys, result)
+            return
+        for key in keys:
+            if key not in self.followed or key not in store.data or not store.check_ttl(key):
+                self.touch(key)
+            elif store.data.kind(key) is ExpiringHash:
+                self.touch(key)  # a field of its copy may expire before this write arrives
+        for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
+            if key not in keys:
+                continue
+            if command is None or not FIXED.issuperset(map(type, command)):
+                self.touch(key)
+            elif key in self.followed:
+                edit = ["run", plain_key(key), store.number, store.now_ms, store.wall_ms, command]
+                self._append(key, packb(edit))
+
+    def freeze(self, stores: list[Store]) -> None:
+        """No more writes will come, so queue the deadlines of followed keys."""
+        self._is_frozen, self.meets_busy_keys = True, False
+        for store in stores:
+            for key in self.followed if store.deadlines else ():
+                self._add_deadline(key, store)
+
+    def _add_deadline(self, key: Any, store: Store) -> None:
+        if (deadline := store.deadlines.get(key)) is not None:
+            self._append(key, packb(["expire", plain_key(key), store.number, deadline]))
+
+    def _append(self, key: Any, item: bytes | Iterator[bytes]) -> None:
+        self._queue.append((key, self.followed[key], item))
+        self.queued += 1
+        self.queued_bytes += len(item) if isinstance(item, bytes) else 0
+
+    def take(self, count_max: int, bytes_max: int) -> list[bytes]:
+        """Remove one log entry's worth of edits from the queue."""
+        edits: list[bytes] = []
+        size = 0
+        while self.has_edits and len(edits) < count_max and size < bytes_max:
+            weight = 1 if self._parts or isinstance(self._queue[0][2], bytes) else PIECE_WEIGHT
+            if (edit := self._next()) is not None:
+                edits.append(edit)
+                size += weight * len(edit)
+        return edits
+
+    def _next(self) -> bytes | None:
+        if self._parts:
+            part = self._parts.popleft()
+            return packb(["part", part] if part else ["join"])
+        key, mark, item = self._queue[0]
+        edit = None
+        if self.followed.get(key) is mark:
+            edit = item if isinstance(item, bytes) else next(item, None)
+        if edit is None or edit is item:
+            self._queue.popleft()
+            self.taken += 1
+            if isinstance(item, bytes):
+                self.queued_bytes -= len(item)
+            else:
+                self._copies -= 1
+        if edit is None or len(edit) <= 2 * PIECE_BYTES:
+            return edit
+        self._parts += (edit[at : at + PIECE_BYTES] for at in range(0, len(edit), PIECE_BYTES))
+        self._parts.append(b"")
+        return None
+
+
+def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
+    """Take a shallow copy now, which is quick, and return an iterator that packs it bit by bit."""
+    kind = type(value)
+    if kind not in COLLECTIONS:
+        return iter([packb([*head, *freeze(value)])])
+    if kind is Stream:
+        first = packb([*head, STREAM, freeze_head(value)])
+        return _packed(head, iter(value.share_blocks()), _stream_of, first)
+    if kind is SortedSet:
+        ranks = value.entries.copy()
+        starts = range(0, len(ranks), PIECE_ITEMS)
+        pairs = (
+            pair
+            for at in starts
+            for pair in ranks.pairs(at, min(at + PIECE_ITEMS, len(ranks)), False)
+        )
+        return _packed(head, pairs, SortedSet)
+    if kind is dict:
+        return _packed(head, iter(value.copy().items()), dict)
+    if kind is RedisSet:
+        return _packed(head, iter(value.items.copy()), RedisSet)
+    return _packed(head, iter(value.copy()), RedisList)
+
+
+def _stream_of(blocks: list[Any]) -> Stream:
+    piece = Stream()
+    piece.entries.blocks = blocks
+    return piece
+
+
+def _packed(
+    head: list[Any], items: Iterator[Any], make: Callable[[Any], Any], first: bytes | None = None
+) -> Iterator[bytes]:
+    """The sizes of the items are not known, so each piece is sized after the one before."""
+    yield first or packb([*head, *freeze(make([]))])
+    count = 1
+    while some := list(islice(items, count)):
+        edit = packb([*head, *freeze(make(some))])
+        count = max(1, min(8 * count, PIECE_ITEMS, count * PIECE_BYTES // len(edit)))
+        yield edit
+
+
+# The target
+
+
+def put_edits(main: Store, edits: list[bytes], ahead_ms: int) -> None:
+    """Apply edits from a group whose clock is `ahead_ms` behind ours. Raises CommandError."""
+    databases = main.databases
+    for edit in edits:
+        verb, *rest = unpackb(edit)
+        if verb == "part":
+            databases.change(STORE, ENTRY, partial(_keep_part, rest[0]))
+        elif verb == "join":
+            put_edits(main, [b"".join(take_parts(main))], ahead_ms)
+        else:
+            plain, number, *arguments = rest
+            if number >= databases.count:
+                raise CommandError(f"the target has only {databases.count} databases")
+            change = partial(_VERBS[verb], key_of(plain), ahead_ms, *arguments)
+            databases.change(number, ENTRY, change)
+
+
+def _keep_part(part: bytes, store: Store) -> None:
+    store.put(f"part {len(store.data)}", part)
+
+
+def take_parts(main: Store) -> list[bytes]:
+    """Remove and return the parts that have arrived. They are stored beside the group's state."""
+
+    def take(store: Store) -> list[bytes]:
+        parts = [store.data.get_unpacked(name) for name in names]
+        for name in names:
+            store.delete(name)
+        return parts
+
+    stored = main.databases.enter(STORE).data
+    names = [f"part {at + 1}" for at in range(len(stored) - (KEY in stored))]
+    return main.databases.change(STORE, ENTRY, take) if names else []
+
+
+def _add(key: Any, ahead_ms: int, code: int, plain: Any, store: Store) -> None:
+    shift_clock(code, plain, ahead_ms)
+    if key not in store.data:
+        store.load_item(key, code, plain, None)
+        return
+    value, piece = store.get_for_update(key), thaw(code, plain)
+    if type(value) is Stream:
+        value.entries.blocks += piece.entries.blocks
+        value.entries.size += piece.entries.size
+    elif type(value) is SortedSet:
+        for member, score in piece.items():
+            value.add(member, score)
+    elif isinstance(value, RedisList):
+        value.extend(piece)
+        if type(value) is RedisList and len(value) >= LONG_MIN:
+            store.data.keep(key, LongList(value))
+    else:
+        value.update(piece)
+
+
+def _run(key: Any, ahead_ms: int, now_ms: int, wall_ms: int, words: Words, store: Store) -> None:
+    clocks = store.now_ms, store.shift_ms
+    store.now_ms, store.shift_ms = now_ms + ahead_ms, wall_ms - now_ms - ahead_ms
+    try:
+        with contextlib.suppress(RaftException):  # it has failed in the same way at the source
+            SPECS[words[0]].function(SimpleNamespace(store=store), words)
+    finally:
+        store.now_ms, store.shift_ms = clocks
+
+
+def _expire(key: Any, ahead_ms: int, deadline: int, store: Store) -> None:
+    store.set_deadline(key, shifted(deadline, ahead_ms) or 0)
+
+
+_VERBS: Final[dict[str, Callable[..., None]]] = {"add": _add, "expire": _expire, "run": _run}

@@ -1,0 +1,98 @@
+"""Keeps a node's map fresh. Every node asks every other group for a report a few times a second."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import lru_cache
+from typing import Final
+
+from pyraft_fast._commands.admin.cluster import node_id
+from pyraft_fast._commands.admin.info import is_down
+from pyraft_fast._limits import MEMBERS_MAX
+from pyraft_fast._server.sharding.links import NOT_LISTED, Links
+from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast._server.sharding.state import FIRST, GroupMember, Listing
+from pyraft_fast._server.sharding.topology import Report
+from pyraft_fast.errors import RaftException
+
+POLL_SECONDS: Final = 0.3
+HURRIED_SECONDS: Final = 0.1  # while a group elects a leader
+ANSWER_SECONDS: Final = 0.5
+DOWN_SECONDS: Final = 3.0  # without a report, before a group is shown as failed
+
+
+@lru_cache(MEMBERS_MAX)
+def member_id(token: str, nid: str) -> str:
+    """The id that clients see. Node 1 of one group must not look like node 1 of another."""
+    return node_id(f"{token}/{nid}")
+
+
+def listing_of(replica: Replica, token: str) -> Listing:
+    """This node's group, as the directory should list it."""
+    addresses = {one["nid"]: one["addr"] for one in replica.members()}
+    if replica.settings.nid in addresses:  # the log learns of a new address only after the start
+        addresses[replica.settings.nid] = replica.settings.addr
+    return Listing(token, [GroupMember(member_id(token, nid), at) for nid, at in addresses.items()])
+
+
+class Gossip:
+    """Loop thread only."""
+
+    def __init__(self, replica: Replica, links: Links) -> None:
+        self._replica, self._links = replica, links
+        self._topology = replica.router.topology
+        specs = replica.host.worker_map[0].table.specs()
+        self._commands = [spec.name for spec in specs if spec.machine]
+
+    def report(self) -> Report:
+        """Describe this node's group, and update the map with that."""
+        replica, state = self._replica, self._replica.router.joined
+        nid, token = replica.settings.nid, state.token
+        first = member_id(token, replica.leader or nid)
+        members = sorted(listing_of(replica, token).members, key=lambda one: one.id != first)
+        down = [
+            member_id(token, one["nid"])
+            for one in replica.members()
+            if one["nid"] != replica.leader
+            and (is_down({"nid": nid}, one) or not one.get("ready", True))
+        ]
+        claims, version = self._topology.claims, state.directory.version
+        report = Report(members, replica.is_current, down, claims, version, self._commands)
+        self._receive(state.number, report)
+        return report
+
+    def _receive(self, group: int, report: Report) -> None:
+        is_awaited = group in self._topology.awaited
+        self._topology.receive(group, report)
+        if is_awaited:
+            self._replica.loop.call_soon(self._replica.resume_clients)
+
+    async def follow(self, group: int) -> None:
+        """Poll a group for as long as it is in the directory."""
+        replica, topology = self._replica, self._topology
+        received_at = replica.loop.time()
+        while group in topology.reports and not replica.is_stopped:
+            pause = POLL_SECONDS
+            try:
+                report = await self._links.call(
+                    group, "report", kind=Report, seconds=ANSWER_SECONDS
+                )
+            except RaftException as error:
+                if replica.loop.time() - received_at < DOWN_SECONDS:
+                    pause = HURRIED_SECONDS
+                elif group not in topology.lost and group in topology.reports:
+                    topology.lost.add(group)
+                    topology.reports[group].is_serving = False
+                    if NOT_LISTED not in str(error):
+                        replica.host.log_warn(f"lost contact with {error}")
+                is_refused = group == FIRST and group in topology.lost and NOT_LISTED in str(error)
+                if is_refused and not topology.is_removed:
+                    topology.is_removed = True
+                    replica.host.log_warn(
+                        "this group has been removed from the cluster; stop its nodes and delete "
+                        "their files"
+                    )
+            else:
+                self._receive(group, report)
+                received_at = replica.loop.time()
+            await asyncio.sleep(pause)

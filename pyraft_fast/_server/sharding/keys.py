@@ -1,0 +1,50 @@
+"""Which words of a command decide its slot, and which commands do not fit into one slot."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.spec import SPECS, UNDESCRIBED, CommandSpec
+from pyraft_fast._commands.syntax import NO_KEYS
+from pyraft_fast._commands.words import Words
+from pyraft_fast._native._routing import Route
+from pyraft_fast.errors import CommandError
+
+
+def has_keys(name: str) -> bool:
+    """Whether calls of a command may have a slot."""
+    spec = SPECS.get(name, UNDESCRIBED)
+    specs = (spec, *spec.subcommands.values())
+    return name == ONCE or (spec.has_slot and any(one.keys != NO_KEYS for one in specs))
+
+
+def make_route(name: str, table: bytearray) -> Route:
+    """Make the route of a command that has keys."""
+    keys = SPECS[name].keys
+    if SPECS[name].find_keys or keys.count_at or not keys.step:
+        is_one_run = not keys.first and keys.count_step == 1
+        return Route(table, partial(keys_of, name), keys.count_at if is_one_run else 0)
+    return Route(table, (keys.first, keys.last, keys.step))
+
+
+def keys_of(name: str, words: Words) -> list[Any]:
+    """The keys of a call. A malformed call has none, and its handler will refuse it."""
+    spec = SPECS[name]
+    try:
+        if name == ONCE:
+            inner = str(words[WRAPPED_AT]).lower()
+            return keys_of(inner, words[WRAPPED_AT:]) if inner != ONCE and has_keys(inner) else []
+        if spec.find_keys is not None:
+            return [key for key, _ in spec.find_keys(words)]
+        return (spec.chosen_by(words) if spec.keys == NO_KEYS else spec).keys.of(words)
+    except (CommandError, IndexError):
+        return []
+
+
+def unsupported(spec: CommandSpec, words: Words) -> CommandError | None:
+    """The error for a call that cannot work with several groups."""
+    reason = spec.group_refusal and spec.group_refusal(words)
+    return CommandError(reason) if reason else None

@@ -1,0 +1,114 @@
+"""Carries published messages, and elements that must be put back, to other groups.
+
+The node that received a PUBLISH relays it once its own group has committed it. Each group gets the
+messages of one node in order, and at most once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections import deque
+from typing import Any, Final
+
+from pyraft_fast._limits import KIB, RELAY_BYTES_MAX, RELAY_SECONDS_MAX
+from pyraft_fast._native._entry import packb
+from pyraft_fast._server.sharding.links import Links
+from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast.errors import SURELY_NOT, RaftException
+
+BATCH_BYTES: Final = 256 * KIB
+MESSAGE_BYTES: Final = 128  # charged for each message besides its text
+RETRY_SECONDS: Final = 0.1
+
+
+class Backlog:
+    """The messages that wait for one group."""
+
+    def __init__(self) -> None:
+        self.messages: deque[list[str]] = deque()
+        self.size = 0
+
+    def add(self, message: list[str]) -> bool:
+        """Append a message if there is room."""
+        size = self.size + MESSAGE_BYTES + sum(map(len, message))
+        if size <= RELAY_BYTES_MAX:
+            self.messages.append(message)
+            self.size = size
+        return size <= RELAY_BYTES_MAX
+
+    def take(self) -> list[list[str]]:
+        """Remove the next batch."""
+        batch, before = [], self.size
+        while self.messages and before - self.size < BATCH_BYTES:
+            batch.append(self.messages.popleft())
+            self.size -= MESSAGE_BYTES + sum(map(len, batch[-1]))
+        return batch
+
+
+class Relay:
+    """Loop thread only."""
+
+    def __init__(self, replica: Replica, links: Links) -> None:
+        self.dropped = 0  # messages, counted once for each group that may have missed them
+        self._replica, self._links = replica, links
+        self._backlogs: dict[int, Backlog] = {}
+        self._sender = secrets.token_hex(8)
+        self._serial = self._writes = 0
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether everything has been passed on."""
+        return not (self._backlogs or self._writes)
+
+    def publish(self, channel: str, text: str) -> None:
+        """A PUBLISH is being applied."""
+        router = self._replica.router
+        if router.state is None or not router.store.channels.broadcaster.is_own():
+            return
+        for group in router.state.directory.groups.keys() - {router.state.number}:
+            if group not in self._backlogs:
+                self._backlogs[group] = Backlog()
+                self._replica.spawn(self._drain(group, self._backlogs[group]))
+            self.dropped += not self._backlogs[group].add([channel, text])
+
+    async def _drain(self, group: int, backlog: Backlog) -> None:
+        try:
+            while batch := backlog.take():
+                if not await self._deliver(group, packb(batch)):
+                    self.dropped += len(batch) + len(backlog.messages)
+                    return
+        finally:
+            del self._backlogs[group]
+
+    async def _deliver(self, group: int, messages: bytes) -> bool:
+        serial = self._serial = self._serial + 1
+        until = self._replica.loop.time() + RELAY_SECONDS_MAX
+        while self._replica.loop.time() < until:
+            try:
+                await self._links.call(group, "publish", self._sender, serial, messages)
+            except RaftException:
+                await asyncio.sleep(RETRY_SECONDS)
+            else:
+                return True
+        return False
+
+    def put_back(self, words: list[Any], offset: int) -> None:
+        """Return an element whose client has left, although its slot has moved since the pop."""
+        self._writes += 1
+        self._replica.spawn(self._write(words, offset))
+
+    async def _write(self, words: list[Any], offset: int) -> None:
+        router = self._replica.router
+        slot = router.slot(str(words[0]).lower(), words)
+        try:
+            while not self._replica.is_stopped:
+                try:
+                    group = router.topology.owners[slot]
+                    await self._links.call(group, "write", packb(words), offset)
+                except SURELY_NOT:
+                    await asyncio.sleep(RETRY_SECONDS)
+                else:
+                    return
+        finally:
+            self._writes -= 1

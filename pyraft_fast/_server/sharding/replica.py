@@ -1,0 +1,131 @@
+"""What this package needs from the node that it runs in."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._limits import ANSWER_SECONDS_MAX
+from pyraft_fast._server.sharding.codec import encode
+from pyraft_fast._server.sharding.router import Router
+from pyraft_fast._server.sharding.state import ENTRY, LEVEL
+from pyraft_fast.errors import RaftException, TryAgain, Uncertain
+from pyraft_fast.future import Future
+
+
+class Replica(ABC):
+    """One node of a group. Loop thread only."""
+
+    def __init__(
+        self, host: Any, settings: Settings, loop: asyncio.AbstractEventLoop, router: Router
+    ) -> None:
+        self.host, self.settings, self.loop, self.router = host, settings, loop, router
+        self.loads = 0  # how often a snapshot has begun to replace the data
+        self.is_stopped = False
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+
+    @property
+    @abstractmethod
+    def is_current(self) -> bool:
+        """Whether the node has a leader, has caught up with it once, and has complete data."""
+
+    @property
+    @abstractmethod
+    def leader(self) -> str:
+        """The id of the group's leader, or an empty string."""
+
+    @abstractmethod
+    def used_bytes(self) -> int:
+        """The memory that counts against `maxmemory`."""
+
+    @abstractmethod
+    def members(self) -> list[dict[str, Any]]:
+        """The group's members, as in `_commands.admin.info`."""
+
+    @abstractmethod
+    def why_not_ready(self) -> str:
+        """Why this node is not ready, or an empty string."""
+
+    @abstractmethod
+    def propose(self, words: list[Any], level: int = LEVEL) -> Future:
+        """Write an entry of the system's own. The future has its result once it is applied here."""
+
+    @abstractmethod
+    def write(self, words: list[Any], offset: int) -> Future:
+        """Write a command that was admitted before."""
+
+    @abstractmethod
+    def catch_up(self) -> Future:
+        """Done when this node has applied every write that was acknowledged before."""
+
+    @abstractmethod
+    def transfer(self, nid: str) -> Future:
+        """Hand the leadership to another member."""
+
+    @abstractmethod
+    def resume_clients(self) -> None:
+        """Take the commands that wait to the gate again."""
+
+    @property
+    def is_leading(self) -> bool:
+        """Whether this node should do its group's work."""
+        return self.is_current and self.leader == self.settings.nid
+
+    def has_member(self, nid: str) -> bool:
+        """Whether this group has a node with that id."""
+        return any(member["nid"] == nid for member in self.members())
+
+    def log(self, verb: str, *arguments: Any) -> Future:
+        """Write one of the entries in `entries` or `moves`."""
+        return self.propose([ENTRY, verb, encode(arguments)])
+
+    def spawn(self, work: Coroutine[Any, Any, Any]) -> Future:
+        """Run a coroutine until the node stops. The future gets its result or RaftException."""
+        result = Future()
+
+        def finish(task: asyncio.Task[Any]) -> None:
+            del self._tasks[task]
+            try:
+                if not task.cancelled():
+                    result.set(task.result())
+            except RaftException as error:
+                result.set(error)
+            finally:
+                result.set(Uncertain("the work was interrupted"))
+
+        if self.is_stopped:
+            work.close()
+            result.set(TryAgain("the node is stopping"))
+        else:
+            task = self.loop.create_task(work)
+            self._tasks[task] = None
+            task.add_done_callback(finish)
+        return result
+
+    def answer(self, work: Callable[[], Awaitable[Any]]) -> Future:
+        """Do a client's work, and answer in time even if the work goes on.
+
+        Other groups trust this node to have checked the client's permissions. A node that is cut
+        off or removed may have old users, so it must reach its own leader first.
+        """
+
+        async def run(was_current: bool) -> Any:
+            await self.catch_up()
+            if not was_current:
+                raise TryAgain("this node was catching up; the command was not executed")
+            return await work()
+
+        result = self.spawn(run(self.is_current))
+        late = Uncertain("not all groups answered in time; the command may still take effect")
+        timer = self.loop.call_later(ANSWER_SECONDS_MAX, result.set, late)
+        result.add_done_callback(lambda _: timer.cancel())
+        return result
+
+    def stop(self) -> None:
+        """Cancel all coroutines."""
+        self.is_stopped = True
+        for task in self._tasks:
+            task.cancel()

@@ -1,0 +1,120 @@
+"""The other nodes that `--groups` runs on this machine. People stop and remove them together.
+
+Only groups that have slots count for readiness and for RAFT SHUTDOWN. A group that is refused,
+removed or still forming must not take the others out of service.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any, Final
+
+from pyraft_fast._config.address import Address, parse_address
+from pyraft_fast._server.sharding.gossip import POLL_SECONDS, member_id
+from pyraft_fast._server.sharding.links import Links
+from pyraft_fast._server.sharding.replica import Replica
+from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain
+from pyraft_fast.future import Future
+
+VARIABLE: Final = "PYRAFT_FAST_LAUNCHER"  # its pid, set for the nodes that it starts
+PORT_STEP: Final = 2  # a node has one port for clients and one for its peers
+ANSWER_SECONDS: Final = 2.0
+
+
+def is_launched() -> bool:
+    """Whether `--groups` has started this process."""
+    return os.environ.get(VARIABLE) == str(os.getppid())
+
+
+def shifted(address: str, step: int) -> str:
+    """The address with a port that is `step` higher. Raises ConfigError."""
+    host, port = parse_address(address)
+    return str(parse_address(str(Address(host, port + step))))
+
+
+class Siblings:
+    """Loop thread only, except for `why_not_ready`."""
+
+    def __init__(self, replica: Replica, links: Links, number: int) -> None:
+        self._replica, self._links, self._topology = replica, links, replica.router.topology
+        settings = replica.settings
+        self.addresses = {
+            other: shifted(settings.addr, (other - number) * PORT_STEP)
+            for other in range(settings.group_count)
+            if other != number
+        }
+        self._obstacles = dict.fromkeys(self.addresses, "it has not answered yet")
+
+    def _with_slots(self) -> list[int]:
+        owners = {claim.owner for claim in self._topology.claims}
+        return [group for group in self.addresses if group in owners]
+
+    async def _ask(self, group: int, verb: str, *arguments: Any) -> Any:
+        only = self.addresses[group]
+        return await self._links.call(group, verb, *arguments, seconds=ANSWER_SECONDS, only=only)
+
+    async def follow(self, group: int) -> None:
+        """Poll a sibling for as long as its group is in the directory."""
+        while group in self._topology.reports:
+            try:
+                self._obstacles[group] = await self._ask(group, "readiness")
+            except RaftException as error:
+                self._obstacles[group] = str(error)
+            await asyncio.sleep(POLL_SECONDS)
+
+    def why_not_ready(self) -> str:
+        """Why this machine is not ready although this node may be, or ""."""
+        for group in self._with_slots():
+            if obstacle := self._obstacles[group]:
+                return f"this machine's node of group {group} is not ready: {obstacle}"
+        return ""
+
+    def check_stop(self) -> Future:
+        """The future has None, or the reason why another group needs this machine."""
+
+        async def check(group: int) -> None:
+            try:
+                objection = await self._ask(group, "objection")
+            except ClusterDown:
+                return  # it is not running, so its group does without it already
+            except RaftException as error:
+                objection = f"{error}; SHUTDOWN stops it anyway"
+            if objection:
+                raise TryAgain(f"group {group} runs on this machine too, and {objection}")
+
+        async def check_all() -> None:
+            for call in [self._replica.spawn(check(group)) for group in self._with_slots()]:
+                await call
+
+        return self._replica.spawn(check_all())
+
+    def groups_with(self, nid: str) -> list[int]:
+        """The other groups on this machine that have a member with this id."""
+        state = self._replica.router.state
+        groups = {} if state is None else state.directory.groups
+        return [
+            number
+            for number in self.addresses
+            if number in groups
+            and self._topology.group_of(member_id(groups[number].token, nid)) == number
+        ]
+
+    def remove(self, nid: str) -> Future:
+        """Remove a member from all groups that run here. After an error it can be repeated."""
+        replica = self._replica
+
+        async def remove() -> bool:
+            groups, is_ours = self.groups_with(nid), replica.has_member(nid)
+            if not (groups or is_ours):
+                raise CommandError(f"no group on this machine has a node {nid!r:.100}")
+            for group in groups:
+                try:
+                    await self._links.call(group, "remove", nid)
+                except RaftException as error:
+                    raise type(error)(f"group {group} may still have node {nid}: {error}") from None
+            if is_ours:
+                await replica.host.request_change("remove", nid)
+            return True
+
+        return replica.answer(remove)

@@ -1,0 +1,126 @@
+"""One node's map of the cluster: which group has a slot, and which nodes that group has.
+
+The map is a hint, and differs from node to node. It chooses where a client is sent, but never
+whether a command runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import Struct, field
+
+from pyraft_fast._commands.admin.info import split_addr
+from pyraft_fast._limits import SLOTS
+from pyraft_fast._server.sharding.slots import NONE, Slots
+from pyraft_fast._server.sharding.state import FIRST, Claim, GroupMember, Listing, State, merged
+from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException
+
+
+class Report(Struct):
+    """What a node tells other groups about its own."""
+
+    members: list[GroupMember]  # the leader comes first
+    is_serving: bool = False
+    down: list[str] = field(default_factory=list)  # ids of members
+    claims: list[Claim] = field(default_factory=list)
+    version: int = 0  # of its shared state
+    commands: list[str] = field(default_factory=list)  # of its typed machines
+
+
+class Topology:
+    """Loop thread only."""
+
+    def __init__(self) -> None:
+        self.clear()
+
+    def clear(self) -> None:
+        """Forget everything."""
+        self.reports: dict[int, Report] = {}  # of every group in the directory
+        self.claims: list[Claim] = []
+        self.owners = bytearray(SLOTS)
+        # Groups whose addresses are only from the log. They may have changed while we were down.
+        self.unconfirmed: set[int] = set()
+        self.lost: set[int] = set()  # groups that have not answered for a while
+        self.is_removed = False  # group 0 says that it does not know this group
+        self._listings: dict[int, Listing] = {}
+
+    def follow(self, state: State) -> None:
+        """Take in what this group's log says."""
+        groups = dict(sorted(state.directory.groups.items()))
+        outdated = {
+            number for number, listing in groups.items() if self._is_outdated(number, listing)
+        }
+        self.reports = {
+            number: Report(listing.members) if number in outdated else self.reports[number]
+            for number, listing in groups.items()
+        }
+        self.unconfirmed = (self.unconfirmed | outdated) & groups.keys()
+        self.lost = (self.lost - outdated) & groups.keys()
+        self._listings = groups
+        self.learn(state.claims)
+
+    def _is_outdated(self, number: int, listing: Listing) -> bool:
+        """Whether a listing is news, and contradicts the leader in the group's last report."""
+        known = self._listings.get(number)
+        if known is None or known.token != listing.token:
+            return True
+        is_news = known.members != listing.members
+        return is_news and self.reports[number].members[0] not in listing.members
+
+    def receive(self, number: int, report: Report) -> None:
+        """Take in a group's report."""
+        if number in self.reports and report.members:
+            self.reports[number] = report
+            self.unconfirmed.discard(number)
+            self.lost.discard(number)
+            self.is_removed &= number != FIRST
+            if report.claims != self.claims:
+                self.learn(report.claims)
+
+    def learn(self, claims: Iterable[Claim]) -> None:
+        """Take in claims, unless newer ones are known."""
+        newest = merged([*self.claims, *claims])
+        if newest != self.claims:
+            self.claims = newest
+            for claim in newest:
+                claim.slots.mark(self.owners, claim.owner)
+
+    @property
+    def awaited(self) -> set[int]:
+        """The groups that have neither confirmed their addresses nor been given up."""
+        return self.unconfirmed - self.lost
+
+    def slots_of(self, number: int) -> Slots:
+        """The slots of a group."""
+        slots = NONE
+        for claim in self.claims:
+            if claim.owner == number:
+                slots |= claim.slots
+        return slots
+
+    def group_of(self, node_id: str) -> int | None:
+        """The group of a node."""
+        for number, report in self.reports.items():
+            if any(member.id == node_id for member in report.members):
+                return number
+        return None
+
+    def redirect(self, slot: int) -> RaftException:
+        """The error that sends a client to the leader of a slot's group."""
+        owner = self.owners[slot]
+        if owner not in self.reports:
+            return ClusterDown("Hash slot not served")
+        if owner in self.unconfirmed:
+            return ClusterDown(f"slot {slot} is in group {owner}, which has not answered yet")
+        return Moved(f"{slot} {self._endpoint(owner)}")
+
+    def redirect_machine(self, name: str) -> Ask | None:
+        """The same for a typed machine's command. MOVED would teach clients a wrong map."""
+        if FIRST in self.reports and name in self.reports[FIRST].commands:
+            return Ask(f"0 {self._endpoint(FIRST)}")
+        return None
+
+    def _endpoint(self, number: int) -> str:
+        host, port = split_addr(self.reports[number].members[0].address)
+        return f"{host}:{port}"  # Redis puts no brackets around IPv6 addresses

@@ -1,0 +1,122 @@
+"""Snapshots that clients download in pieces, at their own pace; see RAFT.BACKUP.
+
+Starting a backup writes an ordinary snapshot. Its file is kept open, so it stays readable after
+newer snapshots replace it. Pieces are read on request, so a slow client costs no memory. The file
+is closed after a minute without a request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._limits import BACKUPS_MAX, SNAPSHOT_CHUNK_BYTES
+from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain, own
+from pyraft_fast.future import Future
+
+IDLE_SECONDS: Final = 60.0
+UNFINISHED: Final = -1  # reported as the size while the file is being written
+
+
+class Backup:
+    """One download."""
+
+    __slots__ = ("error", "fd", "size", "used")
+
+    def __init__(self, now: float) -> None:
+        self.fd = -1
+        self.size = UNFINISHED
+        self.error: RaftException | None = None
+        self.used = now
+
+
+class Backups:
+    """The downloads from one node. Loop thread only.
+
+    `want(future, None)` writes a new snapshot and sets the future to its path.
+    """
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, want: Callable[[Future, None], None]
+    ) -> None:
+        self._loop = loop
+        self._want = want
+        self._known: dict[str, Backup] = {}
+
+    def begin(self, answer: Future) -> None:
+        """Start a backup, and answer with its name."""
+        if len(self._known) >= BACKUPS_MAX:
+            answer.set(TryAgain(f"this node is already sending {BACKUPS_MAX} backups"))
+            return
+        name = secrets.token_hex(8)
+        backup = self._known[name] = Backup(self._loop.time())
+        written = Future(("backup",))
+        written.add_done_callback(lambda done: self._written(name, backup, done.value))
+        self._want(written, None)
+        self._loop.call_later(IDLE_SECONDS, self._expire, name)
+        answer.set(name)
+
+    def _written(self, name: str, backup: Backup, path: str | RaftException) -> None:
+        """Open the finished snapshot before it can be pruned, or record its error."""
+        if isinstance(path, RaftException):
+            backup.error = path
+            return
+        if name not in self._known:  # the client has left, or the node is stopping
+            return
+        try:
+            backup.fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+            backup.size = os.fstat(backup.fd).st_size
+        except OSError as error:
+            backup.error = StorageError(f"cannot read {path}: {error.strerror}")
+
+    def read(self, answer: Future, name: str, offset: int) -> None:
+        """Answer with the file's size and the piece at `offset`, which is empty at the end.
+
+        The size is UNFINISHED while the file is being written.
+        """
+        backup = self._known.get(name)
+        if backup is None:
+            answer.set(
+                CommandError(
+                    f"no backup {name!r:.40} is here: it was not read for {IDLE_SECONDS:.0f} s, or "
+                    "the node has restarted; start a new backup"
+                )
+            )
+            return
+        backup.used = self._loop.time()
+        if backup.error is not None:
+            answer.set(own(backup.error))
+            self._forget(name)
+        elif offset >= backup.size:
+            answer.set([backup.size, b""])
+            if backup.size != UNFINISHED:
+                self._forget(name)
+        else:
+            try:  # rarely blocks: the new file is still in the page cache
+                answer.set([backup.size, os.pread(backup.fd, SNAPSHOT_CHUNK_BYTES, offset)])
+            except OSError as error:
+                answer.set(StorageError(f"the backup cannot be read: {error.strerror}"))
+
+    def _expire(self, name: str) -> None:
+        backup = self._known.get(name)
+        if backup is None:
+            return
+        left = backup.used + IDLE_SECONDS - self._loop.time()
+        if left <= 0:
+            self._forget(name)
+        else:
+            self._loop.call_later(left, self._expire, name)
+
+    def _forget(self, name: str) -> None:
+        backup = self._known.pop(name)
+        if backup.fd >= 0:
+            os.close(backup.fd)
+            backup.fd = -1
+
+    def stop(self) -> None:
+        """Close all files."""
+        for name in list(self._known):
+            self._forget(name)

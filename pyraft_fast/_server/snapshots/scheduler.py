@@ -1,0 +1,124 @@
+"""Decides when to take a snapshot, and tracks who is waiting for one. `snapshot` writes it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.snapshots.backups import Backups
+from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.future import Future
+
+logger = logging.getLogger(__name__)
+
+LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can start
+
+
+class SnapshotOwner(Protocol):
+    """What `SnapshotScheduler` needs from its shard."""
+
+    cluster: int
+
+    def is_ending(self) -> bool: ...
+    def is_loading(self) -> bool: ...
+    def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
+
+
+class SnapshotScheduler:
+    """The snapshots of one shard. Loop thread only."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        store: Store,
+        rows: Rows,
+        applier: Applier,
+        owner: SnapshotOwner,
+        system: System,
+        make_writer: Callable[..., SnapshotWriter],
+    ) -> None:
+        self._system = system
+        self._loop = loop
+        self._settings = settings
+        self._store = store
+        self._rows = rows
+        self._applier = applier
+        self._owner = owner
+        self.writer = make_writer(loop, settings.folder, settings.nid, self._taken)
+        self.backups = Backups(loop, self.want)
+        self.index = 0  # the last entry in the newest snapshot
+        self.seconds = 0  # when this process last wrote a snapshot
+        self._inside = (0, 0)  # commands and log bytes of the one being written
+        self._wanted: list[Waiter] = []  # need a snapshot that starts after their request
+
+    def write_if_due(self) -> None:
+        """Start a snapshot if the log has grown enough since the last one."""
+        if self._owner.is_loading():
+            return
+        if self.writer.is_due(*self._applier.behind(self.index), self._settings.log_max):
+            self.write([])
+
+    def write(self, waiters: list[Waiter]) -> None:
+        """Start a snapshot, and notify `waiters` when it is done. None may be in progress."""
+        self.writer.wait(waiters)
+        self._rows.used_anew()
+        self._inside = self._applier.commands, self._applier.log_bytes
+        self.writer.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
+
+    def ask(self) -> None:
+        """Handle consensus' request for a snapshot, to send to a peer or to free disk space."""
+        if self.writer.may_start:
+            self.want(Future(("snapshot",)), None)
+
+    def want(self, future: Future, copy_to: str | None) -> None:
+        """Request a fresh snapshot. It starts after the one in progress, if any."""
+        self._wanted.append((future, copy_to))
+        if len(self._wanted) == 1:
+            self._write_wanted()
+
+    def _write_wanted(self) -> None:
+        """Start one snapshot for all waiters, as soon as none is being written or loaded."""
+        if self._owner.is_ending():
+            error = TryAgain("the node is stopping; no snapshot was written")
+        elif self._applier.index == 0:
+            error = TryAgain("there is nothing to write yet")
+        elif self.writer.busy or self._owner.is_loading():
+            self._loop.call_later(LATER_SECONDS, self._write_wanted)
+            return
+        else:
+            wanted, self._wanted = self._wanted, []
+            self.write(wanted)
+            return
+        wanted, self._wanted = self._wanted, []
+        fail_all(wanted, error)
+
+    def _taken(self, path: str, index: int, term: int) -> None:
+        self._applier.discount(*self._inside)
+        self.known(index)
+        self.seconds = self._system.wall_ms() // 1000
+        logger.debug("snapshot of entry %d written to %s", index, path)
+        self._owner.snapshot_taken(path, index, term)
+
+    def known(self, index: int) -> None:
+        """Record that a snapshot exists at this index."""
+        self.index = max(self.index, index)
+
+    def loaded(self) -> None:
+        """Record that the data were loaded from a snapshot, at startup or from a peer."""
+        self._inside = 0, 0  # the new counts include nothing from a snapshot in progress
+        self.known(self._applier.index)
+
+    def stop(self) -> None:
+        """Stop taking snapshots, and notify the waiters."""
+        self.writer.stop()
+        self.backups.stop()
+        self._write_wanted()

@@ -1,0 +1,321 @@
+"""Writes snapshots from a forked child, one at a time, while the parent keeps serving.
+
+The fork happens between two log entries, so the child sees the data at exactly one index. The child
+first closes the descriptors it does not need, so that it cannot keep a socket or lock alive after
+the parent exits. It takes no locks and logs nothing. It leaves through `os._exit`, which does not
+flush the parent's buffers a second time. Before each record, it checks that the parent is still
+alive.
+
+A failure is logged with its cause, such as a full disk or a key that cannot be encoded. No data are
+lost: the log is kept, and the snapshot is retried later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import logging
+import os
+import shutil
+import signal
+import time
+import warnings
+from collections.abc import Callable, Iterable
+from typing import Any, Final, NoReturn
+
+from pyraft_fast import common
+from pyraft_fast._ipc.scheduling_policy import has_default_policy, set_batch
+from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
+from pyraft_fast._storage.disk import FULL, OS_DISK
+from pyraft_fast._storage.names import TEMPORARY
+from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
+from pyraft_fast.errors import RaftException, StorageError
+from pyraft_fast.future import Future
+
+logger = logging.getLogger(__name__)
+
+RESULT_BYTES_MAX: Final = 64 * 1024
+RETRY_SECONDS: Final = 60.0  # before the next automatic attempt after a failure
+FULL_SECONDS: Final = 5.0  # retry sooner on a full disk, because a snapshot frees log space
+EXIT_FULL: Final = 2  # the child's exit status if the disk is full
+REAP_SECONDS: Final = 0.01
+NICENESS: Final = 5  # gives the child about a third of a contended CPU
+DONE: Final = b"ok"
+
+LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
+LOG_BYTES_MAX: Final = 1024 * MIB
+LOG_COMMANDS_MAX: Final = 3_000_000  # a restart replays a few million commands per second
+ITEM_BYTES: Final = 100  # size of a small key in a snapshot; loading it costs about one command
+
+Taken = Callable[[str, int, int], None]
+Waiter = tuple[Future, str | None]  # the future for the path, and where to copy the file first
+
+
+class SnapshotWriter:
+    """Runs at most one snapshot child at a time. Loop thread only.
+
+    `taken(path, index, term)` is called when a snapshot is durable.
+    """
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, folder: str, nid: str, taken: Taken
+    ) -> None:
+        self._loop = loop
+        self._folder = folder
+        self._nid = nid
+        self._taken = taken
+        self._pid = 0
+        self._pipe = -1
+        self._meta: Meta | None = None
+        self._path = ""
+        self._result = b""
+        self._is_full = False  # the last attempt found the disk full
+        self._waiters: list[Waiter] = []
+        self._not_before = 0.0
+        self.failures = 0
+        self.last_error = ""
+        self.last_seconds = 0.0
+        self.forks = self.last_fork_us = 0
+        self.last_bytes = 0  # size of the newest snapshot
+        self._began = 0.0
+
+    @property
+    def busy(self) -> bool:
+        """Whether a snapshot is being written."""
+        return self._pid != 0
+
+    @property
+    def may_start(self) -> bool:
+        """Whether an automatic snapshot may begin now."""
+        return self._pid == 0 and self._loop.time() >= self._not_before
+
+    def start(self, meta: Meta, items: Callable[[], Iterable[Any]]) -> None:
+        """Fork a child that writes `items()`, which must be the data at `meta.index`."""
+        if self.busy:
+            return
+        self._began = self._loop.time()
+        self._is_full = False
+        path = snapshot_path(self._folder, self._nid, int(time.time()), meta.index)
+        try:
+            reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        except OSError as error:
+            self._finish(f"cannot make a pipe: {error.strerror}")
+            return
+        before_ns = time.perf_counter_ns()
+        try:
+            pid = fork()
+        except OSError as error:
+            os.close(reader)
+            os.close(writer)
+            self._finish(f"cannot fork: {error.strerror}")
+            return
+        if pid == 0:
+            write_and_exit(writer, path, meta, items)
+        self.forks += 1
+        self.last_fork_us = (time.perf_counter_ns() - before_ns) // 1000
+        os.close(writer)
+        self._pid, self._pipe, self._meta, self._path = pid, reader, meta, path
+        self._result = b""
+        self._loop.add_reader(reader, self._readable)
+
+    def is_due(self, commands: int, log_bytes: int, entries: int, commands_max: int | None) -> bool:
+        """Whether a snapshot is due and may start now.
+
+        The number of commands decides. Unless the user has set `commands_max`, the log must also be
+        large enough to justify a snapshot. The limit on entries always applies, because the log
+        must reach back to the newest snapshot.
+        """
+        if not self.may_start:
+            return False
+        if entries >= SNAPSHOT_ENTRIES_MAX:
+            return True
+        if commands_max or common.CONF_LOG_MAX != common.LOG_MAX_DEFAULT:
+            return commands >= (commands_max or common.CONF_LOG_MAX)
+        commands_enough = max(LOG_COMMANDS_MAX, self.last_bytes // ITEM_BYTES)
+        if log_bytes >= LOG_BYTES_MAX or commands >= commands_enough:
+            return True  # a few commands with large values make a long log, too
+        log_bytes_min = max(LOG_BYTES_MIN, self.last_bytes)
+        return commands >= common.LOG_MAX_DEFAULT and log_bytes >= log_bytes_min
+
+    def measure(self, path: str) -> None:
+        """Record the size of the newest snapshot, which is at `path`."""
+        with contextlib.suppress(OSError):
+            self.last_bytes = os.path.getsize(path)
+
+    def wait(self, waiters: list[Waiter]) -> None:
+        """Resolve each future with the path once the snapshot that is starting is done."""
+        self._waiters += waiters
+
+    def _readable(self) -> None:
+        try:
+            data = os.read(self._pipe, RESULT_BYTES_MAX)
+        except BlockingIOError:
+            return
+        if data and len(self._result) < RESULT_BYTES_MAX:
+            self._result += data
+            return
+        self._loop.remove_reader(self._pipe)
+        os.close(self._pipe)
+        self._pipe = -1
+        self._reap()
+
+    def _reap(self) -> None:
+        """Collect the child, which has closed its pipe and is about to exit."""
+        if not self._pid:  # stopped meanwhile
+            return
+        try:
+            pid, status = os.waitpid(self._pid, os.WNOHANG)
+        except ChildProcessError:  # the user's program reaps children itself
+            pid, status = self._pid, 0
+        if pid == 0:
+            self._loop.call_later(REAP_SECONDS, self._reap)
+            return
+        self._pid = 0
+        self._is_full = os.waitstatus_to_exitcode(status) == EXIT_FULL
+        if self._result == DONE:
+            self._finish("")
+        elif self._result:
+            self._finish(self._result.decode("utf-8", "replace"))
+        else:
+            self._finish(
+                f"the writing process ended with status {os.waitstatus_to_exitcode(status)}"
+            )
+
+    def _finish(self, error: str) -> None:
+        waiters, self._waiters = self._waiters, []
+        meta, self._meta = self._meta, None
+        self.last_error = error
+        self.last_seconds = self._loop.time() - self._began
+        if error or meta is None:
+            self._discard()
+            self.failures += 1
+            self._not_before = self._loop.time() + (
+                FULL_SECONDS if self._is_full else RETRY_SECONDS
+            )
+            logger.error("snapshot failed, the log is kept: %s", error)
+            fail_all(waiters, StorageError(f"snapshot failed: {error}"))
+            return
+        self.measure(self._path)
+        self._taken(self._path, meta.index, meta.term)
+        for future, copy_to in waiters:
+            if copy_to is None:
+                future.set(self._path)
+            else:
+                self._loop.run_in_executor(None, copy_and_answer, self._path, copy_to, future)
+
+    def stop(self) -> None:
+        """Kill the child if it is still writing, and notify the waiters."""
+        if self._pipe >= 0:
+            self._loop.remove_reader(self._pipe)
+            os.close(self._pipe)
+            self._pipe = -1
+        if self._pid:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self._pid, signal.SIGKILL)
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(self._pid, 0)
+            self._pid = 0
+            self._discard()
+        waiters, self._waiters = self._waiters, []
+        fail_all(waiters, StorageError("the node stopped before the snapshot was written"))
+
+    def _discard(self) -> None:
+        """Remove the partial file of a child that was killed, for example by the OOM killer.
+
+        Each attempt uses a new name, so these files would eventually fill the disk.
+        """
+        with contextlib.suppress(OSError):
+            os.unlink(self._path + TEMPORARY)
+
+
+def fail_all(waiters: list[Waiter], error: RaftException) -> None:
+    """Answer everybody with `error`."""
+    for future, _ in waiters:
+        future.set(error)
+
+
+def copy_and_answer(path: str, copy_to: str, future: Future) -> None:
+    """Copy a snapshot atomically to the path that the caller asked for."""
+    try:
+        with open(path, "rb") as source, open(copy_to + ".tmp", "wb") as copy:
+            with contextlib.suppress(OSError):  # not every file system has modes
+                shutil.copymode(path, copy.name)
+            shutil.copyfileobj(source, copy)
+            copy.flush()
+            os.fsync(copy.fileno())
+        os.replace(copy_to + ".tmp", copy_to)
+        OS_DISK.fsync_dir(os.path.dirname(copy_to) or ".")
+    except OSError as error:
+        future.set(StorageError(f"snapshot {path} cannot be copied to {copy_to}: {error.strerror}"))
+    else:
+        future.set(copy_to)
+
+
+def fork() -> int:
+    """`os.fork` without the warning about threads: the child takes no lock of another thread."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)
+        return os.fork()
+
+
+def give_way() -> None:
+    """Lower this process's priority, so that serving clients comes first."""
+    with contextlib.suppress(OSError):
+        os.nice(NICENESS)
+    if has_default_policy():
+        set_batch(True)
+
+
+def close_all_but(kept: int) -> None:
+    """Close every descriptor except `kept` and the three standard ones.
+
+    On some Python builds `os.closerange` tries each number in turn, and a container's limit can be
+    a billion. So the range ends at the highest open descriptor.
+    """
+    try:
+        end = max(map(int, os.listdir("/proc/self/fd"))) + 1
+    except OSError:  # /proc is not mounted, or every descriptor is in use
+        end = os.sysconf("SC_OPEN_MAX")
+    os.closerange(3, kept)
+    os.closerange(kept + 1, end)
+
+
+def write_and_exit(
+    writer: int, path: str, meta: Meta, items: Callable[[], Iterable[Any]]
+) -> NoReturn:
+    """The child: write the snapshot, report through the pipe, leave without cleaning up."""
+    status = 1
+    try:
+        gc.disable()  # a collection would copy every page it marks
+        give_way()
+        signal.set_wakeup_fd(-1)
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        close_all_but(writer)
+        os.set_blocking(writer, True)
+        try:
+            write_snapshot(path, meta, items(), check_abort=parent_watch())
+        except RaftException as error:
+            os.write(writer, str(error).encode("utf-8", "replace")[:RESULT_BYTES_MAX])
+            if isinstance(error, StorageError) and error.errno in FULL:
+                status = EXIT_FULL
+        except Exception as error:
+            text = f"{type(error).__name__}: {error}"
+            os.write(writer, text.encode("utf-8", "replace")[:RESULT_BYTES_MAX])
+        else:
+            os.write(writer, DONE)
+            status = 0
+    finally:
+        os._exit(status)
+
+
+def parent_watch() -> Callable[[], None]:
+    """Return a check that exits this process if its parent has died."""
+    parent = os.getppid()
+
+    def check_abort() -> None:
+        if os.getppid() != parent:
+            os._exit(1)
+
+    return check_abort

@@ -1,0 +1,1 @@
+"""Leader tasks and services: the parts of a program that its node starts and stops."""

@@ -1,0 +1,253 @@
+"""Runs the leader tasks while this node is the leader and holds the lease.
+
+A dedicated thread renews the lease, so a busy event loop or a slow callback cannot lose it. A
+renewal counts from the moment it was requested, by the local monotonic clock, and tasks are
+cancelled well before the lease expires. They have therefore ended before another node can start its
+own, even if this node is cut off.
+
+    0 s           1.5 s                4 s                   6 s
+    claim asked   renewal asked ...    no answer: cancel     the lease ends, others may begin
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+import threading
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, Final, Protocol
+
+from pyraft_fast._ipc.os_threads import start_apart
+from pyraft_fast._server.tasks.lease import Lease
+from pyraft_fast._server.tasks.runs import (
+    LoopRun,
+    Task,
+    TaskRun,
+    ThreadRun,
+    check_task,
+    is_coroutine,
+)
+from pyraft_fast.errors import RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.machines.answer import Answer
+from pyraft_fast.machines.calls import Calls
+
+logger = logging.getLogger(__name__)
+
+LEASE_SECONDS: Final = 6.0
+RENEW_SECONDS: Final = 1.5  # between two renewals
+HELD_SECONDS: Final = 4.0  # from requesting the last renewal until tasks are cancelled
+PATIENCE_SECONDS: Final = 1.0  # how long a claim waits before it is sent again
+AGAIN_SECONDS: Final = 0.2  # after a claim that failed
+WARN_SECONDS: Final = 10.0  # how long claims may fail before we log a warning
+
+
+class SupervisorHost(Protocol):
+    """What the supervisor needs from its node."""
+
+    @property
+    def nid(self) -> str:
+        """Its id."""
+
+    @property
+    def state(self) -> str:
+        """`l` while it leads."""
+
+    @property
+    def term(self) -> int:
+        """The current Raft term."""
+
+
+def clock() -> float:
+    """Seconds on a monotonic clock that keeps running during suspend."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+class TaskSupervisor:
+    """Manages one node's leader tasks, if it has any. Thread-safe."""
+
+    def __init__(
+        self, node: SupervisorHost, submit: Callable[[list[Any]], Future], tasks: Sequence[Task]
+    ) -> None:
+        for task in tasks:
+            check_task(task)
+        self._node = node
+        self._tasks = tuple(tasks)
+        self._lease: Any = Calls(Lease, submit)
+        self._owner = ""
+        self._news = threading.Event()  # wakes the thread
+        self._is_ending = False
+        self._thread: threading.Thread | None = None
+        self.loop: asyncio.AbstractEventLoop | None = None  # the program's, if it has one
+        self._own_loop: asyncio.AbstractEventLoop | None = None
+        self._failing_since: float | None = None  # when claims began to fail
+        self._has_warned = False
+
+    def __bool__(self) -> bool:
+        return bool(self._tasks)
+
+    def start(self) -> None:
+        """Start the thread. Tasks begin once the node is the leader."""
+        if not self._tasks or self._thread is not None:
+            return
+        self._is_ending = False
+        self._owner = f"{self._node.nid} {secrets.token_hex(8)}"
+        self._thread = threading.Thread(
+            target=self._run, name=f"pyraft-tasks-{self._node.nid}", daemon=True
+        )
+        self._thread.start()
+
+    def wake(self) -> None:
+        """Wake the thread, because the node's role may have changed."""
+        self._news.set()
+
+    def stop(self) -> None:
+        """End the tasks and release the lease, before the node stops."""
+        thread, self._thread = self._thread, None
+        self._is_ending = True
+        self._news.set()
+        if thread is not None:
+            thread.join(LEASE_SECONDS)
+        if self._own_loop is not None:
+            self._own_loop.call_soon_threadsafe(self._own_loop.stop)
+            self._own_loop = None
+
+    # The thread
+
+    def _run(self) -> None:
+        while not self._is_ending:
+            self._news.clear()
+            if self._node.state != "l":
+                self._news.wait()
+                continue
+            asked = clock()
+            token = self._claim()
+            if token is not None:
+                self._hold(token, asked)
+
+    def _claim(self) -> int | None:
+        """Claim the lease and return its token, or None if it is not available yet."""
+        try:
+            claim = self._lease.claim(self._owner, LEASE_SECONDS, PATIENCE_SECONDS)
+            token: int | None = claim.get(None)
+        except RaftException as error:
+            self._complain(error)
+            self._news.wait(AGAIN_SECONDS)
+            return None
+        self._failing_since = None
+        return token
+
+    def _complain(self, error: RaftException) -> None:
+        """Warn once if claims keep failing. A few failures are normal right after a start."""
+        now = clock()
+        if self._failing_since is None:
+            self._failing_since, self._has_warned = now, False
+        if not self._has_warned and now >= self._failing_since + WARN_SECONDS:
+            self._has_warned = True
+            logger.warning("leader tasks cannot start yet: %s", error)
+
+    def _give_back(self, token: int, until: float) -> None:
+        """Release the lease, so that the next leader need not wait for it to expire."""
+        while clock() < until:
+            try:
+                self._lease.give_back(token).get(None)
+                return
+            except RaftException as error:
+                logger.info("could not release the lease for leader tasks: %s", error)
+            if self._is_ending:
+                return
+            self._news.wait(AGAIN_SECONDS)
+
+    def _hold(self, token: int, asked: float) -> None:
+        """Run the tasks as long as the lease can be renewed and this node leads."""
+        term = self._node.term
+        runs = [self._begin(task, token) for task in self._tasks] if self._leads(term) else []
+        asked = self._keep(token, asked, term, runs)
+        are_done = all(run.has_ended for run in runs)
+        self._end(runs, asked + LEASE_SECONDS)
+        self._give_back(token, asked + LEASE_SECONDS)
+        while are_done and self._leads(term):  # they returned: do not rerun them in this term
+            self._news.wait()
+            self._news.clear()
+
+    def _leads(self, term: int) -> bool:
+        node = self._node
+        return not self._is_ending and node.state == "l" and node.term == term
+
+    def _begin(self, task: Task, token: int) -> TaskRun:
+        given = self._node, token
+        if not is_coroutine(task):
+            return ThreadRun(task, given, self._news.set)
+        return LoopRun(task, given, self.loop or self._make_loop(), self._news.set)
+
+    def _make_loop(self) -> asyncio.AbstractEventLoop:
+        """Start an event loop for the coroutines of a program that has none."""
+        if self._own_loop is None:
+            self._own_loop = start_apart(self._start_loop)
+        return self._own_loop
+
+    def _start_loop(self) -> asyncio.AbstractEventLoop:
+        loop = asyncio.new_event_loop()
+
+        def run() -> None:
+            asyncio.set_event_loop(loop)
+            loop.run_forever()
+            loop.close()
+
+        name = f"pyraft-tasks-loop-{self._node.nid}"
+        threading.Thread(target=run, name=name, daemon=True).start()
+        return loop
+
+    def _keep(self, token: int, asked: float, term: int, runs: Sequence[TaskRun]) -> float:
+        """Renew the lease while tasks may run. Returns when its last renewal was requested."""
+        renewal: Answer[bool] | None = None
+        sent = asked
+        while True:
+            self._news.clear()
+            if renewal is not None and renewal.done():
+                kept = self._kept(renewal)
+                renewal = None
+                if kept:
+                    asked = sent
+                elif kept is False:
+                    logger.warning("lost the lease for leader tasks")
+                    return asked
+            now, until = clock(), asked + HELD_SECONDS
+            if now >= until or not self._leads(term) or all(run.has_ended for run in runs):
+                return asked
+            if renewal is None and now >= sent + RENEW_SECONDS:
+                sent = now
+                renewal = self._lease.renew(token, LEASE_SECONDS)
+                renewal.future.add_done_callback(lambda _: self._news.set())
+            due = until if renewal is not None else min(until, sent + RENEW_SECONDS)
+            self._news.wait(due - now)
+
+    def _kept(self, renewal: Answer[bool]) -> bool | None:
+        """Whether a renewal succeeded, or None if that is unknown."""
+        try:
+            return renewal.get(0)
+        except RaftException as error:
+            logger.info("could not renew the lease for leader tasks: %s", error)
+            return None
+
+    def _end(self, runs: Sequence[TaskRun], until: float) -> None:
+        """Cancel all tasks and wait for them. Another node may start its own at `until`."""
+        for run in runs:
+            run.cancel()
+        is_late = False
+        while left := [run for run in runs if not run.has_ended]:
+            self._news.clear()
+            if all(run.has_ended for run in left):
+                return
+            now = clock()
+            if now >= until and not is_late:
+                is_late = True
+                for run in left:
+                    run.cancel()  # again: a coroutine may have swallowed the first one
+                logger.error(
+                    "%s should have ended but is still running: another node may be running it too",
+                    ", ".join(run.title for run in left),
+                )
+            self._news.wait(None if is_late else until - now)

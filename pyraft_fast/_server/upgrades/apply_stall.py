@@ -1,0 +1,138 @@
+"""What a node does when its program cannot run a log entry.
+
+An example: a program is killed, and started again without its handler `price`, or with another
+version of it. Entry 50 of the log says `price tea 100`. Running other code, or none, would change
+acknowledged data. So the node stands still at entry 49:
+
+1. The program may add the handler a moment later, as it does after `start()`. Then it goes on.
+2. If another node has applied the entry, this one fetches a snapshot from it. If none has, because
+   all were killed and restarted with another program, it logs the problem and keeps waiting.
+3. A single node exits, and says which handler is missing and what to do.
+
+Steps 2 and 3 also apply if an entry has another outcome in a replay (`divergence.outcomes`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final, Protocol
+
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
+from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._native import _entry
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.upgrades.programs import Unable, lacking
+from pyraft_fast._server.upgrades.versions import Versions
+
+POLL_SECONDS: Final = 0.05  # between checks for the handler
+OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
+ALONE_SECONDS: Final = 5.0  # before a node without others gives up
+LEGACY_SECONDS: Final = 4.0  # before assuming that the other nodes' release has no versions
+ASK_SECONDS: Final = 5.0  # between requests for a snapshot
+HELP_SECONDS: Final = 15.0  # without a snapshot, before advice is logged
+
+
+UNSTATED: Final = Meaning(1, 0, False)
+
+
+def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
+    """Raise Unable if an entry has one of the commands that only other nodes can run."""
+    for offset, words in _entry.decode_record(record):
+        if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
+            keys = [key_of(0, str(write[0]).lower()) for write in words[2]]
+        elif str(words[0]).lower() == ONCE:
+            keys = [key_of(0, str(words[WRAPPED_AT]).lower())]
+        else:
+            keys = [key_of(offset, str(words[0]).lower())]
+        for key in keys:
+            if key in foreign:
+                raise lacking(index, key, foreign[key])
+
+
+class StallOwner(Protocol):
+    """The shard, as an apply stall sees it."""
+
+    def go_on(self) -> None: ...
+    def fetch(self, index: int) -> None: ...
+    def fail(self, text: str, status: int) -> None: ...
+
+
+class ApplyStall:
+    """Handles an `Unable` until the log can continue. Loop thread only."""
+
+    def __init__(
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        versions: Versions,
+        owner: StallOwner,
+    ) -> None:
+        self._host = host
+        self._loop = loop
+        self._versions = versions
+        self._owner = owner
+        self._error: Unable | None = None
+        self._since = self._asked = 0.0
+        self._has_helped = False
+        self._timer: asyncio.TimerHandle | None = None
+        self.is_fetching = False  # records are skipped until a snapshot comes
+
+    def __bool__(self) -> bool:
+        return self._error is not None
+
+    @property
+    def is_inside_entry(self) -> bool:
+        """Whether part of the entry was applied, so that the data must not go into a snapshot."""
+        return self._error is not None and self._error.is_begun
+
+    def begin(self, error: Unable) -> None:
+        """Start waiting at the entry that raised `error`."""
+        self._error = error
+        self._since = self._loop.time()
+        self._check()
+
+    def end(self) -> None:
+        """Stop waiting, because the log can continue or the node is stopping."""
+        self._error = None
+        self.is_fetching = False
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _check(self) -> None:
+        error = self._error
+        if error is None:
+            return
+        self._timer = self._loop.call_later(POLL_SECONDS, self._check)
+        self._versions.refresh()
+        is_known = error.name not in self._versions.foreign and not error.is_begun
+        if is_known and not self.is_fetching:
+            self.end()
+            self._owner.go_on()
+            return
+        now = self._loop.time()
+        waited = now - self._since
+        if not self._versions.has_others:
+            if waited > ALONE_SECONDS or error.is_begun:
+                self.end()
+                self._owner.fail(f"{error}. {error.cure}", 1)
+        elif self._host.store.level == 1 and not self._versions.has_new_others:
+            if waited > LEGACY_SECONDS:
+                self._host.log_warn(
+                    f"{error}; the other nodes' release cannot send their data instead, so it runs "
+                    "with this program's code"
+                )
+                self._versions.forget_before()
+        elif waited > OTHERS_SECONDS and (not self._asked or now - self._asked > ASK_SECONDS):
+            if not self._asked:
+                self._host.log_warn(f"{error}; getting the data from the other nodes")
+            self._asked = now
+            self.is_fetching = True
+            self._owner.fetch(error.index)
+        elif waited > HELP_SECONDS and not self._has_helped:
+            self._has_helped = True
+            self._host.log_error(
+                f"{error}; no other node has sent its data either, perhaps because all run the "
+                f"same program. {error.cure}"
+            )

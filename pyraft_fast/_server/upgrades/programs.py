@@ -1,0 +1,111 @@
+"""The write commands of this process's program, with all their versions.
+
+A handler that is replaced at run time is kept, because the log may still need it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.reach import reach_of
+from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.state.agreement import Meaning, key_of
+from pyraft_fast.errors import RaftException
+
+REPLACED_MAX: Final = 4  # handlers of one command that are kept
+CURE: Final = (
+    "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
+    "commands need not run again. Or keep the earlier code next to the new, with @version for a "
+    "handler or earlier=[...] for a machine. A single node can also run the log through the "
+    "changed code, whatever that does to the data: start it with --accept-changes"
+)
+Function = Callable[..., Any]
+
+
+class Unable(RaftException):
+    """This program cannot run entry `index` of the log as it ran before.
+
+    `name` is the command that it lacks, if any. With `is_begun`, part of the entry is already
+    applied, so only a snapshot can help.
+    """
+
+    def __init__(
+        self, text: str, index: int, name: str = "", is_begun: bool = False, cure: str = CURE
+    ) -> None:
+        super().__init__(text)
+        self.index = index
+        self.name = name
+        self.is_begun = is_begun
+        self.cure = cure
+
+
+def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> Unable:
+    """The error for an entry with a command that this program does not have."""
+    what = name if name.startswith("machine ") else f"handler {name!r}"
+    text = (
+        f"entry {index} of the log needs version {meaning.version} of {what}, and "
+        "this program does not have it"
+        if meaning.stated
+        else f"entry {index} of the log needs handler {name!r} as it was then, and this "
+        "program does not have it, or with other code"
+    )
+    return Unable(text, index, name, is_begun)
+
+
+def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:
+    """One version of a command, with the fingerprints of its handler."""
+    codes = declared(function).codes
+    code, reach = (fingerprint(function), reach_of(function)) if codes is None else codes()
+    return Meaning(version, code, is_stated, reach)
+
+
+class Functions:
+    """The functions of the program's write commands, by key (`agreement.key_of`) and meaning."""
+
+    def __init__(self, worker_map: Mapping[int, Any]) -> None:
+        self._worker_map = worker_map
+        self._known: dict[str, list[tuple[Meaning, Function]]] = {}
+
+    def scan(self) -> dict[str, tuple[Meaning, ...]]:
+        """Reread the handler tables, and return each command's versions, preferred first.
+
+        A removed handler is no longer offered, but can still run log entries.
+        """
+        offers: dict[str, tuple[Meaning, ...]] = {}
+        for offset, worker in list(self._worker_map.items()):
+            for spec in worker.table.specs():
+                if spec.logged and not spec.is_built_in:
+                    key = key_of(offset, spec.name)
+                    offers[key] = self._take(key, spec.function)
+        return offers
+
+    def _take(self, key: str, function: Function) -> tuple[Meaning, ...]:
+        known = self._known.setdefault(key, [])
+        if known and known[0][1] is function:
+            return tuple(meaning for meaning, _ in known)
+        stated = declared(function).stated
+        if stated is None:
+            now = [(meaning_of(function, 1, False), function)]
+        else:
+            functions = {**stated.earlier, stated.number: function}
+            now = [
+                (meaning_of(functions[number], number, True), functions[number])
+                for number in sorted(functions, reverse=True)
+            ]
+        before = [pair for pair in known if pair[0] not in dict(now)]
+        known[:] = [*now, *before[:REPLACED_MAX]]
+        return tuple(meaning for meaning, _ in known)
+
+    def find(self, key: str, meaning: Meaning) -> Function | None:
+        """The function for this version of a command, or None."""
+        for known, function in self._known.get(key, ()):
+            if known.is_same(meaning):
+                return function
+        return None
+
+    def newest(self, key: str) -> Function | None:
+        """The preferred function of a command."""
+        known = self._known.get(key)
+        return known[0][1] if known else None

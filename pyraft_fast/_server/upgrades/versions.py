@@ -1,0 +1,701 @@
+"""Agrees with the other nodes on usable commands, and picks the code for each log entry.
+
+Each node announces its program (`agreement.Program`) every second and after each change. The leader
+proposes the resulting agreement (`_commands.state.agreement`). A command that some nodes lack is
+refused before it reaches the log.
+
+`foreign` lists agreed commands that this program cannot run. `apply_stall` handles entries that
+contain one.
+
+At level 1 the log records no versions. Instead, a small file records the program that the node has
+run so far (`_before`). If the program changes, the leader moves the cluster to level 2.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from pyraft_fast._commands.acl.entries import do_change as do_change_users
+from pyraft_fast._commands.acl.users import DELETE as DELETE_USERS
+from pyraft_fast._commands.acl.users import SET as SET_USER
+from pyraft_fast._commands.admin.machine_state import summaries
+from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
+from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
+from pyraft_fast._commands.spec import CONNECTION, SPECS, Source, declared, level_of, mark
+from pyraft_fast._commands.state.agreement import (
+    AGREE,
+    COMPLETE_LEVEL,
+    LEVEL,
+    MACHINES,
+    MACHINES_LEVEL,
+    SYSTEM_OFFSET,
+    Agreement,
+    Lacking,
+    Meaning,
+    key_of,
+    plain_value,
+    read_agreement,
+    read_value,
+)
+from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count
+from pyraft_fast._commands.state.databases import LEVEL as DATABASES_LEVEL
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
+from pyraft_fast._commands.upgrades import MIGRATE, MachineVersions, NodeOffers, early_pin
+from pyraft_fast._limits import DIGESTS_BYTES_MAX
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.members import Members
+from pyraft_fast._server.replica.memory_status import MemoryStatus
+from pyraft_fast._server.upgrades.agreement import (
+    LEGACY,
+    Commands,
+    Program,
+    agree,
+    can,
+    decode,
+    encode,
+    fitting,
+)
+from pyraft_fast._server.upgrades.programs import Function, Functions, lacking
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import OS_DISK, Disk
+from pyraft_fast._storage.small_files import read_small, write_small
+from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
+from pyraft_fast.future import Future
+
+logger = logging.getLogger(__name__)
+
+SILENT_SECONDS: Final = 10.0  # before a silent node is left out of agreements
+LEGACY_SECONDS: Final = 3.0  # of digests without a program, before a node counts as level 1
+SHIFT_SECONDS: Final = 3.0  # for which a reported clock is valid
+MEMORY_SECONDS: Final = 3.0  # for which reported memory use is valid
+AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
+NAMES_SHOWN: Final = 10
+AGREEMENT_LEVEL: Final = 2  # the first level at which the log names the version of each command
+
+
+class VersionOwner:
+    """The shard, as its versions see it. This base class serves where there is no cluster."""
+
+    def write_ahead(self, words: list[Any]) -> None: ...
+    def send_note(self, nid: str, note: bytes) -> None: ...
+    def update_loading(self) -> None: ...
+    def agreement_changed(self) -> None: ...
+    def peer_memory_changed(self) -> None: ...
+    def update_serving(self) -> None: ...
+    def save_copy(self, saved: Future, path: str) -> bool:
+        """See `upgrading.MigrationHost.save`."""
+        return False
+
+    def describe(self, program: Program) -> Program:
+        """Add this node's clock and memory to the note for the other nodes."""
+        return program
+
+
+def refusal(name: str, nids: Iterable[str]) -> TryAgain:
+    """The error for a command that some nodes cannot run."""
+    shown = sorted(nids)
+    nodes = f"node{'s' if len(shown) > 1 else ''} {', '.join(shown)}"
+    verb = "do" if len(shown) > 1 else "does"
+    return TryAgain(
+        f"'{name}' was not executed: {nodes} {verb} not have it, or with other code; it can be "
+        "used when all nodes run the same program"
+    )
+
+
+def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
+    """The error for a command that needs a level which some nodes are not known to have."""
+    if older:
+        return TryAgain(
+            f"'{name}' was not executed: some nodes run an older release ({', '.join(older)}); it "
+            "can be used when all are upgraded"
+        )
+    return TryAgain(
+        f"'{name}' was not executed: some nodes have not reported their release yet "
+        f"({', '.join(silent)}); try again when all have started"
+    )
+
+
+def do_agree(node: Context, words: list[Any]) -> bool:
+    """Apply `AGREE index agreement`, if the current agreement is still that of entry `index`."""
+    store = node.store
+    if store.agreement.index != words[1]:
+        return False  # it was made without knowing the newest one
+    store.agree(read_agreement(words[2])._replace(index=store.version))
+    return True
+
+
+class Versions:
+    """One node's side of the agreement. Loop thread only, except for `changed`."""
+
+    def __init__(
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        owner: VersionOwner,
+        folder: str,
+        disk: Disk = OS_DISK,
+    ) -> None:
+        self._disk = disk
+        self.host = host
+        self._path = names.joined(folder, names.program_name(host.nid))
+        self._cluster = 0
+        self._before: dict[str, Meaning] = {}
+        self.loop = loop
+        self._owner = owner
+        self._functions = Functions(host.worker_map)
+        self.mine = Program(LEVEL, {})
+        self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
+        self.accepts_changes = False  # run the log through changed code, whatever it does
+        self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
+        self._leads = False
+        self.databases = COUNT_FIRST  # how many this node's settings ask for
+        self._is_young = False  # the cluster was founded after this node started
+        self.used: dict[str, int] = {}  # versions used in the log since the newest snapshot
+        self._others: dict[str, float] = {}  # the other members, and when we learned of them
+        self._received: dict[str, tuple[Program, float]] = {}
+        self._mute: dict[str, float] = {}  # since when each node has sent only digests
+        self._is_stale = True  # a table changed since `refresh`
+        self._proposed = (-1, 0.0)  # the agreement that it builds on, and when to retry
+        self._asked_level = 1
+        self._warned: set[str] = set()
+        self.folder = folder
+        self.has_migrated = False  # a step was applied; the shard resets it
+        machines = getattr(host, "machines", None)
+        self.machines: MachineVersions = (
+            MachineVersions() if machines is None else machines.versions
+        )
+        self.machines.attach(self)
+
+    @property
+    def has_others(self) -> bool:
+        """Whether the cluster has other members."""
+        return bool(self._others)
+
+    # What the log means at level 1
+
+    def begin(self, cluster: int) -> None:
+        """Load the record of which program has run this cluster's log."""
+        self._cluster = cluster
+        match read_small(self._path, self._disk):
+            case [int(noted), dict(commands)] if noted == cluster != 0:
+                with contextlib.suppress(TypeError, ValueError):
+                    meaning = {str(name): read_value(value) for name, value in commands.items()}
+                    self._before = {
+                        name: one for name, one in meaning.items() if isinstance(one, Meaning)
+                    }
+        self.find_foreign()
+
+    def _keep(self) -> None:
+        """Note the commands that are new to the log."""
+        new = {name: offer[0].at(1) for name, offer in self.mine.offers.items()}
+        if self.host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
+            self._before = {**new, **self._before}
+            meaning = {name: plain_value(one) for name, one in self._before.items()}
+            write_small(self._path, [self._cluster, meaning], self._disk)
+
+    def forget_before(self) -> None:
+        """Run the log with the current program, as the other nodes' older release does."""
+        self._before = {}
+        self.find_foreign()
+
+    @property
+    def has_new_others(self) -> bool:
+        """Whether any other member is known to support agreements."""
+        return any(program.level > 1 for program, _ in self._received.values())
+
+    def _in_force(self) -> Mapping[str, Meaning | Lacking]:
+        agreement = self.host.store.agreement
+        return self._before if agreement.level == 1 else agreement.commands
+
+    # This program
+
+    def changed(self) -> None:
+        """Report that a handler table changed. Thread-safe."""
+        self._is_stale = True
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self.loop.call_soon_threadsafe(self.refresh)
+
+    def refresh(self) -> None:
+        """Update this node's offers if its handler tables have changed."""
+        if not self._is_stale:
+            return
+        self._is_stale = False
+        offers = self._functions.scan()
+        if offers != self.mine.offers:
+            self.mine = Program(LEVEL, offers, machines=self._examine_machines())
+            if len(encode(self.mine)) > DIGESTS_BYTES_MAX:
+                self.host.fail(
+                    f"this program has {len(offers)} write commands of its own, more than nodes "
+                    "can list to each other: shorten their names, or merge some of them",
+                    1,
+                )
+                return
+            self.announce()
+            self.consider()
+        self.find_foreign()
+
+    def agreed(self) -> None:
+        """React to a new agreement."""
+        self.find_foreign()
+        if self._leads and self.mine.machines:
+            self.loop.call_soon(self._follow_up)
+        self._count_databases()
+        self._owner.agreement_changed()
+
+    def _examine_machines(self) -> NodeOffers:
+        with self.host.data_lock:  # a thread of the program may be reading them
+            return self.machines.examine()
+
+    def find_foreign(self) -> None:
+        """Recompute `foreign` after a change to the program or the agreement."""
+        machines = self._examine_machines()
+        if machines != self.mine.machines:
+            self.mine = self.mine._replace(machines=machines)
+            self.announce()
+        for conflict in self.machines.conflicts():
+            self._warn(f"{conflict}. Its commands are refused")
+        for warning in self.machines.warnings():
+            self._warn(warning)
+        before = bool(self.foreign)
+        self.foreign.clear()  # in place, because the applier holds a reference
+        for key, meaning in self._in_force().items():
+            if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
+                self.foreign[key] = meaning
+                versions = [one.version for one in self.mine.offers.get(key, ())]
+                if meaning.version in versions and self._fits(key, meaning):
+                    self._warn(
+                        f"handler {key!r} has changed since the log was written, but still has "
+                        f"version {meaning.version}: its logged commands will not run with the new "
+                        "code; if it changes the data differently, give it a new version"
+                    )
+        if before != bool(self.foreign):
+            self._owner.update_loading()
+
+    def _fits(self, key: str, meaning: Meaning) -> bool:
+        """False for the command of a class that does not fit the stored state."""
+        offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(meaning.version)
+        return offer is None or offer.is_usable or self.host.store.level < MACHINES_LEVEL
+
+    def _find(self, key: str, meaning: Meaning) -> Function | None:
+        """The function for the agreed version of a command, or None."""
+        function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
+        if function is None and self.accepts_changes and not self._others:
+            function = self._functions.newest(key)
+            if function is not None:
+                self.accepted[key] = meaning
+        return function
+
+    # Others
+
+    def members(self, members: Members) -> None:
+        """The membership changed."""
+        self._cluster = members.cluster or self._cluster
+        now = self.loop.time()
+        nids = {member.nid for member in members.members} - {self.host.nid}
+        self._others = {nid: self._others.get(nid, now) for nid in nids}
+        self._received = {nid: received for nid, received in self._received.items() if nid in nids}
+        self.announce()
+
+    def announce(self) -> None:
+        """Announce this node's program, clock and memory use."""
+        if self._others:
+            self._owner.send_note("", encode(self._owner.describe(self.mine)))
+
+    def reachable(self, level: int) -> list[str]:
+        """The other members that reported recently and know this level."""
+        return [nid for nid in self.fills() if self._received[nid][0].level >= level]
+
+    def shifts(self) -> dict[str, int]:
+        """The clock shifts that other members reported recently; see `clocks`."""
+        now = self.loop.time()
+        return {
+            nid: program.shift_ms
+            for nid, (program, at) in self._received.items()
+            if program.shift_ms is not None and now - at < SHIFT_SECONDS
+        }
+
+    def fills(self) -> dict[str, tuple[MemoryStatus, float]]:
+        """Other members' recent memory reports, with their times; see `memory`."""
+        now = self.loop.time()
+        return {
+            nid: (program.memory, at)
+            for nid, (program, at) in self._received.items()
+            if now - at < MEMORY_SECONDS
+        }
+
+    def propose_shift(self, shift_ms: int) -> None:
+        """Correct the distance between the log's clock and the members' wall clocks."""
+        agreement = self.host.store.agreement
+        self._offer(agreement, agreement._replace(shift_ms=shift_ms))
+
+    def receive(self, nid: str, note: bytes) -> bool:
+        """Handle a note from another node. Returns False if it is about digests."""
+        now = self.loop.time()
+        try:
+            program = decode(note)
+        except ProtocolError as error:
+            logger.warning("node %s: %s", nid, error)
+            return True
+        if program is None:
+            self._on_digest(nid, now)
+            return False
+        before = self._received.get(nid)
+        self._mute.pop(nid, None)
+        self._received[nid] = (program, now)
+        if (LEGACY if before is None else before[0]).memory.is_full != program.memory.is_full:
+            self._owner.peer_memory_changed()
+        if before is None or before[0][:2] != program[:2] or before[0].machines != program.machines:
+            if before is None:
+                self.announce()  # it may have just started, and be waiting for our note
+            self._compare(nid, program)
+            self._follow_up()
+        return True
+
+    def _on_digest(self, nid: str, now: float) -> None:
+        """Treat a node as level 1 if it keeps sending digests but no program."""
+        announced = self._received.get(nid)
+        if announced is not None and now - announced[1] <= LEGACY_SECONDS:
+            return
+        if now - self._mute.setdefault(nid, now) > LEGACY_SECONDS:
+            self._received[nid] = (LEGACY, now)
+
+    def _compare(self, nid: str, program: Program) -> None:
+        """Warn about different code under the same stated version, which nothing else checks."""
+        for name, offer in program.offers.items():
+            mine = {one.version: one for one in self.mine.offers.get(name, ())}
+            for one in offer:
+                own = mine.get(one.version)
+                if own is not None and not own.has_code_of(one):
+                    self._warn(
+                        f"handler {name!r} has different code on node {nid}, but the same version "
+                        f"{one.version}: if it changes the data differently, give it a new version"
+                    )
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            self.host.log_warn(text)
+
+    def _counted(self) -> tuple[dict[str, Program], Lacking]:
+        """The programs of the active nodes, and the nodes that we are still waiting for."""
+        now, level = self.loop.time(), self.host.store.agreement.level
+        counted = {self.host.nid: self.mine}
+        silent = []
+        for nid, since in self._others.items():
+            announced = self._received.get(nid)
+            if announced is None:
+                if now - since < SILENT_SECONDS:
+                    silent.append(nid)
+            elif now - announced[1] < SILENT_SECONDS and announced[0].level >= level:
+                counted[nid] = announced[0]
+        return counted, tuple(sorted(silent))
+
+    # Agreeing
+
+    def lead(self, leads: bool, is_young: bool) -> None:
+        """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
+        self._leads, self._is_young = leads, is_young
+        self._keep()
+        if leads and not self._others and self.machines.is_due:
+            # The agreement that the migration needs is proposed last, and so goes in front of it.
+            self.machines.drive(True)
+            self._proposed = (-1, 0.0)
+        self._follow_up()
+
+    def _follow_up(self) -> None:
+        """Propose the migrations and the agreement that are due. Not while an entry is applied."""
+        if not self._leads or self.host.store.level >= MACHINES_LEVEL:
+            self.machines.drive(self._leads)
+        self.consider()
+
+    def tick(self) -> None:
+        """Do the periodic work, about once a second."""
+        if self.mine.machines:
+            self.find_foreign()
+        self.announce()
+        self._follow_up()
+        self._count_databases()
+
+    def _count_databases(self) -> None:
+        """As leader, replicate the configured number of databases, which all nodes must share."""
+        store = self.host.store
+        is_news = store.databases.count != self.databases
+        if self._leads and is_news and store.level >= DATABASES_LEVEL:
+            self._owner.write_ahead([COUNT, self.databases])
+
+    def consider(self) -> None:
+        """As leader, propose a new agreement if the nodes' programs call for one."""
+        now = self.loop.time()
+        agreement = self.host.store.agreement
+        if not self._leads or (self._proposed[0] == agreement.index and now < self._proposed[1]):
+            return
+        changed = self._next(agreement)
+        if changed is not None:
+            self._offer(agreement, changed)
+
+    def _next(self, agreement: Agreement) -> Agreement | None:
+        """The agreement to propose, or None if the current one is right."""
+        commands = self._agree(agreement.level)
+        wanted = LEVEL if self._is_young else self._asked_level
+        if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
+            wanted = max(wanted, COMPLETE_LEVEL if self.machines.is_due else MACHINES_LEVEL)
+        apart = any(not isinstance(meaning, Meaning) for meaning in commands.values()) or any(
+            not can(self.mine.offers.get(key, ())[:1], meaning)
+            for key, meaning in self._before.items()
+        )
+        if apart:
+            wanted = max(wanted, AGREEMENT_LEVEL)
+        # Go no higher than needed, so that nodes can return to their previous release.
+        higher = range(agreement.level + 1, wanted + 1)
+        level = max(filter(self._is_known, higher), default=agreement.level)
+        if level == 1 or (level == agreement.level and commands == agreement.commands):
+            return None
+        return agreement._replace(level=level, commands=self._agree(level))
+
+    def _agree(self, level: int, machine: str = "", version: int = 0) -> Commands:
+        """What commands should mean at a level, supposing that `machine` has `version`."""
+        counted, silent = self._counted()
+        named = {name for one in counted.values() for name in one.machines}
+        versions = {name: self.machines.stored_version(name) for name in named}
+        if machine:
+            versions[machine] = version
+        keys = {key for one in counted.values() for key in one.offers}
+        stored = {key: versions[name] for key in keys if (name := self._machine_of(key)) in named}
+        programs = {nid: fitting(one, stored, level) for nid, one in counted.items()}
+        return agree(self.host.store.agreement.commands, programs, silent, self.host.nid)
+
+    def _machine_of(self, key: str) -> str:
+        """The machine of a write command; judged by its name if only other nodes have it."""
+        return self.machines.machine_of(key) if key in self.mine.offers else key.rpartition(".")[0]
+
+    def _is_known(self, level: int) -> bool:
+        """Whether all members, including absent ones, have reported at least this level."""
+        return not self._older(level)
+
+    def _older(self, level: int) -> list[str]:
+        """The members that are not known to know that level."""
+        unknown = (LEGACY, 0.0)
+        return [nid for nid in self._others if self._received.get(nid, unknown)[0].level < level]
+
+    def _offer(self, agreement: Agreement, changed: Agreement) -> None:
+        self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
+        self._owner.write_ahead([AGREE, agreement.index, changed.encode()])
+
+    # For migrations; see `upgrading.MigrationHost`
+
+    def machine_offers(self) -> Mapping[str, NodeOffers]:
+        counted, silent = self._counted()
+        return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *silent)}
+
+    def meanings(self, machine: str, version: int) -> dict[str, Any]:
+        commands = self._agree(max(self.host.store.level, MACHINES_LEVEL), machine, version)
+        keys = sorted({*commands, *self.host.store.agreement.commands, *self.mine.offers})
+        own = [key for key in keys if self._machine_of(key) == machine]
+        return {key: plain_value(commands.get(key, ())) for key in own}
+
+    def propose(self, words: list[Any]) -> None:
+        self._owner.write_ahead(words)
+
+    def save(self, saved: Future, path: str) -> bool:
+        return self._owner.save_copy(saved, path)
+
+    def switched(self) -> None:
+        self._owner.update_serving()
+
+    def overview(self) -> dict[str, Any]:
+        agreement = self.host.store.agreement
+        levels = {
+            nid: self._received[nid][0].level if nid in self._received else 0
+            for nid in self._others
+        }
+        commands = agreement.commands.items()
+        return {
+            "level": agreement.level,
+            "nodes": dict(sorted({**levels, self.host.nid: LEVEL}.items())),
+            "handlers": {
+                key: meaning.version
+                for key, meaning in commands
+                if isinstance(meaning, Meaning) and not self.machines.machine_of(key)
+            },
+            "refused": {
+                key: [*meaning] for key, meaning in commands if not isinstance(meaning, Meaning)
+            },
+        }
+
+    # What a command means
+
+    def dispatch(self, offset: int, name: str, function: Function) -> Function | RaftException:
+        """The function that the log will run for a new write, or the error that refuses it."""
+        self.refresh()  # first, so that a new agreement precedes this command in the log
+        agreement = self.host.store.agreement
+        level = declared(function).level if declared(function).machine else 1
+        if agreement.level == 1 and level_of(name) == level == 1:
+            return function
+        if level > agreement.level:  # a program's command on a cluster that is upgraded
+            error = self._ask(level, name)
+            if error is not None:
+                return error
+        key = key_of(offset, name)
+        if key not in self.mine.offers:
+            return self.need(max(level, level_of(name)), name) or function
+        meaning = agreement.commands.get(key)
+        if not isinstance(meaning, Meaning) or not can(self.mine.offers[key][:1], meaning):
+            changed = self._next(agreement)  # the entry in front of this command may allow it
+            now = None if changed is None else changed.commands.get(key)
+            if changed is not None and isinstance(now, Meaning):
+                self._offer(agreement, changed)
+                meaning = now
+        if not self._others and self.machines.machine_of(key) and self.machines.is_due:
+            return function  # the migration goes into the log first, or the log refuses this
+        if isinstance(meaning, Meaning):
+            error = self.machines.refusal(key, meaning.version) if agreement.level > 1 else None
+            return error or self._functions.find(key, meaning) or refusal(name, [self.host.nid])
+        return self._refusal(key, name, meaning or self._without(key))
+
+    def _refusal(self, key: str, name: str, nids: Iterable[str]) -> RaftException:
+        """The error for a write that is not agreed on, because of the state or of these nodes."""
+        error, machine = self.machines.refusal(key), self.machines.machine_of(key)
+        version = self.machines.stored_version(machine) if machine else 0
+        for nid in nids if version and error is None else ():
+            known = self._received.get(nid, (LEGACY,))[0].machines.get(machine, {})
+            if known and not (version in known and known[version].is_usable):
+                what = (
+                    "does not fit its data" if version in known else f"knows {str([*known])[1:-1]}"
+                )
+                return TryAgain(
+                    f"'{name}' was not executed: {machine} has version {version}; the program on "
+                    f"node {nid} {what}"
+                )
+        return error or refusal(name, nids)
+
+    def need(self, level: int, name: str) -> RaftException | None:
+        """Propose the level that a command needs, or return why that is not possible yet."""
+        agreement = self.host.store.agreement
+        if level <= agreement.level:
+            return None
+        error = self._ask(level, name)
+        changed = None if error is not None else self._next(agreement)
+        if changed is not None:
+            self._offer(agreement, changed)
+        return error
+
+    def _ask(self, level: int, name: str) -> RaftException | None:
+        """Request this level for the next agreement, or return why that is not possible yet."""
+        unknown = sorted(self._older(level))
+        if unknown:
+            return needs_upgrade(name, [nid for nid in unknown if nid in self._received], unknown)
+        self._asked_level = max(self._asked_level, level)
+        return None
+
+    def _without(self, key: str) -> list[str]:
+        """The nodes that are not known to have a command."""
+        counted, silent = self._counted()
+        return [*silent, *(nid for nid, one in counted.items() if key not in one.offers)]
+
+    def elsewhere(self, offset: int, name: str) -> RaftException | None:
+        """The error for a name that this node does not have, if others do."""
+        self.refresh()
+        key = key_of(offset, name.lower())
+        counted, _ = self._counted()
+        if any(key in program.offers for program in counted.values()):
+            return refusal(name.lower(), self._without(key))
+        return None
+
+    def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
+        """The function for a logged command, or None if this node lacks it.
+
+        `own` is the function in the handler table.
+        """
+        agreement = self.host.store.agreement
+        if offset == SYSTEM_OFFSET:
+            return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
+        if agreement.level == 1:
+            before = self._before.get(key_of(offset, name.lower()))
+            return own if before is None else self._find(key_of(offset, name.lower()), before)
+        low = name.lower()
+        key = key_of(offset, low)
+        meaning = agreement.commands.get(key)
+        is_early = not offset and key != low and agreement.level < MACHINES_LEVEL
+        if isinstance(meaning, Meaning) and not is_early:
+            self.used[key] = meaning.version
+            return self._find(key, meaning)
+        ours = SPECS.get(low)
+        if (
+            meaning is None
+            and ours is not None
+            and ours.kind != CONNECTION
+            and ours.level <= agreement.level
+        ):
+            return ours.function
+
+        def refused(node: Any, words: Any) -> None:
+            if is_early or isinstance(meaning, Meaning):
+                raise early_pin(agreement, low)
+            # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
+            raise TryAgain(str(self._refusal(key, low, meaning or ())))
+
+        mark(refused, source=Source.BUILT_IN)
+        return refused
+
+    def _step(self, name: str) -> Function:
+        """The handler for a step of a migration. Raises Unable."""
+        function = self.machines.step(name, self.accepts_changes and not self._others)
+        _, machine, version, *_ = *name.split(), "", "0"
+        if function is None:
+            meaning = Meaning(int(version), 0, True)
+            raise lacking(self.host.store.version, f"machine {machine!r}", meaning, is_begun=True)
+        if machine:
+            self.used[f"{machine}.{MIGRATE}"] = int(version)
+        self.has_migrated = True
+        return function
+
+    def is_settling(self, is_young: bool) -> bool:
+        """Whether some commands may be refused now but become usable shortly.
+
+        That is so while a member has not reported yet, or an agreement is on its way. At level 1,
+        an existing cluster (not `is_young`) makes no agreement until a new feature is used.
+        """
+        if not self.mine.offers:
+            return False
+        if self.machines.is_due:
+            return True
+        agreement = self.host.store.agreement
+        silent = set(self._counted()[1])
+        if agreement.level == 1:
+            return is_young and silent.issuperset(self._older(AGREEMENT_LEVEL))
+        keys = [key for key in self.mine.offers if self.machines.refusal(key) is None]
+        known = [agreement.commands.get(key, ()) for key in keys]
+        return any(
+            not isinstance(meaning, Meaning) and silent.issuperset(meaning) for meaning in known
+        )
+
+    def info(self) -> dict[str, Any]:
+        """What INFO shows."""
+        agreement = self.host.store.agreement
+        refused = [
+            name for name, meaning in agreement.commands.items() if not isinstance(meaning, Meaning)
+        ]
+        return {
+            "level": agreement.level,
+            "level_known": LEVEL,
+            "machines": summaries(self.host),
+            "commands_refused": refused[:NAMES_SHOWN],
+            "versions_needed": [f"{key}/{self.used[key]}" for key in sorted(self.used)],
+        }
+
+
+SYSTEM: Final[dict[str, Function]] = {
+    AGREE: do_agree,
+    WATCH: do_watch,
+    UNWATCH: do_unwatch,
+    EXEC: do_exec,
+    COUNT: do_count,
+    SHARE: do_share,
+    SET_USER: do_change_users,
+    DELETE_USERS: do_change_users,
+}

@@ -1,0 +1,359 @@
+"""A node's HTTP server, which runs in its own thread with its own event loop.
+
+It asks the serving loop for figures at most ten times a second, which costs that loop a fraction of
+a millisecond. While the loop is busy, the last figures are shown with their age. Requests are
+limited in size, number and time, and only GET is served.
+
+If other machines can reach the port, the page and the metrics need a user who may call `INFO`.
+Probes are open to everybody and answer with a single line. The state of a machine is stored data,
+so it needs a user who may read it, wherever the request comes from.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import ipaddress
+import json
+import socket
+import threading
+import time
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from importlib import resources
+from typing import Any, Final, NamedTuple, Protocol
+
+from aiohttp import hdrs, web
+from aiohttp.web_protocol import RequestHandler
+
+from pyraft_fast._config.address import is_loopback
+from pyraft_fast._limits import (
+    HTTP_CONNECTION_SECONDS_MAX,
+    HTTP_CONNECTIONS_MAX,
+    HTTP_HEADER_BYTES_MAX,
+    HTTP_REQUESTS_MAX,
+)
+from pyraft_fast._server.web.history import SAMPLE_SECONDS, SampleHistory
+from pyraft_fast._server.web.metrics import expose
+from pyraft_fast._server.web.view import status_of
+from pyraft_fast.errors import CommandError, printable
+from pyraft_fast.future import Future
+
+ANSWER_SECONDS: Final = 1.0  # how long to wait for the serving loop
+FRESH_SECONDS: Final = 0.1  # requests share figures up to this age
+END_SECONDS: Final = 1.0  # for requests in progress when the node stops
+BUSY: Final = "the node is busy: a handler has run for more than a second"
+PROXIED: Final = (hdrs.FORWARDED, hdrs.X_FORWARDED_FOR, "X-Real-IP")
+HEADERS: Final = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
+    "connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'none'; "
+    "frame-ancestors 'none'",
+    "Referrer-Policy": "no-referrer",
+    "Server": "pyraft-fast",
+    "X-Content-Type-Options": "nosniff",
+}
+PAGE: Final = {
+    "/": ("status.html", "text/html"),
+    "/status.css": ("status.css", "text/css"),
+    "/status.js": ("status.js", "text/javascript"),
+    "/icon.svg": ("icon.svg", "image/svg+xml"),
+}
+Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+class Credentials(NamedTuple):
+    """Who a request claims to come from."""
+
+    login: str
+    password: str
+
+
+ANYBODY: Final = Credentials("default", "")
+
+
+class WebHost(Protocol):
+    """What the server needs from its node."""
+
+    @property
+    def running(self) -> bool:
+        """Whether the serving loop is running."""
+
+    @property
+    def knows_users(self) -> bool:
+        """Whether the node has started far enough to check a password."""
+
+    def observe(self) -> Future:
+        """Return a future of the figures of `_server.process.usage`."""
+
+    def may_view(self, name: str, password: str) -> bool:
+        """Whether this user may see the figures."""
+
+    def submit(self, words: Sequence[Any]) -> Future:
+        """Run a command with all permissions."""
+
+
+class Web:
+    """Serves one node on `listener` from `start` to `stop`."""
+
+    def __init__(self, node: WebHost, listener: socket.socket) -> None:
+        self._node = node
+        self._listener = listener
+        self._is_private = is_loopback(str(listener.getsockname()[0]))
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._run, name="pyraft-http", daemon=True)
+        self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
+        self._history = SampleHistory()
+        self._info: dict[str, Any] = {}
+        self._taken = float("-inf")  # when the figures arrived
+        self._asking: asyncio.Task[None] | None = None
+        self._next = 0.0  # when another request may be answered
+        self._pages = {
+            path: ((resources.files(__package__) / "page" / name).read_bytes(), kind)
+            for path, (name, kind) in PAGE.items()
+        }
+
+    @property
+    def is_public(self) -> bool:
+        """Whether other machines can reach it."""
+        return not self._is_private
+
+    def start(self) -> None:
+        """Start serving."""
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Close the port and all connections, including those of open pages."""
+        with contextlib.suppress(RuntimeError):  # it has ended already
+            self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join(2 * END_SECONDS)
+
+    def forked(self) -> None:
+        """Close the port in a forked child; see `forks.ForkCleanup`."""
+        self._listener.close()
+
+    def _run(self) -> None:
+        loop = self._loop
+        asyncio.set_event_loop(loop)
+        sampling = loop.create_task(self._sample())
+        runner = web.AppRunner(
+            self._application(), access_log=None, shutdown_timeout=END_SECONDS, lingering_time=0,
+            keepalive_timeout=HTTP_CONNECTION_SECONDS_MAX, max_line_size=HTTP_HEADER_BYTES_MAX,
+            max_field_size=HTTP_HEADER_BYTES_MAX,
+        )  # fmt: skip
+        try:
+            loop.run_until_complete(runner.setup())
+            server = loop.run_until_complete(
+                loop.create_server(partial(self._connect, runner.server), sock=self._listener)
+            )
+            loop.run_forever()
+            server.close()
+            for connection in list(self._connections):
+                connection.force_close()
+            sampling.cancel()
+            loop.run_until_complete(runner.cleanup())
+            loop.run_until_complete(asyncio.gather(sampling, return_exceptions=True))
+        finally:
+            loop.close()
+            self._listener.close()
+
+    def _connect(self, make: Any) -> RequestHandler:
+        """Create a connection with a limited lifetime. At the limit, the oldest is closed."""
+        connection: RequestHandler = make()
+        while len(self._connections) >= HTTP_CONNECTIONS_MAX:
+            self._connections.popitem(last=False)[0].force_close()
+        self._connections[connection] = None
+        self._loop.call_later(HTTP_CONNECTION_SECONDS_MAX, self._disconnect, connection)
+        return connection
+
+    def _disconnect(self, connection: RequestHandler) -> None:
+        if self._connections.pop(connection, 0) is None:
+            connection.force_close()
+
+    # Requests
+
+    def _application(self) -> web.Application:
+        application = web.Application(middlewares=[self._guarded], client_max_size=1024)
+        routes: dict[str, Handler] = {
+            "/livez": self._livez,
+            "/readyz": self._readyz,
+            "/leader": self._leader,
+            "/metrics": self._metrics,
+            "/status.json": self._status,
+            "/state.json": self._state,
+        }
+        for path, handler in {**dict.fromkeys(PAGE, self._page), **routes}.items():
+            application.router.add_get(path, handler)
+        return application
+
+    @web.middleware
+    async def _guarded(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        """Limit the rate of requests, check access, and add the security headers."""
+        now = self._loop.time()
+        self._next = max(self._next, now) + 1 / HTTP_REQUESTS_MAX
+        if self._next > now + 10 / HTTP_REQUESTS_MAX:
+            await asyncio.sleep(self._next - now)
+        try:
+            self._check(request)
+            response = await handler(request)
+        except web.HTTPException as error:
+            response = web.Response(status=error.status, text=f"{error.reason}\n")
+            for name in (hdrs.WWW_AUTHENTICATE, hdrs.ALLOW):
+                if name in error.headers:
+                    response.headers[name] = error.headers[name]
+        response.headers.update(HEADERS)
+        return response
+
+    def _check(self, request: web.Request) -> None:
+        """Refuse unauthorised users, and foreign host names on loopback (DNS rebinding)."""
+        if self._is_private and not _is_own_name(request.host):
+            raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
+        if self._is_private or request.path in ("/livez", "/readyz", "/leader"):
+            return
+        if not self._node.knows_users:
+            raise web.HTTPServiceUnavailable(reason="the node is starting")
+        given = _login_of(request)
+        if not self._node.may_view(given.login, given.password):
+            raise _log_in("Log in as a user who may call INFO")
+
+    async def _check_reader(self, request: web.Request, words: list[str]) -> None:
+        """Refuse a request unless its user may run the command.
+
+        A user without a password counts only on this machine, and only if clients need no TLS.
+        Otherwise this port could reveal what a firewall or a certificate protects on the other.
+        """
+        has_tls, given = (await self._needed())["tls_port"], _login_of(request)
+        if not self._node.knows_users:
+            raise web.HTTPServiceUnavailable(reason="the node is starting")
+        is_local = self._is_private and not any(name in request.headers for name in PROXIED)
+        if (has_tls or not is_local) and self._node.may_view(given.login, ""):
+            raise _log_in("Log in as a user who has a password")
+        if self._node.may_view(given.login, given.password):
+            verdict = await _answer(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
+            if not isinstance(verdict, Exception) and verdict == "OK":
+                return
+        raise _log_in("Log in as a user who may call INFO, and RAFT.STATE for this machine")
+
+    async def _page(self, request: web.Request) -> web.Response:
+        body, kind = self._pages[request.path]
+        return web.Response(body=body, content_type=kind, charset="utf-8")
+
+    async def _livez(self, request: web.Request) -> web.Response:
+        return _probe("" if self._node.running else "the node has stopped")
+
+    async def _readyz(self, request: web.Request) -> web.Response:
+        return _probe(await self._why_not(lambda info: info["unready"]))
+
+    async def _leader(self, request: web.Request) -> web.Response:
+        return _probe(await self._why_not(_why_not_leader))
+
+    async def _why_not(self, why_not: Callable[[dict[str, Any]], str]) -> str:
+        """Return why a probe fails, or an empty string if it passes."""
+        info = await self._known()
+        if not info:
+            return "the node is starting"
+        return BUSY if info["age"] > ANSWER_SECONDS else why_not(info)
+
+    async def _metrics(self, request: web.Request) -> web.Response:
+        info = await self._needed()
+        body, content_type = expose(info, request.headers.get(hdrs.ACCEPT, ""))
+        return web.Response(body=body, headers={hdrs.CONTENT_TYPE: content_type})
+
+    async def _status(self, request: web.Request) -> web.Response:
+        info = await self._needed()
+        text = json.dumps(status_of(info, self._history), separators=(",", ":"))
+        return web.Response(text=text, content_type="application/json")
+
+    async def _state(self, request: web.Request) -> web.Response:
+        query = request.query
+        words = ["RAFT.STATE", query.get("machine", "")]
+        if "field" in query:
+            words += [query["field"], "FROM", query.get("from", "0")]
+        await self._check_reader(request, words)
+        state = await _answer(self._node.submit(words))
+        if isinstance(state, Exception):
+            status = 400 if isinstance(state, CommandError) else 503
+            return web.Response(status=status, text=f"{printable(str(state))}\n")
+        return web.Response(text=state, content_type="application/json")
+
+    # Figures
+
+    async def _needed(self) -> dict[str, Any]:
+        info = await self._known()
+        if not info:
+            raise web.HTTPServiceUnavailable(reason="the node is starting")
+        return info
+
+    async def _known(self) -> dict[str, Any]:
+        """Return current figures, or the last known ones with their age."""
+        if time.monotonic() - self._taken > FRESH_SECONDS:
+            if self._asking is None or self._asking.done():
+                self._asking = self._loop.create_task(self._ask())
+            await asyncio.wait([self._asking], timeout=ANSWER_SECONDS)
+        age = time.monotonic() - self._taken
+        return {**self._info, "age": 0.0 if age <= FRESH_SECONDS else age} if self._info else {}
+
+    async def _ask(self) -> None:
+        info = await _answer(self._node.observe())
+        if isinstance(info, dict):
+            self._info, self._taken = info, time.monotonic()
+
+    async def _sample(self) -> None:
+        while True:
+            info = await self._known()
+            if info and info["age"] <= ANSWER_SECONDS:
+                self._history.take(info)
+            await asyncio.sleep(SAMPLE_SECONDS)
+
+
+async def _answer(future: Future) -> Any:
+    """Await a node's future. Errors are returned, not raised."""
+    loop = asyncio.get_running_loop()
+    done = asyncio.Event()
+
+    def on_done(_: Future) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has closed
+            loop.call_soon_threadsafe(done.set)
+
+    future.add_done_callback(on_done)
+    await done.wait()
+    return future.value
+
+
+def _login_of(request: web.Request) -> Credentials:
+    """The user name and password of HTTP Basic authentication, or else the default user's."""
+    scheme, _, encoded = request.headers.get(hdrs.AUTHORIZATION, "").partition(" ")
+    try:
+        name, colon, password = base64.b64decode(encoded, validate=True).decode().partition(":")
+    except ValueError:
+        return ANYBODY
+    return Credentials(name, password) if colon and scheme.lower() == "basic" else ANYBODY
+
+
+def _log_in(reason: str) -> web.HTTPUnauthorized:
+    challenge = 'Basic realm="pyraft-fast", charset="UTF-8"'
+    return web.HTTPUnauthorized(reason=reason, headers={hdrs.WWW_AUTHENTICATE: challenge})
+
+
+def _probe(why_not: str) -> web.Response:
+    return web.Response(status=503 if why_not else 200, text=f"{printable(why_not) or 'ok'}\n")
+
+
+def _why_not_leader(info: dict[str, Any]) -> str:
+    if info["role"] == "leader":
+        return str(info["unready"])
+    return f"this node is {info['role']}; the leader is {info['leader_nid'] or 'unknown'}"
+
+
+def _is_own_name(host: str) -> bool:
+    """Whether a Host header is localhost or an IP address."""
+    name = host.rpartition(":")[0] if host[-1:].isdigit() and ":" in host else host
+    if name in ("", "localhost") or name.endswith(".localhost"):
+        return True
+    try:
+        ipaddress.ip_address(name.strip("[]"))
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,111 @@
+"""The data of the status page, as one JSON object. It never contains stored keys or values."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from pyraft_fast._server.web.history import SampleHistory
+from pyraft_fast._version import VERSION
+
+DAY_SECONDS: Final = 86_400
+EXPIRY_WARNING_DAYS: Final = 14
+DOWN_MS: Final = 5000  # of silence, as in INFO
+
+
+def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, Any]:
+    """Return the object that `page/status.js` displays."""
+    return {
+        "node": {
+            "id": info["nid"],
+            "address": info["addr"],
+            "version": VERSION,
+            "role": info["role"],
+            "term": info["term"],
+            "leader": info["leader_nid"],
+            "unready": info["unready"],
+            "age": round(info["age"], 1),
+            "uptime": info["uptime_seconds"],
+            "fsync": info["fsync"],
+            "reads": info["reads"],
+        },
+        "members": [_member(one, info) for one in info["members"]],
+        "groups": info.get("groups", []),
+        "moves": info.get("moves", []),
+        "machines": info.get("machines", []),
+        "services": info.get("services", {}),
+        "voters": len(info["voters"]),
+        "log": {
+            "committed": info["commit_index"],
+            "applied": info["index"],
+            "behind": max(0, info["commit_index"] - info["index"]),
+        },
+        "clients": {"now": info["connected_clients"], "most": info["clients_max"]},
+        "keys": sum(keys for keys, _ in info["databases"].values()),
+        "rates": history.rates(),
+        "times": history.times_ms(),
+        "busiest": history.busiest(),
+        "memory": {name: used.memory_bytes for name, used in info["processes"].items()},
+        "disk": {"size": info.get("disk_bytes", 0), "free": info.get("disk_free_bytes", 0)},
+        "snapshot": {
+            "index": info["snapshot_index"],
+            "bytes": info["snapshot_bytes"],
+            "seconds": round(info["snapshot_took_seconds"], 2),
+            "written": info["last_save_seconds"],
+            "writing": info["saving"],
+            "ok": info["last_save_ok"],
+        },
+        "warnings": _warnings(info),
+        "events": [[round(when, 1), text] for when, text in reversed(info["recent"])],
+        "time": info["time"],
+    }
+
+
+def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, Any]:
+    nid = member["nid"]
+    role = "follower" if member["role"] == "voter" else member["role"]
+    shown = {"id": nid, "address": member["addr"], "here": nid == info["nid"]}
+    if nid == info["nid"]:
+        shown["role"] = info["role"]
+        return shown
+    shown["role"] = "leader" if nid == info["leader_nid"] else role
+    if _is_down(member):
+        shown["role"] = "down"
+    shown["silent"] = member.get("contact_ms", -1)
+    shown["lag"] = member.get("lag", -1)  # only a leader knows
+    return shown
+
+
+def _is_down(member: Mapping[str, Any]) -> bool:
+    """Whether the link to another member is closed, or has been silent for too long."""
+    return not member.get("up", True) or member.get("contact_ms", 0) > DOWN_MS
+
+
+def _warnings(info: Mapping[str, Any]) -> list[str]:
+    """List the problems that need an operator's attention."""
+    found = []
+    size, free = info.get("disk_bytes", 0), info.get("disk_free_bytes", 0)
+    if size and free < size / 10:
+        found.append("The disk is nearly full.")
+    if abs(info["clock_off_ms"]) > 1000:
+        found.append(f"This machine's clock is off by {info['clock_off_ms'] / 1000:.1f} s.")
+    if not info["last_save_ok"]:
+        found.append("The last snapshot could not be written; the log says why.")
+    if info["digests_differing"]:
+        found.append(f"Data differ on {', '.join(info['digests_differing'])}.")
+    down = [one["nid"] for one in info["members"] if _is_down(one)]
+    if lost := set(down).intersection(info["voters"]):
+        voters = len(info["voters"])
+        found.append(f"Only {voters - len(lost)} of {voters} voters can be reached.")
+    if 0 < 0.9 * info["maxmemory"] < info["used_memory"] and not info["evicts"]:
+        found.append("Memory use is close to maxmemory, where writes are refused.")
+    silent = (one["group"] for one in info.get("groups", ()) if not one["up"])
+    found += [f"Group {number} has no leader or cannot be reached." for number in silent]
+    for one in info["credentials"]:
+        if one["problem"]:
+            found.append(f"The {one['name']} could not be reloaded; the log says why.")
+        days = (one.get("expires", float("inf")) - info["time"]) / DAY_SECONDS
+        if days < EXPIRY_WARNING_DAYS:
+            when = f"expires in {days:.1f} days" if days > 0 else "has expired"
+            found.append(f"The {one['name']} {when}.")
+    return found

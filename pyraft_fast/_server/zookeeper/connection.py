@@ -1,0 +1,352 @@
+"""One client's connection: its session, its user, and the order of its requests.
+
+Requests run one after another. A read is answered at once. Anything that needs the cluster becomes
+a task, and the requests behind it wait. Consecutive writes share one command, so a pipeline costs
+one round trip to the leader for each batch.
+
+If the cluster does not answer, the outcome of a write is unknown. ZooKeeper's way of saying so is
+to close the connection, which also discards the requests behind that write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import hmac
+import logging
+import secrets
+import time
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+
+from pyraft_fast._server.zookeeper import wire
+from pyraft_fast._server.zookeeper.mirror import TreeMirror
+from pyraft_fast._server.zookeeper.reads import READS
+from pyraft_fast._server.zookeeper.tree import Session, Tree
+from pyraft_fast._server.zookeeper.wire import INT, Code, FieldReader, Malformed, Op, Refused
+from pyraft_fast._server.zookeeper.znodes import IDENTITY_CHARS_MAX, identity_of
+from pyraft_fast.errors import OutOfMemory, RaftException, WrongPass
+
+if TYPE_CHECKING:
+    from pyraft_fast import Login, Node
+
+logger = logging.getLogger(__name__)
+
+TIMEOUT_MS_MIN, TIMEOUT_MS_MAX = 4000, 600_000  # of sessions
+PASSWORD_BYTES: Final = 16
+IDENTITIES_MAX: Final = 16
+LOGIN_SECONDS: Final = 10.0  # from connecting until the client must have a session
+LOGIN_FRAME_BYTES_MAX: Final = 4096  # until then
+REQUESTS_AT_ONCE: Final = 256  # in a batch of writes, or before other clients get their turn
+INPUT_BYTES_PAUSE: Final = 2 * wire.FRAME_BYTES_MAX
+OUTPUT_BYTES_FLUSH: Final = 64 * 1024
+OUTPUT_BYTES_MAX: Final = 64 * 1024 * 1024  # of notifications that a client does not read
+# A user needs the permissions for these commands, as in `+@zookeeper ~zookeeper`.
+TO_READ, TO_WRITE = "zookeeper.last_zxid", "zookeeper.execute"
+
+
+class ConnectionHost(Protocol):
+    """What a connection needs from its server."""
+
+    node: Node
+    tree: type[Tree]
+    mirror: TreeMirror
+    connections: set[ZkConnection]
+    holders: dict[int, ZkConnection]  # by session
+
+    async def sync(self) -> None: ...
+    def new_session_id(self) -> int: ...
+    def answer_word(self, word: bytes) -> str: ...
+    def warn(self, text: str) -> None: ...
+
+
+class ZkConnection(asyncio.Protocol):
+    """Serves one client."""
+
+    _transport: asyncio.Transport
+
+    def __init__(self, server: ConnectionHost) -> None:
+        self._server = server
+        self._mirror = server.mirror
+        self._input = bytearray()
+        self._output = bytearray()
+        self._task: asyncio.Task[None] | None = None  # the requests in `_input` wait for it
+        self._is_congested = False  # the client must read before it gets more replies
+        self._login_deadline = time.monotonic() + LOGIN_SECONDS
+        self._logins: list[Login] = []  # the node's users, which decide who may use the port
+        self.identities: list[str] = []  # for ZooKeeper's ACLs
+        self._session: Session | None = None  # as of the handshake; its epoch is 0 if it is new
+        self.session_id = 0
+        self.epoch = 0  # once this connection holds the session
+        self.is_active = False  # since the server last reported the session as alive
+
+    # The socket
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._server.connections.add(self)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._server.connections.discard(self)
+        self._release()
+        if self._task is not None:
+            self._task.cancel()
+
+    def data_received(self, data: bytes) -> None:
+        self._input += data
+        self.is_active = True
+        self._process()
+
+    def pause_writing(self) -> None:
+        self._is_congested = True
+
+    def resume_writing(self) -> None:
+        self._is_congested = False
+        asyncio.get_running_loop().call_soon(self._process)
+
+    def abort(self) -> None:
+        """Close the connection. The client can resume its session on any node."""
+        self._transport.abort()
+
+    def _finish(self, last: bytes = b"") -> None:
+        self._output += last
+        self._flush()
+        self._transport.close()
+
+    def _flush(self) -> None:
+        output, self._output = self._output, bytearray()
+        if output and not self._transport.is_closing():
+            self._transport.write(output)
+
+    def _reply(self, xid: int, error: int, body: bytes = b"") -> None:
+        self._output += wire.reply_frame(xid, self._mirror.zxid, error, body)
+        if len(self._output) > OUTPUT_BYTES_FLUSH:
+            self._flush()
+
+    def notify(self, frame: bytes) -> None:
+        """Send a notification, behind the replies so far."""
+        if self._transport.get_write_buffer_size() > OUTPUT_BYTES_MAX or not self._may(TO_READ):
+            self.abort()
+            return
+        if not self._output:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._output += frame
+
+    def review(self) -> None:
+        """Close the connection if its client has not logged in, or has lost its permissions."""
+        if not self._may(TO_READ) if self.epoch else time.monotonic() > self._login_deadline:
+            self.abort()
+
+    # Requests
+
+    def _process(self) -> None:
+        """Run the requests that have arrived, until one has to wait."""
+        try:
+            for _ in range(REQUESTS_AT_ONCE):
+                is_held_up = self._task or self._is_congested or self._transport.is_closing()
+                if is_held_up or not self._run_next():
+                    break
+            else:
+                self._start(asyncio.sleep(0))
+        except RaftException as error:
+            self._fail(error)
+        self._flush()
+        if self._transport.is_closing():
+            return
+        if len(self._input) > INPUT_BYTES_PAUSE:
+            self._transport.pause_reading()
+        else:
+            self._transport.resume_reading()
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        self._task = asyncio.create_task(work)
+        self._task.add_done_callback(self._continue)
+
+    def _continue(self, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if task.cancelled():
+            return
+        error = task.exception()
+        if error is not None:
+            self._fail(error)
+        self.is_active |= bool(self._input)  # it cannot send while we do not read
+        self._process()
+
+    def _fail(self, error: BaseException) -> None:
+        if isinstance(error, RaftException):
+            self._server.warn(f"closed a ZooKeeper connection: {error}")
+        else:
+            logger.error("a ZooKeeper request failed", exc_info=error)
+        self._finish()
+
+    def _peek(self) -> bytes | None:
+        """The body of the next frame, or None if it is incomplete. Raises Malformed."""
+        if len(self._input) < INT.size:
+            return None
+        (length,) = INT.unpack_from(self._input)
+        most = wire.FRAME_BYTES_MAX if self.epoch else LOGIN_FRAME_BYTES_MAX
+        if not wire.REQUEST_HEADER.size <= length <= most:
+            raise Malformed(f"a frame has {length:,} bytes, and the limit is {most:,}")
+        end = INT.size + length
+        return bytes(self._input[INT.size : end]) if len(self._input) >= end else None
+
+    def _run_next(self) -> bool:
+        """Run or start the next request. Returns False if there is none."""
+        if self._session is None and len(word := self._input[:4]) == 4 and word.isalpha():
+            self._finish(self._server.answer_word(bytes(word)).encode())
+            return False
+        body = self._peek()
+        if body is None:
+            return False
+        del self._input[: INT.size + len(body)]
+        if self._session is None:
+            self._start(self._handshake(FieldReader(body)))
+            return True
+        xid, op = wire.REQUEST_HEADER.unpack_from(body)
+        try:
+            self._dispatch(xid, op, body)
+        except Refused as refused:
+            self._reply(xid, refused.error)
+        return True
+
+    def _dispatch(self, xid: int, op: int, body: bytes) -> None:
+        request = FieldReader(body, wire.REQUEST_HEADER.size)
+        if op in READS:
+            self._require(TO_READ)
+            self._reply(xid, Code.OK, READS[op](self._mirror, self, request))
+        elif op in wire.WRITES:
+            self._require(TO_WRITE)
+            wire.parse_write(body)  # nothing malformed gets into the log
+            self._start(self._write(self._batch(body)))
+        elif op == Op.PING:
+            self._reply(xid, Code.OK)
+        elif op == Op.SYNC:
+            self._require(TO_READ)
+            self._start(self._sync(xid, request.text()))
+        elif op == Op.AUTH:
+            self._start(self._authenticate(xid, request))
+        elif op == Op.CLOSE:
+            self._start(self._close_session(xid))
+        else:
+            raise Refused(Code.UNIMPLEMENTED)
+
+    def _batch(self, first: bytes) -> list[bytes]:
+        """Take the writes that directly follow `first`."""
+        batch, size = [first], len(first)
+        with contextlib.suppress(Malformed, Refused):  # that request fails when its turn comes
+            while len(batch) < REQUESTS_AT_ONCE and size < wire.FRAME_BYTES_MAX:
+                body = self._peek()
+                if body is None or wire.REQUEST_HEADER.unpack_from(body)[1] not in wire.WRITES:
+                    break
+                wire.parse_write(body)
+                del self._input[: INT.size + len(body)]
+                batch.append(body)
+                size += len(body)
+        return batch
+
+    async def _write(self, batch: list[bytes]) -> None:
+        headers = [wire.REQUEST_HEADER.unpack_from(body) for body in batch]
+        tree = self._server.tree
+        command = tree.delete if all(op == Op.DELETE for _, op in headers) else tree.execute
+        try:
+            zxid, replies = await command(self.session_id, self.epoch, self.identities, *batch)
+        except OutOfMemory:
+            zxid, replies = 0, [(Code.QUOTA_EXCEEDED, b"")] * len(batch)
+        await self._mirror.reach(zxid)  # notifications come first, and later reads see the writes
+        for (xid, _), (error, body) in zip(headers, replies, strict=True):
+            self._reply(xid, error, body)
+        self._flush()
+
+    async def _sync(self, xid: int, path: str) -> None:
+        await self._server.sync()
+        self._reply(xid, Code.OK, wire.pack_text(path))
+
+    # Users
+
+    def _may(self, command: str) -> bool:
+        return any(login.may_run(command) for login in self._logins)
+
+    def _require(self, command: str) -> None:
+        if not (self.epoch and self._may(command)):
+            raise Refused(Code.NO_AUTH)
+
+    async def _log_in(self, name: str, password: str) -> None:
+        """Try one of the node's users. The first who may read makes the session real."""
+        with contextlib.suppress(WrongPass):
+            self._logins.append(self._server.node.login(name, password))
+        if not self.epoch and self._may(TO_READ):
+            await self._hold_session()
+
+    async def _authenticate(self, xid: int, request: FieldReader) -> None:
+        """Credentials are an identity for ACLs, and may also be those of a user of the node."""
+        _, scheme, credentials = request.number(), request.text(), request.text()
+        identity = identity_of(credentials)
+        if identity not in self.identities:
+            is_too_much = len(self.identities) >= IDENTITIES_MAX
+            if scheme != "digest" or is_too_much or len(identity) > IDENTITY_CHARS_MAX:
+                self._finish(wire.reply_frame(xid, 0, Code.AUTH_FAILED))
+                return
+            self.identities.append(identity)
+            name, _, password = credentials.partition(":")
+            await self._log_in(name, password)
+        self._reply(xid, Code.OK)
+
+    # The session
+
+    async def _handshake(self, request: FieldReader) -> None:
+        """Clients send credentials only after the reply, so it may promise a session.
+
+        Nothing is logged until the client has logged in. Strangers cannot use up the sessions.
+        """
+        _, _, timeout_ms, id = request.fields(wire.CONNECT_REQUEST)
+        password = request.buffer() or b""
+        await self._server.sync()  # the client must not see older data than on its previous node
+        cluster = self._mirror.cluster
+        if id:
+            session = self._mirror.sessions.get(id)
+            if (
+                session is None
+                or session.cluster != cluster
+                or not hmac.compare_digest(session.password_hash, _hash(password))
+            ):
+                self._finish(wire.connect_frame(0, 0, bytes(PASSWORD_BYTES)))
+                return
+        else:
+            id, password = self._server.new_session_id(), secrets.token_bytes(PASSWORD_BYTES)
+            timeout_ms = min(max(timeout_ms, TIMEOUT_MS_MIN), TIMEOUT_MS_MAX)
+            session = Session(_hash(password), timeout_ms, cluster)
+        self.session_id, self._session = id, session
+        await self._log_in("default", "")
+        self._output += wire.connect_frame(session.timeout_ms, id, password)
+
+    async def _hold_session(self) -> None:
+        id, session, tree = self.session_id, cast(Session, self._session), self._server.tree
+        opening = tree.resume(id, session.epoch) if session.epoch else tree.open(id, session)
+        await self._mirror.reach(await opening)
+        self.epoch = session.epoch + 1
+        self.check_session()
+        if not self._transport.is_closing():
+            self._server.holders[id] = self
+
+    def check_session(self) -> None:
+        """Close the connection if its session has expired or moved."""
+        session = self._mirror.sessions.get(self.session_id)
+        if session is None or session.epoch != self.epoch:
+            self.abort()
+
+    async def _close_session(self, xid: int) -> None:
+        self._release()  # or the end of the session would close the connection before the reply
+        if self.epoch:
+            await self._mirror.reach(await self._server.tree.close(self.session_id, self.epoch))
+        self._reply(xid, Code.OK)
+        self._finish()
+
+    def _release(self) -> None:
+        self._mirror.watches.remove_all(self)
+        if self._server.holders.get(self.session_id) is self:
+            del self._server.holders[self.session_id]
+
+
+def _hash(password: bytes) -> bytes:
+    return hashlib.sha256(password).digest()

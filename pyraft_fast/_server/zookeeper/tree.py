@@ -1,0 +1,156 @@
+"""The machine, which replicates the znodes and the sessions.
+
+Its commands trust their arguments, such as a client's identities. They are all `internal`, so only
+this program can call them, and Redis clients cannot.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from pyraft_fast import Index, Machine, RaftException, read, write
+from pyraft_fast._server.zookeeper.editor import BUILT_IN, Editor
+from pyraft_fast._server.zookeeper.wire import Event
+from pyraft_fast._server.zookeeper.znodes import Znode, split
+
+SESSIONS_MAX: Final = 10_000
+EVENTS: Final = {str(event.value): event for event in Event}
+Replies = tuple[int, list[tuple[int, bytes]]]  # the last zxid, and each reply's error and body
+
+
+class NoSession(RaftException):
+    """The connection does not hold its session, and must be closed."""
+
+
+@dataclass(frozen=True)
+class Session:
+    """A client's session."""
+
+    password_hash: bytes
+    timeout_ms: int
+    cluster: int  # a restored cluster has another id, and does not resume the session
+    epoch: int = 0  # counts its connections; only the latest one may write
+
+
+class Tree(Machine, name="zookeeper", version=1):
+    """ZooKeeper's data. Commands return the zxid that a mirror must reach to show their effect."""
+
+    zxid: int = 0
+    znodes: dict[str, Znode]
+    data: dict[str, bytes]  # null data have no item
+    owners: dict[str, int]  # the session of each ephemeral znode
+    by_owner: Index[int] = Index("owners")  # only writes use it, so it is never "not ready"
+    sessions: dict[int, Session]
+    touched: list[int]  # the sessions in the latest `touch`
+    journal: dict[str, str]  # one item, with the events of the latest command; see `_commit`
+
+    @read(internal=True)
+    def last_zxid(self) -> int:
+        """Returns the zxid of the latest change."""
+        return self.zxid
+
+    # Sessions. They are limited in number, and must go on working at `maxmemory`.
+
+    @write(internal=True, grows=False)
+    def open(self, id: int, session: Session) -> int:
+        """Starts a session."""
+        if id in self.sessions:
+            raise NoSession("another node has just given out the same session id")
+        if len(self.sessions) >= SESSIONS_MAX:
+            raise NoSession(f"the cluster has reached its limit of {SESSIONS_MAX:,} sessions")
+        if "/" not in self.znodes:
+            for path in BUILT_IN:
+                children = sum(split(other)[0] == path for other in BUILT_IN[1:])
+                self.znodes[path] = Znode(children=children)
+        self.sessions[id] = replace(session, epoch=1)
+        return self._commit(self._editor(id, []))
+
+    @write(internal=True, grows=False)
+    def resume(self, id: int, epoch: int) -> int:
+        """Moves a session to a new connection, which has the next epoch."""
+        self.sessions[id] = replace(self._held(id, epoch), epoch=epoch + 1)
+        return self._commit(self._editor(id, []))
+
+    @write(internal=True, grows=False)
+    def touch(self, ids: list[int]) -> None:
+        """Tells the leader that the clients of these sessions are alive."""
+        self.touched = ids
+
+    @write(internal=True, grows=False)
+    def close(self, id: int, epoch: int) -> int:
+        """Ends a session, and deletes its ephemeral znodes."""
+        self._held(id, epoch)
+        del self.sessions[id]
+        editor = self._editor(id, [])
+        for path in self.by_owner.keys(id, id):
+            editor.remove(path)
+        return self._commit(editor)
+
+    def _held(self, id: int, epoch: int) -> Session:
+        """The fence: a write that the client's previous node logs late must not take effect."""
+        session = self.sessions.get(id)
+        if session is None or session.epoch != epoch:
+            raise NoSession(f"session {id:#x} has ended or moved to another connection")
+        return session
+
+    # Znodes
+
+    @write(internal=True)
+    def execute(self, id: int, epoch: int, identities: list[str], *requests: bytes) -> Replies:
+        """Runs a session's writes in order."""
+        self._held(id, epoch)
+        editor = self._editor(id, identities)
+        replies = [editor.run(request) for request in requests]
+        return self._commit(editor), replies
+
+    @write(internal=True, grows=False)
+    def delete(self, id: int, epoch: int, identities: list[str], *requests: bytes) -> Replies:
+        """Runs writes that are all deletes, which is possible at `maxmemory` too."""
+        return self.execute(id, epoch, identities, *requests)
+
+    @write(internal=True, grows=False)
+    def remove_container(self, path: str) -> None:
+        """Deletes a container, unless it has got a new child."""
+        znode = self.znodes.get(path)
+        if znode is not None and znode.is_abandoned:
+            editor = self._editor(0, [])
+            editor.remove(path)
+            self._commit(editor)
+
+    def _editor(self, id: int, identities: list[str]) -> Editor:
+        # Clients use zxids as fencing tokens, so they must not go back when a backup is restored.
+        # They keep up with the clock in microseconds, which is faster than any cluster writes.
+        now_ms = round(self.now.timestamp() * 1000)
+        zxid = max(self.zxid + 1, now_ms * 1000)
+        return Editor(
+            self.znodes, zxid, now_ms, id, identities, lambda: self.by_owner.count(id, id)
+        )
+
+    def _commit(self, editor: Editor) -> int:
+        """Store an editor's changes."""
+        for path, znode in editor.znodes.items():
+            if znode is None:
+                self.znodes.pop(path, None)
+            else:
+                self.znodes[path] = znode
+            if znode is not None and znode.owner:
+                self.owners[path] = znode.owner
+            elif path in self.owners:
+                del self.owners[path]
+        for path, data in editor.data.items():
+            if data is None:
+                self.data.pop(path, None)
+            else:
+                self.data[path] = data
+        self.zxid = editor.zxid
+        # The feed reports dicts in the order in which a command first uses them. So the journal
+        # comes last, and tells mirrors that the command is complete. It is a string because a
+        # list is limited to 1 MiB: "1/a\n4/" says that /a was created, and / has other children.
+        self.journal[""] = "\n".join([f"{event:d}{path}" for event, path in editor.events])
+        return editor.zxid
+
+
+def events_in(journal: str) -> list[tuple[Event, str]]:
+    """Decode the item of `Tree.journal`."""
+    return [(EVENTS[line[0]], line[1:]) for line in journal.split("\n") if line]

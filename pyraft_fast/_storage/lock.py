@@ -1,0 +1,111 @@
+"""The lock that a process must hold to write a node's files.
+
+It is an flock, so the kernel releases it when its last holder exits. The pid in the file is used
+only in error messages.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import time
+from typing import Final
+
+from pyraft_fast._storage.names import lock_name
+from pyraft_fast.errors import StartError
+
+LOCK_SECONDS: Final = 2.0  # how long to wait for a stopping node to release its folder
+LOCK_POLL_SECONDS: Final = 0.05
+ELSEWHERE: Final = "stop it, or use another folder or node id"
+
+
+def lock_folder(
+    folder: str,
+    nid: str,
+    seconds: float = LOCK_SECONDS,
+    *,
+    advice: str = ELSEWHERE,
+    traceless: bool = False,
+) -> int:
+    """Lock a node's files and return the descriptor that holds the lock.
+
+    With `traceless`, the folder is left unchanged, and -1 is returned if it has no lock file. The
+    lock is then a shared one, which also keeps nodes out: on NFS, an exclusive lock needs a file
+    that is open for writing.
+    Raises StartError with the folder, the holder's pid if known, and `advice`.
+    """
+    path = os.path.join(folder, lock_name(nid))
+    try:
+        fd = os.open(path, os.O_RDONLY if traceless else os.O_RDWR | os.O_CREAT, 0o644)
+    except FileNotFoundError as error:
+        if traceless and os.path.isdir(folder):
+            return -1
+        raise StartError(f"cannot open {path}: {error.strerror}") from None
+    except OSError as error:
+        raise StartError(f"cannot open {path}: {error.strerror}") from None
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            fcntl.flock(fd, (fcntl.LOCK_SH if traceless else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+            break
+        except OSError as error:
+            if error.errno not in (errno.EWOULDBLOCK, errno.EACCES):
+                os.close(fd)
+                raise StartError(f"cannot lock {path}: {error.strerror}") from None
+            if time.monotonic() >= deadline:
+                holder = os.pread(fd, 32, 0).decode("ascii", "replace").strip()
+                os.close(fd)
+                who = f"process {holder}" if holder.isdigit() else "another process"
+                raise StartError(
+                    f"folder {folder} is in use by node {nid} in {who}; {advice}"
+                ) from None
+        time.sleep(LOCK_POLL_SECONDS)
+    if not traceless:
+        with contextlib.suppress(OSError):  # the pid is only informational
+            os.ftruncate(fd, 0)
+            os.pwrite(fd, f"{os.getpid()}\n".encode("ascii"), 0)
+    return fd
+
+
+class HeldLock:
+    """Keeps a running node's lock in force, even if another program deletes the lock file."""
+
+    def __init__(self, folder: str, nid: str, fd: int) -> None:
+        self._folder = folder
+        self._nid = nid
+        self._fd = fd
+        try:
+            # Held open, so that a new folder cannot get the same inode.
+            self._folder_fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        except OSError as error:
+            raise StartError(f"cannot open the folder {folder}: {error.strerror}") from None
+
+    @property
+    def is_in_place(self) -> bool:
+        """Whether the lock file in the folder is the one that is held. Raises OSError."""
+        return _leads_to(os.path.join(self._folder, lock_name(self._nid)), self._fd)
+
+    def renew(self) -> None:
+        """Lock a new file if the old one is gone.
+
+        Raises StartError if the folder is gone too, or another process has taken it.
+        """
+        if self.is_in_place:
+            return
+        if not _leads_to(self._folder, self._folder_fd):
+            raise StartError(
+                f"the folder {self._folder} was removed, moved or replaced while the node ran. If "
+                "it was moved, start the node with --dir at its new place. Otherwise start it with "
+                "-e in an empty folder, or restore a backup if no other node has the data"
+            )
+        advice = "the lock file was removed while this node ran"
+        self._fd = lock_folder(self._folder, self._nid, 0.0, advice=advice)
+
+
+def _leads_to(path: str, fd: int) -> bool:
+    try:
+        return os.path.samestat(os.stat(path), os.fstat(fd))
+    except (FileNotFoundError, NotADirectoryError):
+        return False

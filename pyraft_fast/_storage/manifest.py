@@ -1,0 +1,67 @@
+"""Shows at a start that log files were removed while the node was stopped.
+
+A log cannot show that by itself. Without its newest segment it looks like a shorter log, and
+without any it looks like a new node's folder. So the manifest, a small file, names the log and its
+newest segment. It may lag behind, or be missing as in the folders of older releases, but it is
+never ahead of the log.
+"""
+
+from __future__ import annotations
+
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import OS_DISK, Disk, failed
+from pyraft_fast._storage.segments import find_segments
+from pyraft_fast._storage.small_files import read_small, write_small
+from pyraft_fast._storage.write_groups import Head
+from pyraft_fast.errors import DamagedFile
+
+
+def write_manifest(folder: str, newest: Head, disk: Disk = OS_DISK) -> bool:
+    """Record the newest segment. Returns False on a disk error."""
+    try:
+        disk.fsync_dir(folder)  # the segment's name must be durable first
+    except OSError:
+        return False
+    cluster, nid, incarnation = newest.identity
+    path = names.joined(folder, names.manifest_name(nid))
+    return write_small(path, [cluster, incarnation, newest.sequence], disk)
+
+
+def check_log_end(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
+    """Raise DamagedFile if the newest segments of a log are missing. Raises StorageError."""
+    segments = find_segments(disk, folder, nid)
+    if not segments:
+        return
+    last = segments[-1]
+    identity = last.head.identity
+    match read_small(names.joined(folder, names.manifest_name(nid)), disk):
+        case [identity.cluster, identity.incarnation, int(newest)] if newest > last.head.sequence:
+            raise DamagedFile(
+                f"the log files after {last.path} are missing, and the node may have acknowledged "
+                "writes in them. Put them back if you can. Otherwise empty the folder and start "
+                "the node with -e, or run `pyraft-fast recover` if no other node has the data"
+            )
+
+
+def remains(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:
+    """The names of the files which show that this node has had a log. Raises StorageError."""
+    try:
+        listed = disk.listdir(folder)
+    except OSError as error:
+        raise failed("list", folder, error) from error
+    found = names.renamed(listed, nid)
+    for name in names.notes(nid):
+        match read_small(names.joined(folder, name), disk):
+            case [int(cluster), *_] if cluster:  # 0 while a new node waits for the others
+                found.append(name)
+    return sorted(found)
+
+
+def forget_log(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
+    """Set aside the remains of a lost log, because the user asked for a new cluster here."""
+    for name in remains(folder, nid, disk):
+        path = names.joined(folder, name)
+        try:
+            disk.rename(path, path + names.KEPT)
+        except OSError as error:
+            raise failed("rename", path, error) from error

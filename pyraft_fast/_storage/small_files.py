@@ -1,0 +1,57 @@
+"""Small files with a checksum and one value, replaced atomically.
+
+An unreadable or damaged file counts as missing, so use them only for data that a node can do
+without.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import Any, Final
+
+from pyraft_fast._native._entry import crc32c
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._storage.disk import OS_DISK, Disk, read_exactly, write_all
+from pyraft_fast._storage.names import TEMPORARY
+from pyraft_fast.errors import RaftException
+
+CHECK_BYTES: Final = 4
+SMALL_BYTES_MAX: Final = 1 << 20
+
+
+def write_small(path: str, value: Any, disk: Disk = OS_DISK) -> bool:
+    """Replace the file's value. Returns False on a disk error."""
+    data = packb([value])
+    data = crc32c(data).to_bytes(CHECK_BYTES, "little") + data
+    try:
+        with contextlib.suppress(FileNotFoundError):
+            disk.unlink(path + TEMPORARY)
+        fd = disk.create(path + TEMPORARY)
+        try:
+            write_all(disk, fd, data, 0)
+            disk.fdatasync(fd)
+        finally:
+            disk.close(fd)
+        disk.rename(path + TEMPORARY, path)
+        disk.fsync_dir(os.path.dirname(path) or ".")
+    except OSError:
+        return False
+    return True
+
+
+def read_small(path: str, disk: Disk = OS_DISK) -> Any:
+    """Return the file's value, or None if the file is missing or damaged."""
+    try:
+        fd = disk.open(path)
+        try:
+            data = read_exactly(disk, fd, min(disk.size(fd), SMALL_BYTES_MAX), 0)
+        finally:
+            disk.close(fd)
+        check, data = data[:CHECK_BYTES], data[CHECK_BYTES:]
+        if crc32c(data).to_bytes(CHECK_BYTES, "little") != check:
+            return None
+        (value,) = unpackb(data)
+    except (OSError, RaftException, TypeError, ValueError):
+        return None
+    return value

@@ -1,0 +1,521 @@
+"""Snapshot files: the state up to one log index, written once and never changed.
+
+    META record | CHUNK record ... | END record
+
+Records have the same header as log records (length, checksum, kind). META names the cluster, index
+and term. A CHUNK holds items [key, type code, value, deadline], with each value encoded separately.
+END holds the item count and a checksum of all earlier bytes, which detects missing, repeated and
+reordered records.
+
+A value that is too large for a record is split into items [key, type code, part, deadline, number,
+more]. Parts are numbered from 0. Only the first has the deadline, and `more` is false in the last.
+Readers get the joined value.
+
+A file gets its final name only after it is fully synced, so any defect in it is later damage. Items
+are plain msgpack and are never executed. Their meaning is up to the caller.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import Any, NamedTuple, Protocol, TypeAlias, runtime_checkable
+
+from pyraft_fast._limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT
+from pyraft_fast._native._entry import (
+    HEADER_SIZE,
+    KIND_CHUNK,
+    KIND_END,
+    KIND_META,
+    SNAPSHOT_ITEM_BYTES_MAX,
+    ChunkItems,
+    Chunks,
+    crc32c,
+    header,
+    seal,
+    verify,
+)
+from pyraft_fast._serialization import convert, packb, unpackb
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly, too_new, write_all
+from pyraft_fast._storage.parts import Item as Item
+from pyraft_fast._storage.parts import PartJoiner
+from pyraft_fast.errors import (
+    CommandError,
+    DamagedFile,
+    NewerFile,
+    ProtocolError,
+    SnapshotError,
+    StorageError,
+)
+
+MAGIC = "pyraft-fast snapshot"
+VERSION = 1
+VERSION_AGREED = 2  # includes an agreement, which release 0.1 cannot read
+
+_SYNC_BYTES = 1 << 20
+
+
+class Meta(NamedTuple):
+    """A snapshot's header.
+
+    time_ms     the cluster's clock
+    membership  from `Membership.encode()`
+    sessions    maps a node's incarnation to (start, last applied batch)
+    keys        the number of items that the writer announced
+    digests     the divergence guard's running sums; empty in older files or without the guard
+    agreement   the meaning of later commands, as encoded by serving; b"" for the initial one
+    """
+
+    cluster: int
+    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+    term: int
+    time_ms: int
+    membership: bytes
+    sessions: dict[int, tuple[int, int]]
+    keys: int
+    digests: tuple[int, ...] = ()
+    agreement: bytes = b""
+
+
+@runtime_checkable
+class KeyedItems(Protocol):
+    """Items given as two dicts, so that strings are encoded without a Python call or a write.
+
+    The entries of `data` come first, each with its deadline and the (type code, plain value) from
+    `freeze(key, value)`. All strings share one code and are stored unchanged. `rest()` follows.
+    """
+
+    data: dict[Any, Any]
+    deadlines: dict[Any, int]
+
+    def freeze(self, key: Any, value: Any) -> tuple[int, Any]:
+        """Type code and plain value of an entry."""
+
+    def rest(self) -> Iterable[tuple[Any, int, Any, int | None]]:
+        """The items that follow those of `data`."""
+
+
+class VerifiedSnapshot(NamedTuple):
+    """A snapshot that has been fully verified."""
+
+    path: str
+    meta: Meta
+
+
+def snapshot_path(folder: str, nid: str, epoch_seconds: int, index: int) -> str:
+    """The path for a snapshot up to `index`, taken at `epoch_seconds`."""
+    return names.joined(folder, names.snapshot_name(nid, epoch_seconds, index))
+
+
+# Writing
+
+_Items: TypeAlias = Iterable[tuple[Any, int, Any, int | None]] | KeyedItems
+
+
+def write_snapshot(
+    path: str,
+    meta: Meta,
+    items: _Items,
+    disk: Disk = OS_DISK,
+    check_abort: Callable[[], None] | None = None,
+) -> int:
+    """Write a snapshot durably to `path`, and return its size in bytes.
+
+    This is safe in a forked child: it uses no threads or logging. It needs memory for one record,
+    one element and the references within one value. The temporary file is in the same folder, and
+    is removed on failure. `check_abort` is called before each record, so that the caller can abort.
+
+    Raises SnapshotError with the key that cannot be encoded, or StorageError on a disk error.
+    """
+    temporary = path + names.TEMPORARY
+    try:
+        fd = disk.create(temporary)
+    except OSError as error:
+        raise failed("make", temporary, error) from error
+    try:
+        size = _write_records(disk, fd, meta, items, check_abort)
+        disk.fdatasync(fd)
+        disk.close(fd)
+        fd = -1
+        disk.rename(temporary, path)
+        disk.fsync_dir(os.path.dirname(path) or ".")
+    except BaseException as error:
+        if fd >= 0:
+            disk.close(fd)
+        with contextlib.suppress(OSError):  # report the original error
+            disk.unlink(temporary)
+        if isinstance(error, OSError):
+            raise failed("write", path, error) from error
+        raise
+    return size
+
+
+def _write_records(
+    disk: Disk, fd: int, meta: Meta, items: _Items, check_abort: Callable[[], None] | None
+) -> int:
+    offset = synced = 0
+    checksum = 0
+    count = 0
+    for kind, number, payload in _payloads(meta, items):
+        if check_abort is not None:
+            check_abort()
+        record = seal(kind, meta.index, meta.term, meta.time_ms, 0, 0, 0, number, payload)
+        write_all(disk, fd, record, offset)
+        offset += len(record)
+        if offset - synced >= _SYNC_BYTES:  # one large sync would delay the log's syncs
+            disk.fdatasync(fd)
+            synced = offset
+        checksum = crc32c(record, checksum)
+        count += number
+    end = packb([count, checksum])
+    record = seal(KIND_END, meta.index, meta.term, meta.time_ms, 0, 0, 0, 0, end)
+    write_all(disk, fd, record, offset)
+    return offset + len(record)
+
+
+def _payloads(meta: Meta, items: _Items) -> Iterator[tuple[int, int, bytes]]:
+    """(kind, item count, payload) of every record but END."""
+    yield KIND_META, 0, _encode_meta(meta)
+    if isinstance(items, KeyedItems):
+        parts = (items.data, items.deadlines, items.freeze)
+        rest = items.rest()
+        chunks = Chunks(rest, SNAPSHOT_CHUNK_BYTES, *parts, item_bytes_max=SNAPSHOT_ITEM_BYTES_MAX)
+    else:
+        chunks = Chunks(items, SNAPSHOT_CHUNK_BYTES, item_bytes_max=SNAPSHOT_ITEM_BYTES_MAX)
+    count, payload = chunks.take()
+    while count:
+        yield KIND_CHUNK, count, payload
+        count, payload = chunks.take()
+
+
+def _encode_meta(meta: Meta) -> bytes:
+    sessions = [
+        [incarnation, start, batch] for incarnation, (start, batch) in sorted(meta.sessions.items())
+    ]
+    version = VERSION_AGREED if meta.agreement else VERSION
+    values = meta._asdict() | {"magic": MAGIC, "version": version, "sessions": sessions}
+    if not meta.agreement:
+        del values["agreement"]
+    try:
+        return packb(values)
+    except CommandError as error:
+        raise SnapshotError(f"the head of the snapshot cannot be encoded: {error}") from error
+
+
+# Reading
+
+
+def read_meta(path: str, disk: Disk = OS_DISK) -> Meta:
+    """Read and verify only the header. Raises StorageError or DamagedFile."""
+    for record in _records(path, disk):
+        return _decode_meta(path, record)
+    raise _damaged(path, 0, "it is empty")
+
+
+def read_items(path: str, disk: Disk = OS_DISK) -> Iterator[Item]:
+    """Yield all items in the order in which they were written.
+
+    The end of the file is verified last, so discard the items unless the iterator finishes. Raises
+    StorageError or DamagedFile.
+    """
+    return (item for item in items_in_steps(path, disk=disk) if isinstance(item, Item))
+
+
+def items_in_steps(
+    path: str, text_code: int = -1, disk: Disk = OS_DISK
+) -> Iterator[Item | dict[str, str] | None]:
+    """Like `read_items`, but also yields None regularly so that the caller can pause.
+
+    Strings with the type code `text_code` and no deadline are yielded in bulk, as dicts.
+    """
+    joiner = PartJoiner()
+    try:
+        for record in _checked_records(path, disk):
+            if header(record).kind == KIND_CHUNK:
+                yield from joiner.items(ChunkItems(record[HEADER_SIZE:], text_code))
+        joiner.end()
+    except (ProtocolError, TypeError, ValueError) as error:
+        raise _damaged(path, 0, f"a chunk is malformed ({error})") from error
+
+
+def verify_snapshot(path: str, disk: Disk = OS_DISK) -> Meta:
+    """Check every byte of a snapshot without decoding items. Raises StorageError, DamagedFile."""
+    meta: Meta | None = None
+    for record in _checked_records(path, disk):
+        if meta is None:
+            meta = _decode_meta(path, record)
+    if meta is None:
+        raise _damaged(path, 0, "it is empty")
+    return meta
+
+
+def newest_valid(
+    folder: str, nid: str, disk: Disk = OS_DISK
+) -> tuple[VerifiedSnapshot | None, list[str]]:
+    """Return the newest intact snapshot or None, and a message for each damaged one.
+
+    Raises StorageError if the folder or a file is unreadable, or has a newer format.
+    """
+    complaints: list[str] = []
+    for name in names.snapshots(_listed(folder, disk), nid):
+        path = names.joined(folder, name.name)
+        try:
+            meta = verify_snapshot(path, disk)
+        except DamagedFile as error:
+            complaints.append(str(error))
+            continue
+        if meta.index == name.index:
+            return VerifiedSnapshot(path, meta), complaints
+        complaints.append(f"{path}: its header has index {meta.index}")
+    return None, complaints
+
+
+def prune(
+    folder: str,
+    nid: str,
+    besides: Collection[str] = (),
+    kept: int = SNAPSHOTS_KEPT,
+    disk: Disk = OS_DISK,
+) -> list[str]:
+    """Delete all but the newest `kept` snapshots, and obsolete partial ones.
+
+    Paths in `besides` are always kept. Returns the deleted paths. Raises StorageError.
+    """
+    listed = _listed(folder, disk)
+    known = names.snapshots(listed, nid)
+    old = [found.name for found in known[kept:]]
+    if known:  # a transfer that is not newer than our snapshot will never resume
+        old += [part.name for part in names.partials(listed, nid) if part.index <= known[0].index]
+    stay = {os.path.basename(path) for path in besides}
+    gone = [names.joined(folder, name) for name in old if name not in stay]
+    for path in gone:
+        try:
+            disk.unlink(path)
+        except FileNotFoundError:
+            pass  # another program was quicker
+        except OSError as error:
+            raise failed("delete", path, error) from error
+    return gone
+
+
+def remove_leftovers(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:
+    """Delete partly written snapshots. Call only while none is being written.
+
+    Raises StorageError.
+    """
+    try:
+        gone = [
+            names.joined(folder, name)
+            for name in names.temporary_snapshots(disk.listdir(folder), nid)
+        ]
+        for path in gone:
+            disk.unlink(path)
+    except OSError as error:
+        raise failed("clean up", folder, error) from error
+    return gone
+
+
+# Receiving
+
+
+class PartialSnapshot:
+    """A snapshot that is being received from a peer. Not thread-safe.
+
+    Chunks go to a `.part` file, so an interrupted transfer resumes, even after a restart. The
+    content is not trusted until `finish` has verified it. There is one transfer at a time, so
+    opening one deletes other partial files. On a disk error, methods raise StorageError and keep
+    the earlier chunks.
+    """
+
+    def __init__(
+        self,
+        folder: str,
+        nid: str,
+        index: int,
+        term: int,
+        total_bytes: int,
+        disk: Disk = OS_DISK,
+    ) -> None:
+        self.index = index
+        self.term = term
+        self.total_bytes = total_bytes
+        self._folder = folder
+        self._nid = nid
+        self._disk = disk
+        name = names.partial_name(nid, index, term, total_bytes)
+        self._path = names.joined(folder, name)
+        try:
+            known = names.partials(disk.listdir(folder), nid)
+            for other in known:
+                if other.name != name:
+                    disk.unlink(names.joined(folder, other.name))
+            exists = any(other.name == name for other in known)
+            self._fd = disk.open(self._path, writable=True) if exists else disk.create(self._path)
+            self._offset = disk.size(self._fd)
+            free_bytes = disk.free_bytes(folder)
+        except OSError as error:
+            raise failed("receive", self._path, error) from error
+        if free_bytes < total_bytes - self._offset:  # do not use up the log's space
+            self.close()
+            raise StorageError(
+                f"it has {total_bytes} bytes, and {free_bytes} are free in {folder}: make room "
+                "there, or give the folder a larger disk",
+                errno.ENOSPC,
+            )
+
+    @property
+    def offset(self) -> int:
+        """How many bytes have arrived; the next chunk begins here."""
+        return self._offset
+
+    def write(self, offset: int, data: bytes | memoryview) -> bool:
+        """Append a chunk.
+
+        Returns False and writes nothing if it does not start at `self.offset` or runs past the end.
+        The caller should then tell the sender where to resume.
+        """
+        if offset != self._offset or offset + len(data) > self.total_bytes:
+            return False
+        try:
+            write_all(self._disk, self._fd, data, offset)
+        except OSError as error:
+            raise failed("write", self._path, error) from error
+        self._offset += len(data)
+        return True
+
+    def finish(self) -> str:
+        """Verify, sync and rename the file, and return its path.
+
+        Raises DamagedFile if it is not the expected snapshot, or StorageError if it cannot be read
+        or synced. In both cases the file is deleted, and a new PartialSnapshot must start from 0.
+        After a failed sync, the kernel would keep showing the lost bytes and report the next sync
+        as successful.
+        """
+        try:
+            if self._offset != self.total_bytes:
+                raise DamagedFile(f"{self._path} has {self._offset} of {self.total_bytes} bytes")
+            meta = verify_snapshot(self._path, self._disk)
+            if (meta.index, meta.term) != (self.index, self.term):
+                raise DamagedFile(f"{self._path} has index {meta.index}, term {meta.term}")
+            self._disk.fdatasync(self._fd)
+        except NewerFile:
+            raise  # a second transfer would bring the same file
+        except (OSError, StorageError) as error:
+            self.discard()
+            if isinstance(error, OSError):
+                raise failed("sync", self._path, error) from error
+            raise
+        # Name the file after the time of its data, not of its arrival.
+        path = snapshot_path(self._folder, self._nid, meta.time_ms // 1000, self.index)
+        try:
+            self.close()
+            self._disk.rename(self._path, path)
+            self._disk.fsync_dir(self._folder)
+        except OSError as error:
+            raise failed("keep", self._path, error) from error
+        return path
+
+    def close(self) -> None:
+        """Stop receiving and keep what arrived."""
+        if self._fd >= 0:
+            fd, self._fd = self._fd, -1
+            with contextlib.suppress(OSError):
+                self._disk.close(fd)
+
+    def discard(self) -> None:
+        """Stop receiving and remove what arrived."""
+        self.close()
+        with contextlib.suppress(OSError):
+            self._disk.unlink(self._path)
+
+
+def _listed(folder: str, disk: Disk) -> list[str]:
+    try:
+        return disk.listdir(folder)
+    except OSError as error:
+        raise failed("list", folder, error) from error
+
+
+def _records(path: str, disk: Disk) -> Iterator[bytes]:
+    """The records of a file one by one, each verified. Raises StorageError, DamagedFile."""
+    try:
+        fd = disk.open(path)
+        try:
+            size = disk.size(fd)
+            offset = 0
+            while offset < size:
+                record = _read_record(disk, fd, path, offset, size)
+                yield record
+                offset += len(record)
+        finally:
+            disk.close(fd)
+    except OSError as error:
+        raise failed("read", path, error) from error
+
+
+def _read_record(disk: Disk, fd: int, path: str, offset: int, size: int) -> bytes:
+    head = read_exactly(disk, fd, HEADER_SIZE, offset)
+    if len(head) < HEADER_SIZE:
+        raise _damaged(path, offset, "it ends inside a record")
+    length = header(head).length
+    if not HEADER_SIZE <= length <= min(RECORD_BYTES_MAX, size - offset):
+        raise _damaged(path, offset, f"a record of {length} bytes does not fit")
+    record = read_exactly(disk, fd, length, offset)
+    if len(record) < length or not verify(record):
+        raise _damaged(path, offset, "a record is incomplete or corrupt")
+    return record
+
+
+def _checked_records(path: str, disk: Disk) -> Iterator[bytes]:
+    """Yield META and the CHUNKs, then check that none is missing, misplaced or extra."""
+    checksum = count = offset = 0
+    end: bytes | None = None
+    for record in _records(path, disk):
+        kind = header(record).kind
+        if end is not None:
+            raise _damaged(path, offset, "something follows its end")
+        if kind == KIND_END:
+            end = record
+        elif kind == (KIND_CHUNK if offset else KIND_META):
+            yield record
+            checksum = crc32c(record, checksum)
+            count += header(record).count
+        else:
+            raise _damaged(path, offset, f"a record of kind {kind} is out of place")
+        offset += len(record)
+    if end is None:
+        raise _damaged(path, offset, "its end is missing")
+    if not _is_end_of(end, count, checksum):
+        raise _damaged(path, offset - len(end), "its records do not match its final checksum")
+
+
+def _is_end_of(record: bytes, count: int, checksum: int) -> bool:
+    try:
+        return bool(unpackb(record[HEADER_SIZE:]) == [count, checksum])
+    except ProtocolError:
+        return False
+
+
+def _decode_meta(path: str, record: bytes) -> Meta:
+    try:
+        if header(record).kind != KIND_META:
+            raise StorageError("it does not begin like a snapshot")
+        values: Any = unpackb(record[HEADER_SIZE:])
+        if values["magic"] != MAGIC:
+            raise StorageError("it is not a snapshot of this program")
+        if values["version"] not in (VERSION, VERSION_AGREED):
+            raise NewerFile(f"its format {values['version']} is not known to this program")
+        sessions = {incarnation: (start, batch) for incarnation, start, batch in values["sessions"]}
+        values = {**Meta._field_defaults, **values, "sessions": sessions}
+        return convert([values[name] for name in Meta._fields], Meta, "a field")
+    except NewerFile as error:
+        raise too_new(path, error) from error
+    except (StorageError, ProtocolError, KeyError, TypeError, ValueError) as error:
+        raise _damaged(path, 0, f"its head is malformed ({error})") from error
+
+
+def _damaged(path: str, offset: int, reason: str) -> DamagedFile:
+    return DamagedFile(f"snapshot {path} is damaged at offset {offset}: {reason}")

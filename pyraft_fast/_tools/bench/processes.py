@@ -1,0 +1,140 @@
+"""Start, observe and stop processes. Only those that were started here get signals, by pid."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import random
+import select
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from pyraft_fast._tools.bench.protocols import LOOPBACK, TIMEOUT_SECONDS
+
+TAIL_CHARACTERS: Final = 300
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+class Process:
+    """A program that runs in `folder`, and whose output goes to a file there.
+
+    One that `is_interactive` answers each line of JSON on its input with one on its output.
+    """
+
+    def __init__(
+        self, line: list[str], folder: Path, env: dict[str, str], is_interactive: bool
+    ) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._output = folder / "output.txt"
+        with self._output.open("ab") as output:
+            self._popen = subprocess.Popen(
+                line,
+                cwd=folder,
+                stdin=subprocess.PIPE if is_interactive else subprocess.DEVNULL,
+                stdout=subprocess.PIPE if is_interactive else output,
+                stderr=output,
+                env={**os.environ, **env},
+                start_new_session=True,  # we handle Ctrl-C, and stop it ourselves
+            )
+
+    def pids(self) -> list[int]:
+        """Return its pid and those of its children, or nothing if it has ended."""
+        if self._popen.poll() is not None:
+            return []
+        found = [self._popen.pid]
+        with contextlib.suppress(OSError):
+            for children in Path(f"/proc/{self._popen.pid}/task").glob("*/children"):
+                found += map(int, children.read_text().split())
+        return found
+
+    def tail(self) -> str:
+        """Return the end of its output, on one line."""
+        return " ".join(self._output.read_text(errors="replace").split())[-TAIL_CHARACTERS:]
+
+    def ask(self, **question: Any) -> Any:
+        """Ask an interactive program. Its answer may take `seconds`, if the question has them."""
+        stdin, stdout = self._popen.stdin, self._popen.stdout
+        if stdin and stdout:
+            stdin.write(json.dumps(question).encode() + b"\n")
+            stdin.flush()
+            seconds = question.get("seconds", 0) + TIMEOUT_SECONDS
+            if select.select([stdout], [], [], seconds)[0] and (line := stdout.readline()):
+                return json.loads(line)
+        raise RuntimeError(f"the program did not answer: {self.tail()}")
+
+    def kill(self) -> None:
+        """Kill it and its children with SIGKILL, and wait for it."""
+        for pid in self.pids():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        self._popen.wait()
+        for pipe in filter(None, (self._popen.stdin, self._popen.stdout)):
+            with contextlib.suppress(BrokenPipeError):
+                pipe.close()
+
+
+def free_ports(count: int) -> int:
+    """Find `count` consecutive free ports below the ephemeral range, and return the first."""
+    for _ in range(1000):
+        first = random.randrange(10_000, 32_000 - count)
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            for port in range(first, first + count):
+                stack.enter_context(socket.socket()).bind((LOOPBACK, port))
+            return first
+    raise RuntimeError(f"found no {count} consecutive free ports")
+
+
+@contextlib.contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Defer Ctrl-C and its relatives until the block exits, so that no process is left behind."""
+    received: list[int] = []
+    handlers = {one: signal.signal(one, lambda n, _: received.append(n)) for one in STOP_SIGNALS}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+    if received:
+        raise KeyboardInterrupt
+
+
+class CpuMeter:
+    """Measures the CPU time that some processes use from now on."""
+
+    def __init__(self, pids: Iterable[int]) -> None:
+        self._began = {pid: _cpu_seconds(pid) for pid in pids}
+
+    def seconds(self) -> float:
+        """Return their sum. A process that has ended counts as zero."""
+        return sum(max(0.0, _cpu_seconds(pid) - began) for pid, began in self._began.items())
+
+
+def _cpu_seconds(pid: int) -> float:
+    # This is clock_getcpuclockid(), which Python lacks. /proc counts only steps of 10 ms.
+    with contextlib.suppress(OSError):
+        return time.clock_gettime(~pid << 3 | 2)
+    return 0.0
+
+
+def memory_bytes(pids: Iterable[int]) -> int:
+    """Return the memory of some processes as PSS, which counts shared pages only once."""
+    total = 0
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+            total += _field_bytes(f"/proc/{pid}/smaps_rollup", "\nPss:")
+    return total
+
+
+def available_bytes() -> int:
+    """Return the memory that programs could still get."""
+    return _field_bytes("/proc/meminfo", "\nMemAvailable:")
+
+
+def _field_bytes(path: str, label: str) -> int:
+    return int(Path(path).read_text().partition(label)[2].split()[0]) * 1024

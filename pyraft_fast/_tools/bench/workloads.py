@@ -1,0 +1,74 @@
+"""The requests that can be measured, and the shape of a load."""
+
+from __future__ import annotations
+
+import dataclasses
+import shlex
+from typing import Final, NamedTuple
+
+from pyraft_fast._tools.bench.protocols import NUMBER, Commands
+
+VALUE: Final = "__data__"
+SET: Final = f"SET key:{NUMBER} {VALUE}"
+FIVE: Final = [f"{letter}:{NUMBER}" for letter in "abcde"]
+NEW_HASH: Final = f"HSET hash:{NUMBER} " + " ".join(f"{one[0]} {one}" for one in FIVE)
+NEW_SET: Final = f"SADD set:{NUMBER} " + " ".join(FIVE)
+NEW_ZSET: Final = f"ZADD zset:{NUMBER} " + " ".join(f"{n} {one}" for n, one in enumerate(FIVE))
+SCRIPT: Final = "redis.call('INCR', KEYS[1]) return redis.call('PEXPIRE', KEYS[1], ARGV[1])"
+
+
+class Request(NamedTuple):
+    """Commands that count as one operation, and those that first create each key for them.
+
+    The generator requires replies of a constant shape, so a read must always find its key. A write
+    must always change something, or a node would answer it without its log.
+    """
+
+    text: str
+    setup: str = ""
+
+
+REQUESTS: Final = {
+    "SET": Request(SET, SET),
+    "GET": Request(f"GET key:{NUMBER}", SET),
+    "transaction": Request(f"MULTI; {SET}; INCR counter:{NUMBER}; EXEC", SET),
+    "HSET": Request(f"HSET hash:{NUMBER} c c:{NUMBER}", NEW_HASH),
+    "HGETALL": Request(f"HGETALL hash:{NUMBER}", NEW_HASH),
+    "INCR": Request(f"INCR counter:{NUMBER}"),
+    "MSET": Request("MSET " + " ".join(f"{one} {VALUE}" for one in FIVE)),
+    "RPUSH and LPOP": Request(f"RPUSH queue {VALUE}; LPOP queue"),
+    "LRANGE": Request("LRANGE list 0 99", f"RPUSH list {VALUE}"),
+    "SADD and SREM": Request(f"SADD set:{NUMBER} f; SREM set:{NUMBER} f", NEW_SET),
+    "SISMEMBER": Request(f"SISMEMBER set:{NUMBER} c:{NUMBER}", NEW_SET),
+    "ZINCRBY": Request(f"ZINCRBY zset:{NUMBER} 1 c:{NUMBER}", NEW_ZSET),
+    "XADD": Request(f"XADD stream MAXLEN ~ 10000 * field {VALUE}"),
+    "EVAL": Request(f'EVAL "{SCRIPT}" 1 limit:{NUMBER} 60000'),
+    "PUBLISH": Request(f"PUBLISH news {VALUE}"),
+    "CAS": Request(f"CAS key:{NUMBER} {VALUE} {VALUE}", SET),
+    "SET and GET": Request(f"{SET}; GET key:{NUMBER}"),
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Workload:
+    """One of REQUESTS, and how it is sent."""
+
+    name: str
+    keys: int
+    clients: int = 50
+    depth: int = 1  # requests per round trip
+    value_bytes: int = 64
+    is_on_follower: bool = False
+
+    def describe(self) -> str:
+        """Return the title of its row in a table."""
+        parts = [self.name, f"{self.clients} clients" if self.clients > 1 else "one client"]
+        parts += [f"pipelines of {self.depth}"] if self.depth > 1 else []
+        parts += ["on a follower"] if self.is_on_follower else []
+        return ", ".join(parts)
+
+
+def parse(text: str, value_bytes: int) -> Commands:
+    """Split a request's text into commands and words, and fill in the value."""
+    value = "x" * value_bytes
+    return [[word.replace(VALUE, value) for word in shlex.split(one)] for one in text.split(";")]

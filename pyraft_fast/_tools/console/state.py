@@ -1,0 +1,81 @@
+"""`pyraft-fast state`: prints the state of a typed machine."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, TextIO
+
+from pyraft_fast._config.flags import LOCAL_ADDRESS, FlagParser
+from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
+from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast.errors import RaftException
+
+EPILOG: Final = """\
+  pyraft-fast state orders                  all fields, with the first items of each dict
+  pyraft-fast state orders items            all items of one dict
+  pyraft-fast state orders items a          one item
+
+`pyraft-fast status` lists the machines. With several groups, name a node of group 0.
+The user needs the command RAFT.STATE, and read access to the machine's name as a key.
+
+exit status: 0 done; 1 no such machine, field or item, or no answer; 2 invalid flags.
+"""
+
+
+def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
+    args = _parser().parse_args(argv)
+    named = read_cluster(args.address, args)
+    words = ["RAFT.STATE", args.machine]
+    words += [] if args.field is None else [args.field]
+    words += [] if args.key is None else ["ITEM", args.key]
+    member, text = ask_any(named, *words)
+    state = json.loads(text)
+    field = state["fields"].get(args.field, {})
+    while field.get("next"):
+        page = json.loads(ask(named, member, *words, "FROM", field["next"]))["fields"][args.field]
+        field["items"] += page["items"]
+        field["next"] = page["next"]
+    if args.key is not None and not field["items"]:
+        raise RaftException(f"{state['machine']}.{args.field} has no item {args.key!r}")
+    shown = [json.dumps(state, indent=2)] if args.json else _lines(state)
+    out.writelines(f"{line}\n" for line in shown)
+    return 0
+
+
+def _parser() -> FlagParser:
+    parser = FlagParser(
+        prog="pyraft-fast state",
+        description="Show the state of a typed machine in a running cluster.",
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    parser.add_argument("machine", metavar="MACHINE", help="the machine's name")
+    parser.add_argument("field", nargs="?", metavar="FIELD", help="one of its fields")
+    parser.add_argument("key", nargs="?", metavar="KEY", help="a key, if the field is a dict")
+    where = f"{ADDRESS_HELP} (default: {LOCAL_ADDRESS})"
+    parser.add_argument("-a", dest="address", default=LOCAL_ADDRESS, metavar="ADDRESS", help=where)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    add_client_flags(parser)
+    return parser
+
+
+def _lines(state: dict[str, Any]) -> Iterator[str]:
+    for name, field in state["fields"].items():
+        title = f"{name}: {field['type']}"
+        if "items" not in field:
+            yield f"{title} = {_text(field['value'])}" if "value" in field else f"{title}, not set"
+            continue
+        yield f"{title}, {field['count']:,} item" + ("" if field["count"] == 1 else "s")
+        yield from (f"  {_text(key)}: {_text(value)}" for key, value in field["items"])
+        if field["next"]:
+            yield f"  ... for all of them: pyraft-fast state {state['machine']} {name}"
+
+
+def _text(value: object) -> str:
+    """A value as JSON, with everything escaped that a terminal might act on."""
+    text = json.dumps(value, ensure_ascii=False)
+    return text if text.isprintable() else json.dumps(value)

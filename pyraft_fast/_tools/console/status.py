@@ -1,0 +1,180 @@
+"""`pyraft-fast status`: a cluster's members, groups and machines, as a small table."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, TextIO
+
+from pyraft_fast._commands.admin.info import DOWN_MS
+from pyraft_fast._config.address import Address, parse_address
+from pyraft_fast._config.flags import LOCAL_ADDRESS, FlagParser
+from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
+from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
+from pyraft_fast.client.addresses import ParsedAddresses
+from pyraft_fast.errors import RaftException
+
+EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
+EPILOG: Final = """\
+exit status: 0 all members are ready; 1 the node does not answer, or a group has no leader;
+2 invalid flags; 3 the cluster works, but a member is down or not ready.
+"""
+Info = dict[str, str]
+
+
+def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
+    parser = FlagParser(
+        prog="pyraft-fast status",
+        description="Show a cluster's members, leader, groups and machines.",
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    where = f"{ADDRESS_HELP} (default: {LOCAL_ADDRESS})"
+    parser.add_argument("address", nargs="?", default=LOCAL_ADDRESS, metavar="ADDRESS", help=where)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    add_client_flags(parser)
+    args = parser.parse_args(argv)
+    status = fetch(read_cluster(args.address, args))
+    shown = [json.dumps(status, indent=2)] if args.json else lines(status)
+    out.writelines(f"{line}\n" for line in shown)
+    return EXIT_STATUS[status["health"]]
+
+
+def fetch(named: ParsedAddresses) -> dict[str, Any]:
+    """Ask a node, and then its leader, which alone knows the lags. Raises RaftException."""
+    member, text = ask_any(named, "INFO")
+    info = _parse(text)
+    if "raft_role" not in info:
+        raise RaftException(f"the server at {member} is not a pyraft-fast node")
+    if info["raft_leader_addr"] and info["raft_role"] != "leader":
+        with contextlib.suppress(RaftException):  # it may be out of our reach
+            leader = parse_address(info["raft_leader_addr"])
+            theirs = _parse(ask(named, leader, "INFO"))
+            if theirs.get("raft_cluster_id") == info["raft_cluster_id"]:
+                member, info = leader, theirs
+    groups = _groups(named, member) if info.get("cluster_enabled") == "1" else []
+    return summarize(info, str(member), groups)
+
+
+def _parse(text: str) -> Info:
+    return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)
+
+
+def _listed(info: Info, prefix: str) -> Iterator[Info]:
+    """Parse the numbered lines of INFO, such as `db0:keys=3,expires=0`."""
+    for name, text in info.items():
+        if name.startswith(prefix) and name[len(prefix) :].isdigit():
+            yield dict(part.split("=", 1) for part in text.split(",") if "=" in part)
+
+
+def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
+    """Describe the groups, or none while this one has not joined the cluster."""
+    try:
+        groups, nodes = ask(named, member, "RAFT.GROUPS"), ask(named, member, "CLUSTER", "NODES")
+    except RaftException as error:
+        if "CLUSTERDOWN" not in str(error):
+            raise
+        return []
+    rows = map(str.split, nodes.splitlines())
+    failed = {row[1].partition("@")[0] for row in rows if "fail" in row[2].split(",")}
+    return [
+        {
+            "group": group["group"],
+            "leader": group["addresses"][0] if group["is_up"] else None,
+            "slots": sum(last - first + 1 for first, last in group["slots"]),
+            "members": group["addresses"],
+            "down": [one for one in group["addresses"] if one.translate(_BARE) in failed],
+        }
+        for group in (dict(zip(flat[::2], flat[1::2], strict=True)) for flat in groups)
+    ]
+
+
+_BARE: Final = str.maketrans("", "", "[]")  # CLUSTER NODES writes IPv6 addresses without brackets
+
+
+def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[str, Any]:
+    """Build what `--json` prints from the INFO of the node at `address`."""
+    leader = info["raft_leader_id"]
+    me = {
+        "id": info["raft_node_id"],
+        "address": info.get("raft_node_addr", address),
+        "role": info["raft_role"],
+        "state": "ready" if info["raft_ready"] == "1" else "not ready",
+        "lag": 0 if info["raft_role"] == "leader" else None,
+    }
+    members = [me, *(_member(peer, leader) for peer in _listed(info, "raft_peer"))]
+    members.sort(key=lambda one: (len(str(one["id"])), one["id"]))
+    voters = info["raft_voters"].split(",")
+    up = [one for one in members if one["id"] in voters and one["state"] != "down"]
+    has_leader = any(one["id"] == leader for one in up) and 2 * len(up) > len(voters)
+    if not has_leader or any(group["slots"] and not group["leader"] for group in groups):
+        health = "unavailable"
+    elif any(one["state"] != "ready" for one in members) or any(g["down"] for g in groups):
+        health = "degraded"
+    else:
+        health = "healthy"
+    return {
+        "health": health,
+        "leader": leader if has_leader else None,
+        "term": int(info["raft_term"] or 0),
+        "keys": sum(int(one["keys"]) for one in _listed(info, "db")),
+        "members": members,
+        "groups": groups,
+        "machines": [
+            {"name": one["name"], "version": int(one["version"]), "items": int(one["items"])}
+            for one in _listed(info, "raft_machine")
+        ],
+    }
+
+
+def _member(peer: Info, leader: str) -> dict[str, Any]:
+    role = {"voter": "follower"}.get(peer["role"], peer["role"])
+    state = "ready" if peer.get("ready") == "True" else "not ready"
+    if peer.get("up") == "False" or int(peer.get("contact_ms", 0)) > DOWN_MS:
+        state = "down"
+    return {
+        "id": peer["nid"],
+        "address": peer["addr"],
+        "role": "leader" if peer["nid"] == leader else role,
+        "state": state,
+        "lag": int(peer["lag"]) if "lag" in peer else None,
+    }
+
+
+def lines(status: dict[str, Any]) -> Iterator[str]:
+    """Format the result of `fetch`."""
+    leader = f"node {status['leader']} leads" if status["leader"] else "no leader"
+    keys = f"{status['keys']:,} key" + ("" if status["keys"] == 1 else "s")
+    scope = " in this group" if status["groups"] else ""
+    yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
+    members = [
+        [one["id"], one["address"], "-" if one["state"] == "down" else one["role"], one["state"],
+         one["lag"]]
+        for one in status["members"]
+    ]  # fmt: skip
+    yield from _table("NODE ADDRESS ROLE STATE LAG", members)
+    groups = [
+        [one["group"], one["leader"], one["slots"], len(one["members"]), ",".join(one["down"])]
+        for one in status["groups"]
+    ]
+    yield from _table("GROUP LEADER SLOTS MEMBERS DOWN", groups)
+    machines = [[one["name"], one["version"] or None, one["items"]] for one in status["machines"]]
+    yield from _table("MACHINE VERSION ITEMS", machines)
+
+
+def _table(titles: str, rows: list[list[Any]]) -> Iterator[str]:
+    if not rows:
+        return
+    cells = [titles.split(), *([_cell(value) for value in row] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    yield ""
+    for row in cells:
+        yield "  ".join(map(str.ljust, row, widths)).rstrip()
+
+
+def _cell(value: object) -> str:
+    return f"{value:,}" if isinstance(value, int) else str(value or "-")

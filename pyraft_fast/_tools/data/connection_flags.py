@@ -1,0 +1,63 @@
+"""The flags and passwords with which these commands connect to a cluster."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast._config.passwords import read_password_file, read_password_variable
+from pyraft_fast.client.addresses import read_members
+from pyraft_fast.errors import ConfigError, NoAuth
+
+PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli
+ADDRESS_HELP: Final = (
+    "a node of the cluster, or several: HOST:PORT,HOST:PORT; with TLS "
+    "rediss://HOST:PORT?ssl_ca_certs=FILE"
+)
+
+
+def redacted(argument: str) -> str:
+    """Hide the password in an argument that was taken for a file but may be an address."""
+    return re.sub(r"(?s).*@(?=.*:\d)|.*:.*@", "***@", argument)
+
+
+def add_client_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the authentication flags."""
+    parser.add_argument("--user", default="default", metavar="NAME", help="user name, if any")
+    parser.add_argument(
+        "--password-file",
+        metavar="PATH",
+        help=f"a file with the password (default: the variable {PASSWORD_VARIABLE}, if it is set)",
+    )
+
+
+def read_cluster(members: str) -> str:
+    """Validate a cluster's address. It must not name a database, since `import` chooses those."""
+    if read_members(members, None).database is not None:
+        raise ConfigError("name no database in --to: each key keeps its database number")
+    return members
+
+
+def client_options(args: argparse.Namespace) -> dict[str, Any]:
+    """Return the credentials for a `Client`. Raises ConfigError."""
+    return {"user": args.user, "password": read_password(args.password_file, PASSWORD_VARIABLE)}
+
+
+@contextlib.contextmanager
+def explained() -> Iterator[None]:
+    """Add instructions to the error that a missing password causes."""
+    try:
+        yield
+    except NoAuth:
+        raise NoAuth(
+            f"the cluster asks for a password: put it into {PASSWORD_VARIABLE}, or into a file "
+            "that you name with --password-file"
+        ) from None
+
+
+def read_password(path: str | None, variable: str) -> str | None:
+    """Read a password from a file if one is named, or else from an environment variable."""
+    return read_password_variable(variable) if path is None else read_password_file(path)

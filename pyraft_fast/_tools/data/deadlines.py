@@ -1,0 +1,76 @@
+"""Reads deadlines from a running server, as epoch milliseconds on that server's clock.
+
+A remaining time would not do: it is out of date when it reaches the cluster, and it differs in
+every round even if nobody has touched the key.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any, Final
+
+from pyraft_fast._tools.data.source import ImportSource
+from pyraft_fast.client.threads import Client
+from pyraft_fast.errors import NoPerm, ReplyError
+
+NEVER: Final = 0
+PERSISTENT, GONE = -1, -2  # replies of PTTL and PEXPIRETIME
+ATTEMPTS: Final = 5
+SKEW_MS_MAX: Final = 1000  # between source and cluster, before the user is warned
+
+
+class Deadlines:
+    """Reads the deadlines of one source."""
+
+    def __init__(self, source: ImportSource) -> None:
+        self._source = source
+        self._has_expiretime = True  # Redis 7.0 added it
+
+    def read(self, keys: list[str]) -> list[Any]:
+        """Return a deadline, NEVER, GONE or a ReplyError for each key."""
+        if self._has_expiretime:
+            ends = list(self._source.ask_all([["PEXPIRETIME", key] for key in keys]))
+            self._has_expiretime = not all(isinstance(end, ReplyError) for end in ends)
+        if not self._has_expiretime:
+            ends = self._from_ttls(keys)
+        return [NEVER if end == PERSISTENT else end for end in ends]
+
+    def _from_ttls(self, keys: list[str]) -> list[Any]:
+        """Add PTTL to TIME. The sum is exact if TIME shows the same millisecond after PTTL."""
+        ends: dict[str, Any] = {}
+        inexact = keys
+        for _ in range(ATTEMPTS):
+            asked, inexact = inexact, []
+            commands = [command for key in asked for command in (["PTTL", key], ["TIME"])]
+            local_ms = time.time_ns() // 1_000_000  # for a source that refuses TIME
+            replies = list(self._source.ask_all([["TIME"], *commands]))
+            times = [_time_ms(reply) or local_ms for reply in replies[::2]]
+            for at, (key, ttl) in enumerate(zip(asked, replies[1::2], strict=True)):
+                expires = isinstance(ttl, int) and ttl >= 0
+                ends[key] = times[at] + ttl if expires else ttl
+                if expires and times[at] != times[at + 1]:
+                    inexact.append(key)
+            if not inexact:
+                break
+        return [ends[key] for key in keys]
+
+
+def clock_warning(source: ImportSource, cluster: Client) -> str:
+    """Return a warning if the two clocks clearly disagree, or else ""."""
+    try:
+        before = _time_ms(cluster.command("TIME"))
+        (source_ms,) = map(_time_ms, source.ask_all([["TIME"]]))
+        after = _time_ms(cluster.command("TIME"))
+    except NoPerm:
+        return ""
+    if not source_ms or before - SKEW_MS_MAX <= source_ms <= after + SKEW_MS_MAX:
+        return ""
+    where, when = ("behind", "early") if source_ms < before else ("ahead of", "late")
+    return (
+        f"the clock of {source.place} is {abs(source_ms - after) / 1000:.0f} s {where} the "
+        f"cluster's, so imported keys will expire that much too {when}"
+    )
+
+
+def _time_ms(reply: Any) -> int:
+    return 0 if isinstance(reply, ReplyError) else int(reply[0]) * 1000 + int(reply[1]) // 1000

@@ -1,0 +1,158 @@
+"""Imports RDB files, AOFs and backups. Nothing is sent until the whole input has been checked."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack
+from typing import Any, BinaryIO, Final
+
+from pyraft_fast._commands.acl.users import STORE as USERS
+from pyraft_fast._commands.data.dump import rdb_entries
+from pyraft_fast._commands.data.once import ANSWERS, SESSIONS
+from pyraft_fast._commands.state import codes
+from pyraft_fast._commands.state.agreement import read_agreement
+from pyraft_fast._commands.words import raw
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._rdb import crc64
+from pyraft_fast._rdb.files import CHECK_BYTES, HEAD_BYTES, NAMES, Entry, Key, RdbLibrary, read_file
+from pyraft_fast._rdb.payload import dump_libraries
+from pyraft_fast._rdb.reader import RdbReader
+from pyraft_fast._server.sharding.backups import refuse_part
+from pyraft_fast._storage import snapshot
+from pyraft_fast._tools.data import aof
+from pyraft_fast._tools.data.inputs import TOP_BYTES, read_top, unpacked
+from pyraft_fast._tools.data.scratch import Scratch
+from pyraft_fast._tools.data.target import ImportTarget
+from pyraft_fast.errors import BadPayload, DamagedFile, StorageError
+
+UNCHECKED: Final = bytes(CHECK_BYTES)  # written with `rdbchecksum no`
+CHECKED_VERSION: Final = b"REDIS0005"  # Redis 2.6 added the checksum
+AOF_BASE: Final = b"\xfa\x08aof-base\xc0\x01"  # the auxiliary field aof-base = 1
+HARMLESS_TAIL: Final = re.compile(rb"([0-9a-f]{40})?\s*")  # `redis-cli --rdb -` adds an end marker
+Show = Callable[[str, int, int], None]
+Warn = Callable[[str], None]
+
+
+def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
+    """Import a file or folder, reporting progress to `show(step, done, total)`.
+
+    Raises StorageError, before anything is written, if the input is unreadable or damaged.
+    """
+    try:
+        parts = aof.find_parts(name)
+        with ExitStack() as stack:
+            files = {str(one): stack.enter_context(unpacked(str(one))) for one in parts.paths}
+            first, path = next(iter(files.items()))
+            top = read_top(path)
+            if parts.is_aof or top.startswith(aof.STARTS):
+                _copy_aof(files, target, show, warn)
+            elif top.startswith(NAMES):
+                _copy_rdb(first, path, target, show, warn)
+            elif snapshot.MAGIC.encode() in top:
+                _copy_backup(path, target, show)
+            else:
+                what = "not an RDB file, an AOF or a backup" if top else "empty"
+                raise DamagedFile(f"{first} is {what}")
+    except OSError as error:
+        raise StorageError(f"cannot read {name}: {error.strerror}") from None
+    if len(files) == 1 and (AOF_BASE in top or (parts.is_aof and ".base." in first)):
+        reason = f"{first} is only the base of an AOF; import its whole folder to get later writes"
+        target.refuse(0, "(increments)", reason)
+
+
+def _send(entries: Iterable[Entry], target: ImportTarget) -> None:
+    libraries = []
+    for entry in entries:
+        if isinstance(entry, RdbLibrary):
+            libraries.append(raw(entry.code))
+        elif entry.trouble:
+            target.refuse(entry.database, entry.name, entry.trouble)
+        else:
+            target.put(entry.database, entry.name, entry.end_ms or 0, entry.value)
+    if libraries:
+        target.put_functions(dump_libraries(libraries))
+    target.flush()
+
+
+def _counted(items: Iterable[Any], total: int, show: Show) -> Iterator[Any]:
+    for done, item in enumerate(items):
+        show("writing", done, total)
+        yield item
+
+
+def _copy_rdb(name: str, path: str, target: ImportTarget, show: Show, warn: Warn) -> None:
+    with open(path, "rb") as file:
+        entries = _read_rdb(name, file, "checking", show)
+        databases = {entry.database for entry in entries if isinstance(entry, Key)}
+        tail = file.read(TOP_BYTES)
+        if tail.startswith(aof.STARTS):  # it was the preamble of an AOF
+            _copy_aof({name: path}, target, show, warn)
+        elif HARMLESS_TAIL.fullmatch(tail):
+            target.check_databases(databases)
+            _send(_read_rdb(name, file, "writing", show), target)
+        else:
+            raise DamagedFile(f"{name} is damaged: unknown data follow the end of the RDB")
+
+
+def _read_rdb(name: str, file: BinaryIO, step: str, show: Show) -> Iterator[Entry]:
+    """Yield all entries, then verify the checksum and leave `file` positioned after it."""
+    size = file.seek(0, os.SEEK_END)
+    file.seek(0)
+    reader = RdbReader(b"", file.read)
+    try:
+        for entry in read_file(reader):
+            show(step, reader.place, size)
+            yield entry
+    except BadPayload as error:
+        raise DamagedFile(f"{name} cannot be read at offset {reader.place}: {error}") from None
+    file.seek(0)
+    head = file.read(HEAD_BYTES)
+    check = crc64(head)
+    while piece := file.read(min(MIB, reader.place - file.tell())):
+        check = crc64(piece, check)
+    accepted = (UNCHECKED, check.to_bytes(CHECK_BYTES, "little"))
+    if head >= CHECKED_VERSION and file.read(CHECK_BYTES) not in accepted:
+        raise DamagedFile(f"{name} is damaged or truncated: its checksum is wrong")
+
+
+def _copy_aof(files: dict[str, str], target: ImportTarget, show: Show, warn: Warn) -> None:
+    scratch = Scratch()
+    for number, (name, path) in enumerate(files.items(), 1):
+        size, scratch.database = os.path.getsize(path), 0
+        with open(path, "rb") as file:
+            if read_top(path).startswith(NAMES):
+                for entry in _read_rdb(name, file, "loading", show):
+                    scratch.load(entry)
+            try:
+                for words in aof.read_commands(file, name):
+                    scratch.run(words)
+                    show("replaying", file.tell(), size)
+            except aof.Truncated as error:
+                if number < len(files):
+                    raise
+                warn(f"{error}; it is ignored, as Redis would ignore it")
+    target.check_databases(scratch.databases())
+    _send(_counted(scratch.entries(), scratch.store.databases.count_keys(), show), target)
+
+
+def _copy_backup(path: str, target: ImportTarget, show: Show) -> None:
+    """Import keys, scripts and functions. Only `restore` brings back users and machines."""
+    meta = snapshot.verify_snapshot(path)
+    shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
+    stores, scripts = [], []
+    for item in refuse_part(path, snapshot.read_items(path)):
+        if item.code == codes.DATABASE:
+            stores.append(item.key)
+        elif item.code == codes.SCRIPT:
+            scripts.append(item.value)
+    target.check_databases(store for store in stores if isinstance(store, int))
+    for store in stores:
+        if isinstance(store, str) and store not in (SESSIONS, ANSWERS):  # of no use elsewhere
+            what = "users" if store == USERS else "the state of machines"
+            target.refuse(0, f"({store})", f"only `restore` brings back {what}")
+    for client in target.each_group(0):
+        for script in scripts:
+            client.command("SCRIPT", "LOAD", script)
+    _send(rdb_entries(_counted(snapshot.read_items(path), meta.keys, show), shift_ms), target)

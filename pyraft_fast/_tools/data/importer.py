@@ -1,0 +1,207 @@
+"""`pyraft-fast import`: its flags, progress display and final report."""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import time
+from collections.abc import Callable, Sequence
+from types import FrameType
+from typing import Final, TextIO
+
+from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._tools.data.connection_flags import (
+    ADDRESS_HELP,
+    add_client_flags,
+    client_options,
+    explained,
+    read_cluster,
+    read_password,
+)
+from pyraft_fast._tools.data.deadlines import clock_warning
+from pyraft_fast._tools.data.files import copy_file
+from pyraft_fast._tools.data.outages import Outages
+from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast._tools.data.rounds import Copier, Count, UncopiedKeys
+from pyraft_fast._tools.data.source import PASSWORD_VARIABLE, ImportSource, is_url, read_url
+from pyraft_fast._tools.data.target import ImportTarget
+from pyraft_fast.errors import ConfigError
+
+REFUSALS_SHOWN: Final = 1000
+PAUSE_SECONDS: Final = 1.0  # between rounds; longer if the last round took longer
+POLL_SECONDS: Final = 0.05
+DELETE_DELAY_SECONDS: Final = 5  # time to press Ctrl-C before --delete removes anything
+EXAMPLES_SHOWN: Final = 3
+DESCRIPTION: Final = """\
+Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
+Valkey, an RDB file, an AOF file or folder, or a backup. Files may be gzipped. Keys with the same
+name are replaced, and all other keys are kept.
+"""
+EPILOG: Final = """\
+  pyraft-fast import redis://10.0.0.9:6379 --to 10.0.0.1:5010
+  pyraft-fast import redis://10.0.0.9:6379/0 --to 10.0.0.1:5010 --follow
+  pyraft-fast import dump.rdb.gz --to 10.0.0.1:5010
+  pyraft-fast import appendonlydir --to 10.0.0.1:5010
+
+With --follow, the command keeps copying changes and deletions. To switch over, stop all writes to
+the source and press Ctrl-C. After one last round, the cluster has everything.
+
+Anything that could not be imported is listed with the reason.
+
+exit status: 0 everything was imported; 1 something was not, or the import failed; 2 invalid flags.
+"""
+
+
+def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
+    args = _parser().parse_args(argv)
+    if not is_url(args.source) and (args.follow or args.delete):
+        raise ConfigError("--follow and --delete need a running server as the source, not a file")
+    options = client_options(args)
+    target = ImportTarget(read_cluster(args.to), options)
+    progress = ProgressLine(err)
+
+    def warn(text: str) -> None:
+        progress.clear()
+        (err or out).write(f"warning: {text}\n")
+
+    with explained(), progress, Outages(args.to, options, warn), target:
+        if is_url(args.source):
+            named = read_url(args.source)
+            password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
+            with ImportSource(named._replace(password=password)) as source:
+                if warning := clock_warning(source, target.client(0)):
+                    warn(warning)
+                removed = _copy_server(source, target, args, progress, warn)
+        else:
+            removed = 0
+            copy_file(args.source, target, progress.show, warn)
+        progress.clear()
+        gone = f", and {removed:,} removed" if removed else ""
+        out.write(f"{target.taken:,} keys were written{gone}\n")
+        return _report(target, out)
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = FlagParser(
+        prog="pyraft-fast import",
+        description=DESCRIPTION,
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    parser.add_argument(
+        "source",
+        metavar="SOURCE",
+        help="redis://USER:PASSWORD@HOST:PORT/DB (rediss:// with TLS; all databases, if none is "
+        "named), a file, or a folder",
+    )
+    parser.add_argument("--to", required=True, metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument("--follow", action="store_true", help="keep copying changes until Ctrl-C")
+    parser.add_argument(
+        "--delete",
+        action="store_true",
+        help="remove keys that the source lacks, in the databases that it uses; keys of other "
+        "masters of a Redis Cluster are kept",
+    )
+    parser.add_argument(
+        "--source-password-file",
+        metavar="PATH",
+        help=f"a file with the source's password (default: the variable {PASSWORD_VARIABLE})",
+    )
+    add_client_flags(parser)
+    return parser
+
+
+class Switch:
+    """Handles Ctrl-C: the first requests a final round, and the second exits at once."""
+
+    def __init__(self) -> None:
+        self.is_asked = False
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, self._ask)
+
+    def _ask(self, number: int, frame: FrameType | None) -> None:
+        if self.is_asked:
+            raise KeyboardInterrupt
+        self.is_asked = True
+
+    def wait(self, seconds: float) -> None:
+        """Sleep for `seconds`, or until Ctrl-C."""
+        until = time.monotonic() + seconds
+        while not self.is_asked and time.monotonic() < until:
+            time.sleep(POLL_SECONDS)
+
+
+def _copy_server(
+    source: ImportSource,
+    target: ImportTarget,
+    args: argparse.Namespace,
+    progress: ProgressLine,
+    warn: Callable[[str], None],
+) -> int:
+    """Copy a running server, and return the number of keys removed."""
+
+    def on_progress(done: int, total: int) -> None:
+        progress.show(f"{done:,} of {total:,} keys", done, total)
+
+    copier = Copier(source, target, on_progress)
+    removed = _round(copier, progress)[0].removed
+    if args.delete:
+        removed += _remove_others(copier.find_others(), target, progress, warn)
+    if not args.follow:
+        return removed
+    switch = Switch()
+    progress.print_line("Press Ctrl-C when nothing writes to the source any more.")
+    seconds = PAUSE_SECONDS
+    is_last = False
+    while not is_last:
+        switch.wait(max(PAUSE_SECONDS, seconds))
+        is_last = switch.is_asked  # the final round must start after Ctrl-C to see every write
+        count, seconds = _round(copier, progress)
+        removed += count.removed
+    return removed
+
+
+def _remove_others(
+    others: UncopiedKeys, target: ImportTarget, progress: ProgressLine, warn: Callable[[str], None]
+) -> int:
+    """Say which keys `--delete` is about to remove, remove them, and return their number."""
+    if others.unknown:
+        warn(f"keeping {others.unknown:,} keys that belong to other masters or are not readable")
+    if not others.absent:
+        return 0
+    examples = ", ".join(f"{key!r:.60}" for _, key in others.absent[:EXAMPLES_SHOWN])
+    warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
+    if progress.is_watched:
+        progress.print_line(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
+        time.sleep(DELETE_DELAY_SECONDS)
+    for database, key in others.absent:
+        target.send(database, ["DEL", key])
+    target.flush()
+    return len(others.absent)
+
+
+def _round(copier: Copier, progress: ProgressLine) -> tuple[Count, float]:
+    began = time.monotonic()
+    count = copier.round()
+    seconds = time.monotonic() - began
+    progress.print_line(
+        f"{time.strftime('%H:%M:%S')}  {count.keys:,} keys checked, {count.sent:,} written, "
+        f"{count.removed:,} removed in {seconds:.1f} s"
+    )
+    return count, seconds
+
+
+def _report(target: ImportTarget, out: TextIO) -> int:
+    """List what could not be imported, and return the exit status."""
+    refusals = list(target.refusals.items())
+    if not refusals:
+        return 0
+    out.write(f"{len(refusals):,} could not be imported:\n")
+    for (database, key), reason in refusals[:REFUSALS_SHOWN]:
+        where = f" in database {database}" if database else ""
+        out.write(f"  {key!r:.200}{where}: {reason}\n")
+    if len(refusals) > REFUSALS_SHOWN:
+        out.write(f"  and {len(refusals) - REFUSALS_SHOWN:,} more\n")
+    return 1

@@ -1,0 +1,66 @@
+"""Opens the files that users name, which may be gzipped or arrive through a pipe."""
+
+from __future__ import annotations
+
+import gzip
+import os
+import shutil
+import tempfile
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import IO, Any, Final
+
+from pyraft_fast._limits import MIB
+from pyraft_fast._tools.data.connection_flags import redacted
+from pyraft_fast.errors import DamagedFile, StorageError
+
+TOP_BYTES: Final = 4096
+GZIP: Final = b"\x1f\x8b\x08"
+ARCHIVES: Final = {  # the offset and bytes of each signature
+    "zip": (0, b"PK\x03\x04"), "bzip2": (0, b"BZh"), "xz": (0, b"\xfd7zXZ"),
+    "zstd": (0, b"\x28\xb5\x2f\xfd"), "tar": (256, b"\x00ustar"),
+}  # fmt: skip
+
+
+def read_top(path: str) -> bytes:
+    """Return enough of a file's start to tell its format."""
+    with open(path, "rb") as file:
+        return file.read(TOP_BYTES)
+
+
+@contextmanager
+def unpacked(name: str) -> Iterator[str]:
+    """Yield a path from which the file's uncompressed content can be read any number of times.
+
+    The content stays the same even if a server replaces the file meanwhile. Pipes and gzipped files
+    are copied to an anonymous temporary file. Raises StorageError, and puts `name` in place of the
+    path in those that the block raises.
+    """
+    with ExitStack() as stack:
+        try:
+            file: IO[bytes] = stack.enter_context(open(name, "rb"))
+            if not file.seekable():
+                file = _spool(file, stack)
+            if os.pread(file.fileno(), len(GZIP), 0) == GZIP:
+                file = _spool(stack.enter_context(gzip.open(file)), stack)
+            top = os.pread(file.fileno(), TOP_BYTES, 0)
+        except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+            raise DamagedFile(f"{name} is a damaged gzip file: {error}") from None
+        except OSError as error:
+            raise StorageError(f"cannot read {redacted(name)}: {error.strerror}") from None
+        for kind, (offset, signature) in ARCHIVES.items():
+            if top.startswith(signature, offset):
+                raise StorageError(f"{name} is a {kind} archive; unpack it first")
+        path = f"/proc/self/fd/{file.fileno()}"
+        try:
+            yield path
+        except StorageError as error:
+            raise type(error)(str(error).replace(path, name)) from None
+
+
+def _spool(source: Any, stack: ExitStack) -> IO[bytes]:
+    copy = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
+    shutil.copyfileobj(source, copy, MIB)
+    copy.seek(0)
+    return copy

@@ -1,0 +1,104 @@
+"""Builds a large collection with many small commands.
+
+One RESTORE of a million elements would block every node for seconds. Between small commands, other
+clients get their turn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final
+
+from pyraft_fast._commands.data.stream_ids import shown_id
+from pyraft_fast._limits import MIB
+from pyraft_fast._rdb.hashes import ExpiringFields
+from pyraft_fast._rdb.payload import dump_value
+from pyraft_fast._rdb.streams import count_entries, entries_of
+from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING, Value
+
+ADDING: Final = {LIST: "RPUSH", SET: "SADD", HASH: "HSET", SORTED_SET: "ZADD"}
+COUNTING: Final = {LIST: "LLEN", SET: "SCARD", HASH: "HLEN", SORTED_SET: "ZCARD", STREAM: "XLEN"}
+PIECE_WORDS: Final = 5000
+PIECE_BYTES: Final = MIB
+Command = list[Any]
+
+
+def length_of(value: Value) -> int:
+    """Count a collection's elements, as its command in COUNTING does."""
+    kind, plain = value
+    if kind == STREAM:
+        return sum(map(count_entries, plain[2:]))
+    return len(plain) // 2 if kind == SORTED_SET else len(plain)
+
+
+def words_in(value: Value) -> int:
+    """Count the strings and numbers in a value: a measure of how long RESTORE takes."""
+    kind, plain = value
+    if kind == STREAM:
+        return sum(map(len, plain)) + sum(len(group[-1]) for group in plain[1])
+    return 1 if kind == STRING else len(plain) * (2 if kind == HASH else 1)
+
+
+def pieces_of(key: str, value: Value) -> Iterator[list[Command]]:
+    """Yield the commands that build `value` under a new key, one round trip at a time."""
+    kind, plain = value
+    if kind == STREAM:
+        yield from _stream_pieces(key, plain)
+        return
+    if kind == SORTED_SET:
+        elements: Any = zip(map(repr, plain[1::2]), plain[::2], strict=True)
+    else:
+        elements = plain.items() if kind == HASH else zip(plain)
+    for piece in _grouped(elements):
+        yield [[ADDING[kind], key, *(word for element in piece for word in element)]]
+
+
+def lifetimes_of(key: str, value: Value) -> Iterator[list[Command]]:
+    """Yield the commands that give the fields of a hash their deadlines, a batch at a time."""
+    ends_ms = value[1].ends_ms if isinstance(value[1], ExpiringFields) else {}
+    return _grouped(["HPEXPIREAT", key, str(end), "FIELDS", "1", f] for f, end in ends_ms.items())
+
+
+def _grouped(rows: Iterable[Sequence[str]]) -> Iterator[list[Any]]:
+    piece: list[Any] = []
+    words = nbytes = 0
+    for row in rows:
+        size = sum(map(len, row))
+        if piece and (words + len(row) > PIECE_WORDS or nbytes + size > PIECE_BYTES):
+            yield piece
+            piece, words, nbytes = [], 0, 0
+        piece.append(row)
+        words += len(row)
+        nbytes += size
+    if piece:
+        yield piece
+
+
+def _stream_pieces(key: str, plain: list[Any]) -> Iterator[list[Command]]:
+    """Restore an empty stream with its groups, add the entries, then set the counters."""
+    state, groups, *blocks = plain
+    claims: list[Command] = []
+    if sum(len(group[-1]) for group in groups) > PIECE_WORDS:
+        ids = {entry[0] for block in blocks for entry in entries_of(block)}
+        groups = [_move_to_claims(key, group, ids, claims) for group in groups]
+    yield [["RESTORE", key, 0, dump_value((STREAM, [[0] * len(state), groups]))]]
+    entries = (entry for block in blocks for entry in entries_of(block))
+    yield from _grouped(["XADD", key, shown_id(entry[0]), *entry[1:]] for entry in entries)
+    yield from _grouped(claims)
+    last, deleted = f"{state[0]}-{state[1]}", f"{state[2]}-{state[3]}"
+    yield [["XSETID", key, last, "ENTRIESADDED", state[4], "MAXDELETEDID", deleted]]
+
+
+def _move_to_claims(key: str, group: list[Any], ids: set[int], claims: list[Command]) -> list[Any]:
+    """Turn pending entries into XCLAIMs. Deleted ones cannot be claimed, and stay in the group."""
+    *head, consumers, pending = group
+    kept = []
+    for at in range(0, len(pending), 5):
+        ms, sequence, consumer, time_ms, count = delivery = pending[at : at + 5]
+        if ms << 64 | sequence in ids:
+            claim = ["XCLAIM", key, head[0], consumers[2 * consumer], "0", f"{ms}-{sequence}"]
+            claim += ["TIME", str(time_ms), "RETRYCOUNT", str(count), "FORCE", "JUSTID"]
+            claims.append(claim)
+        else:
+            kept += delivery
+    return [*head, consumers, kept]

@@ -1,0 +1,149 @@
+"""`pyraft-fast rebalance`: gives every group the same number of slots."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import sys
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple, TextIO
+
+from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._limits import SLOTS
+from pyraft_fast._server.sharding.slots import Slots
+from pyraft_fast._server.sharding.state import COPYING, FIRST, FROZEN, QUEUED, SUCCESS
+from pyraft_fast._tools.data.connection_flags import (
+    ADDRESS_HELP,
+    add_client_flags,
+    client_options,
+    explained,
+)
+from pyraft_fast._tools.data.outages import Outages
+from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast.client.threads import Client
+from pyraft_fast.errors import CommandError, ConfigError
+
+POLL_SECONDS: Final = 0.1
+DESCRIPTION: Final = """\
+Move slots until every group has the same number. The cluster keeps serving. If this command is
+interrupted, the current move still finishes; run it again for the rest.
+"""
+
+
+class Step(NamedTuple):
+    """One move."""
+
+    source: int
+    target: int
+    slots: Slots
+
+
+def plan(owned: Mapping[int, Slots], leaving: Collection[int]) -> list[Step]:
+    """Return the moves that even out the other groups, with as few slots as possible."""
+    left = dict(owned)
+    staying = sorted(set(owned) - set(leaving), key=lambda group: (-len(owned[group]), group))
+    share, extra = divmod(SLOTS, len(staying))
+    wanted = {group: share + (at < extra) for at, group in enumerate(staying)}
+    steps = []
+    for target in staying:
+        for source in sorted(owned):
+            surplus = len(left[source]) - wanted.get(source, 0)
+            if slots := left[source].highest(min(surplus, wanted[target] - len(left[target]))):
+                left[source] -= slots
+                left[target] |= slots
+                steps.append(Step(source, target, slots))
+    return steps
+
+
+def run(argv: Sequence[str], out: TextIO) -> int:
+    """Run the command and return its exit status. Raises RaftException."""
+    args = _parser().parse_args(argv)
+    options, progress = client_options(args), ProgressLine(sys.stderr)
+
+    def warn(text: str) -> None:
+        progress.clear()
+        sys.stderr.write(f"warning: {text}\n")
+
+    outages = Outages(args.address, options, warn)
+    with explained(), progress, outages, contextlib.ExitStack() as stack:
+        groups = stack.enter_context(Client(args.address, **options)).groups()
+        if not groups:
+            raise ConfigError("this cluster has no groups; its nodes need --groups or --group")
+        if FIRST in args.remove or not set(args.remove) <= set(groups):
+            raise ConfigError(f"--remove takes one of the groups {groups[1:]}")
+        clients = {
+            group: stack.enter_context(Client(args.address, group=group, **options))
+            for group in groups
+        }
+        for group, client in clients.items():
+            _finished_moves(client, partial(_show, progress, f"group {group} is busy", 0, 0))
+        owned = {group: Slots.of(_describe(clients[group])["slots"]) for group in groups}
+        steps, done = plan(owned, args.remove), 0
+        total = sum(len(step.slots) for step in steps)
+        for at, step in enumerate(steps, 1):
+            progress.clear()
+            out.write(f"group {step.source} -> group {step.target}: slots {step.slots}\n")
+            out.flush()
+            if not args.dry_run:
+                show = partial(_show, progress, f"move {at} of {len(steps)}", done, total)
+                _move(
+                    clients[step.source], _describe(clients[step.target])["leader_id"], step, show
+                )
+            done += len(step.slots)
+        progress.clear()
+        for group in () if args.dry_run else sorted(set(args.remove)):
+            clients[FIRST].command("CLUSTER", "FORGET", _describe(clients[group])["leader_id"])
+            out.write(f"group {group} has left the cluster; stop its nodes\n")
+    out.write("nothing was changed\n" if args.dry_run else "the slots are spread evenly\n")
+    return 0
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = FlagParser(prog="pyraft-fast rebalance", description=DESCRIPTION, allow_abbrev=False)
+    parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument(
+        "--remove", type=int, action="append", default=[], metavar="GROUP",
+        help="move all slots away from this group, and remove it from the cluster",
+    )  # fmt: skip
+    parser.add_argument("--dry-run", action="store_true", help="only show the moves")
+    add_client_flags(parser)
+    return parser
+
+
+def _describe(client: Client) -> Any:
+    return next(group for group in client.command("RAFT.GROUPS") if group["is_mine"])
+
+
+def _show(progress: ProgressLine, title: str, done: int, total: int, move: dict[str, Any]) -> None:
+    seconds = max(0, int(time.time()) - move["create_time"])
+    trouble = f" (before: {move['message']:.60})" if move["message"] else ""
+    progress.show(f"{title}: {move['state']}, {seconds} s{trouble}", done, total)
+
+
+def _finished_moves(client: Client, show: Callable[[Any], None]) -> list[Any]:
+    """Wait for a group's moves to end, and return them, newest first."""
+    while True:
+        moves: list[Any] = client.command("CLUSTER", "GETSLOTMIGRATIONS")
+        unfinished = [move for move in moves if move["state"] in (QUEUED, COPYING, FROZEN)]
+        if not unfinished:
+            return moves
+        show(unfinished[0])
+        time.sleep(POLL_SECONDS)
+
+
+def _move(source: Client, node_id: str, step: Step, show: Callable[[Any], None]) -> None:
+    earlier = {move["name"] for move in _finished_moves(source, show)}
+    ends = [end for pair in step.slots.ranges for end in pair]
+    reason = ""
+    try:
+        source.command("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *ends, "NODE", node_id)
+    except CommandError as error:  # also if the client had to repeat it, so the history decides
+        reason = str(error)
+    for move in _finished_moves(source, show):
+        if move["name"] not in earlier and move["slot_ranges"] == str(step.slots):
+            if move["state"] == SUCCESS:
+                return
+            reason = move["message"] or move["state"]
+    raise CommandError(f"slots {step.slots} stay in group {step.source}: {reason}")

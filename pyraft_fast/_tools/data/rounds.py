@@ -1,0 +1,230 @@
+"""Copies a running Redis into a cluster, in rounds.
+
+Each round reads every key of the source. It sends the keys whose deadline or DUMP checksum has
+changed since the previous round, and removes those that have disappeared.
+
+A key is removed only if the source answers EXISTS with 0. SCAN alone proves nothing: a master of a
+Redis Cluster lists only its own keys, and answers MOVED or ASK for the others.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._limits import MIB
+from pyraft_fast._rdb.payload import CHECK_BYTES, FOOTER_BYTES, restore_libraries, seal
+from pyraft_fast._tools.data.deadlines import GONE, Deadlines
+from pyraft_fast._tools.data.source import ImportSource
+from pyraft_fast._tools.data.target import FUNCTIONS, SCAN_COUNT, STAGING_SUFFIX, ImportTarget
+from pyraft_fast.errors import CommandError, ReplyError
+
+ASKED_MAX: Final = 500  # keys per pipeline
+ASKED_BYTES: Final = 4 * MIB  # the target size of a pipeline's replies
+RESENT_BYTES_MAX: Final = 4096  # larger values are not sent again just for a new deadline
+LIBRARY_NAME: Final = re.compile(rb"""#!.*?\sname=["']?(\w+)""", re.IGNORECASE)
+
+
+class Count(NamedTuple):
+    """The totals of one round."""
+
+    keys: int
+    sent: int
+    removed: int
+
+
+class UncopiedKeys(NamedTuple):
+    """The cluster's keys that a round did not copy."""
+
+    absent: list[tuple[int, str]]  # the database and name of each key that the source lacks
+    unknown: int  # how many belong to other masters, or are hidden from the source's user
+
+
+class SentKeys:
+    """The checksums and deadlines of one database's keys, as last sent."""
+
+    __slots__ = ("checks", "ends")
+
+    def __init__(self) -> None:
+        self.checks: dict[str, int] = {}
+        self.ends: dict[str, int] = {}  # epoch milliseconds on the source's clock
+
+    def take(self, key: str) -> tuple[int | None, int]:
+        """Remove and return a key's checksum and deadline, or (None, 0) if it is unknown."""
+        return self.checks.pop(key, None), self.ends.pop(key, 0) if self.ends else 0
+
+    def record(self, key: str, check: int, end_ms: int) -> None:
+        """Record a key. `end_ms` is 0 if it has no deadline."""
+        self.checks[key] = check
+        if end_ms:
+            self.ends[key] = end_ms
+
+
+class Copier:
+    """Runs the rounds, and reports progress to `on_progress(done, total)`.
+
+    It keeps about 200 bytes per key from one round to the next.
+    """
+
+    def __init__(
+        self, source: ImportSource, target: ImportTarget, on_progress: Callable[[int, int], None]
+    ) -> None:
+        self._source = source
+        self._deadlines = Deadlines(source)
+        self._target = target
+        self._on_progress = on_progress
+        self._seen: dict[int, SentKeys] = {}  # by database
+        self._selected = 0
+        self._functions = b""
+        self._libraries: set[str] = set()  # their names
+        self._asked = ASKED_MAX // 10
+        self._sent = 0
+
+    def round(self) -> Count:
+        """Copy the source's current state. Raises RaftException."""
+        databases = self._databases()
+        self._target.check_databases(databases)
+        total, done, removed = sum(databases.values()), 0, 0
+        self._sent = 0
+        for database in sorted({*databases, *self._seen}):
+            self._select(database)
+            before, now = self._seen.get(database, SentKeys()), SentKeys()
+            for keys in self._keys():
+                fresh = [key for key in keys if key not in now.checks]  # SCAN can repeat keys
+                while fresh:
+                    some, fresh = fresh[: self._asked], fresh[self._asked :]
+                    self._copy(database, some, before, now)
+                    done += len(some)
+                    self._on_progress(done, total)
+            removed += self._remove_vanished(database, before, now)
+            self._seen[database] = now
+        self._copy_functions()
+        self._target.flush()
+        return Count(done, self._sent, removed)
+
+    def _select(self, database: int) -> None:
+        if database != self._selected:  # Redis Cluster has one database and rejects SELECT
+            self._source.ask("SELECT", database)
+            self._selected = database
+
+    def _remove_vanished(self, database: int, before: SentKeys, now: SentKeys) -> int:
+        """Remove the keys that are left in `before` and were deleted. Returns how many."""
+        removed = 0
+        for key, answer in self._exist(list(before.checks)):
+            if answer == 0:
+                self._target.send(database, ["DEL", key])
+                removed += 1
+            elif not _is_elsewhere(answer):
+                now.record(key, before.checks[key], before.ends.get(key, 0))  # ask again next time
+                if isinstance(answer, ReplyError):
+                    self._target.refuse(database, key, f"the source answers {answer}")
+        return removed
+
+    def _exist(self, keys: list[str]) -> Iterator[tuple[str, Any]]:
+        """Yield each key with the source's answer to EXISTS, which may be an error."""
+        for begin in range(0, len(keys), ASKED_MAX):
+            some = keys[begin : begin + ASKED_MAX]
+            answers = list(self._source.ask_all([["EXISTS", key] for key in some]))
+            yield from zip(some, answers, strict=True)
+
+    def find_others(self) -> UncopiedKeys:
+        """Find the cluster's keys that the source does not have. Call it after a round.
+
+        Raises CommandError if the source was empty, which is usually a mistake.
+        """
+        if not any(seen.checks for seen in self._seen.values()):
+            raise CommandError(f"{self._source.place} has no keys, so none are removed here")
+        absent: list[tuple[int, str]] = []
+        unknown = 0
+        for database, seen in self._seen.items():
+            self._select(database)
+            for keys in self._target.scan(database):
+                # A staging key belongs to another import that is running, and expires by itself.
+                unseen = [k for k in keys if k not in seen.checks and STAGING_SUFFIX not in k]
+                for key, answer in self._exist(unseen):
+                    if answer == 0:
+                        absent.append((database, key))
+                    unknown += isinstance(answer, ReplyError)
+        return UncopiedKeys(list(dict.fromkeys(absent)), unknown)
+
+    def _databases(self) -> dict[int, int]:
+        """Return the key count of each database to copy."""
+        found = {}
+        for line in self._source.ask("INFO", "keyspace").decode().splitlines():
+            name, _, fields = line.partition(":keys=")
+            if fields and name.startswith("db"):
+                found[int(name[2:])] = int(fields.partition(",")[0])
+        only = self._source.database
+        return found if only is None else {only: found.get(only, 0)}
+
+    def _keys(self) -> Iterator[list[str]]:
+        cursor = b"0"
+        while True:
+            cursor, keys = self._source.ask("SCAN", cursor, "COUNT", SCAN_COUNT)
+            yield list(dict.fromkeys(_text(key) for key in keys))
+            if cursor == b"0":
+                return
+
+    def _copy(self, database: int, keys: list[str], before: SentKeys, now: SentKeys) -> None:
+        """Send the keys that have changed, and record all that still exist."""
+        ends = self._deadlines.read(keys)
+        payloads = list(self._source.ask_all([["DUMP", key] for key in keys]))
+        target, nbytes = self._target, 0
+        for key, end_ms, payload in zip(keys, ends, payloads, strict=True):
+            old, old_end_ms = before.take(key)
+            if isinstance(payload, ReplyError) or isinstance(end_ms, ReplyError):
+                error = payload if isinstance(payload, ReplyError) else end_ms
+                target.refuse(database, key, f"the source answers {error}")
+                continue
+            if payload is None or end_ms == GONE:  # deleted or expired since SCAN
+                if old is not None:
+                    before.record(key, old, 0)
+                continue
+            nbytes += len(payload)
+            check = int.from_bytes(payload[-CHECK_BYTES:], "little")
+            now.record(key, check, end_ms)
+            has_value = old == check and (database, key) not in target.refusals
+            if has_value and end_ms == old_end_ms:
+                continue
+            self._sent += 1
+            is_renewable = has_value and len(payload) > RESENT_BYTES_MAX
+            if not (is_renewable and target.renew(database, key, end_ms)):
+                target.put_payload(database, key, end_ms, payload)
+        fits = ASKED_BYTES * len(keys) // max(nbytes, 1)  # if the next keys are of similar size
+        self._asked = max(1, min(ASKED_MAX, 2 * self._asked, fits))
+
+    def _copy_functions(self) -> None:
+        """Copy the function libraries (Redis 7 and later), and remove those that have gone."""
+        (payload,) = self._source.ask_all([["FUNCTION", "DUMP"]])
+        if not isinstance(payload, bytes) or payload == self._functions:
+            return
+        self._functions = payload
+        body = payload[:-FOOTER_BYTES]
+        sealed = seal([body])  # as version 10
+        try:
+            names = _library_names(sealed) if body else set()
+        except CommandError as error:
+            self._target.refuse(0, FUNCTIONS, str(error))
+            return
+        # Deletions come first, since a function may have moved to another library.
+        for name in sorted(self._libraries - names):
+            self._target.remove_library(name)
+        self._libraries = names
+        if body:
+            self._target.put_functions(sealed)
+
+
+def _library_names(payload: bytes) -> set[str]:
+    """The names of the libraries in a reply of FUNCTION DUMP. Raises CommandError."""
+    found = (LIBRARY_NAME.match(code) for code in restore_libraries(payload))
+    return {match[1].decode() for match in found if match}
+
+
+def _is_elsewhere(answer: Any) -> bool:
+    """Whether the source says that another master of its cluster has the key's slot."""
+    return isinstance(answer, ReplyError) and str(answer).startswith("MOVED ")
+
+
+def _text(data: Any) -> str:
+    return str(data, "utf-8", "surrogateescape")

@@ -1,0 +1,133 @@
+"""Replays an AOF in memory, so that only the resulting keys are sent to the cluster.
+
+Sending the commands themselves would be wrong. A logged FLUSHALL would delete the cluster's own
+keys, a second import would repeat every INCR, and a key whose deadline was extended later in the
+file would expire halfway through. Here the clock stands at 0, so nothing expires during the replay.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from typing import Final
+
+from pyraft_fast._commands.data.dump import frozen, rdb_entries
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._commands.state.databases import inside
+from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.types import TreeNode
+from pyraft_fast._commands.words import arity_error
+from pyraft_fast._limits import DATABASES_MAX
+from pyraft_fast._native._routing import slot_of
+from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
+from pyraft_fast._rdb.values import STRING
+from pyraft_fast._tools.data.aof_rewrite import emptied_slots, rewrite
+from pyraft_fast.errors import RaftException
+from pyraft_fast.worker.redis_worker import RedisWorker
+
+KEY_SECOND: Final = frozenset({"bitop", "xgroup"})  # the key follows a subcommand
+KEYLESS: Final = frozenset(
+    {"cluster", "eval", "evalsha", "function", "script", "sflush", "swapdb", "trimslots"}
+)
+TIMED: Final = frozenset({"xclaim", "xgroup"})  # these record when a consumer was active
+
+
+class Scratch:
+    """A private data set. Command handlers see it as their node.
+
+    A key that cannot be imported holds a `TreeNode` with the reason, a type that Redis does not
+    have. So the reason follows the key through RENAME, and disappears with DEL or SET.
+    """
+
+    def __init__(self) -> None:
+        self.store = Store()
+        self.store.agree(Agreement(level=LEVEL))
+        self.store.databases.count = DATABASES_MAX
+        self.random = SeededRandom(0)
+        self.worker = RedisWorker()
+        self.database = 0
+        self._now_ms = time.time_ns() // 1_000_000
+        self._skipped: dict[str, str] = {}  # commands that may have changed any key, and why
+
+    def load(self, entry: Entry) -> None:
+        """Add a key or library from the AOF's base."""
+        if isinstance(entry, RdbLibrary):
+            self.run(["function", "load", "replace", entry.code])
+            return
+        store = self.store.databases.enter(entry.database)
+        deadline = -entry.end_ms if entry.end_ms else None
+        if entry.trouble:
+            store.load_thawed(entry.name, TreeNode(reason=entry.trouble), deadline)
+        else:
+            store.load_item(entry.name, *frozen(entry.value), deadline)
+
+    def run(self, words: list[str]) -> None:
+        """Replay a command. If it fails, its key is marked as not importable."""
+        name = words[0].lower()
+        if name == "select":
+            self.database = self.store.databases.find(words[-1])
+            return
+        try:
+            if (slots := emptied_slots(words)) is not None:
+                self._empty(slots)
+                return
+            for command in rewrite(words):
+                self._execute(command)
+        except (RaftException, IndexError, ValueError) as error:
+            self._fail(words, f"{name.upper():.40} in the AOF could not be replayed: {error}")
+
+    def _empty(self, slots: set[int]) -> None:
+        for store in self.store.databases.selectable():
+            for key in [key for key in store.data if slot_of(key) in slots]:
+                store.delete(key)
+
+    def _execute(self, words: list[str]) -> None:
+        name = words[0].lower()
+        spec = self.worker.table.resolve(name)
+        if spec is None:
+            self._skipped[name] = "this command is not supported, and was skipped"
+            raise ValueError("the command is not supported")
+        if not spec.fits(len(words) - 1):
+            raise arity_error(name)
+        node = inside(self, self.database)
+        if name not in TIMED:
+            if isinstance(reply := spec.function(node, words), RaftException):
+                raise reply
+            return
+        # These need the real time, so hide the key's deadline from them.
+        store, key = node.store, words[1 + (name in KEY_SECOND)]
+        deadline, store.now_ms = store.deadlines.pop(key, None), self._now_ms
+        try:
+            spec.function(node, words)
+        finally:
+            store.now_ms = 0
+            if deadline is not None:
+                store.deadlines[key] = deadline
+
+    def _fail(self, words: list[str], reason: str) -> None:
+        name = words[0].lower()
+        at = 1 + (name in KEY_SECOND)
+        data = self.store.databases.enter(self.database).data
+        if name in KEYLESS or at >= len(words):
+            self._skipped.setdefault(name, reason)
+        elif not isinstance(data.get(words[at]), TreeNode):
+            data[words[at]] = TreeNode(reason=reason)
+
+    def databases(self) -> list[int]:
+        """List the databases that have keys."""
+        return [int(store.number) for store in self.store.databases.selectable() if store.data]
+
+    def entries(self) -> Iterator[Entry]:
+        """Yield the result, including everything that cannot be imported."""
+        for name, reason in self._skipped.items():
+            yield Key(0, f"({name.upper()})", None, (STRING, ""), reason)
+        for entry in rdb_entries(self.store.dump_items(), 0):
+            if isinstance(entry, Key):
+                store = self.store.databases.enter(entry.database)
+                if entry.trouble:
+                    entry = entry._replace(trouble=store.data[entry.name].get("reason", "a tree"))
+                elif (ttl_ms := store.deadlines.get(entry.name, 0)) > 0:
+                    # Old servers log some deadlines as durations, which count from the load.
+                    entry = entry._replace(end_ms=self._now_ms + ttl_ms)
+            yield entry

@@ -1,0 +1,92 @@
+"""The connection to the Redis or Valkey server that is being imported."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from pyraft_fast._native._resp import ReplyParser, encode_command
+from pyraft_fast.client.addresses import ParsedAddresses, read_members
+from pyraft_fast.client.line import secured
+from pyraft_fast.errors import ConfigError, ProtocolError, ReplyError, StorageError
+
+SCHEMES: Final = {"redis": "redis", "valkey": "redis", "rediss": "rediss", "valkeys": "rediss"}
+PASSWORD_VARIABLE: Final = "PYRAFT_FAST_SOURCE_PASSWORD"
+SILENCE_SECONDS: Final = 60.0
+REPLY_BYTES_MAX: Final = 2**31 - 1
+
+
+def is_url(text: str) -> bool:
+    """Whether the source names a server rather than a file."""
+    return "://" in text
+
+
+def read_url(text: str) -> ParsedAddresses:
+    """Parse a server's address and credentials. Raises ConfigError."""
+    scheme, _, rest = text.partition("://")
+    if scheme.lower() not in SCHEMES:
+        raise ConfigError("the source must be a file, or an address like redis://HOST:PORT")
+    named = read_members([f"{SCHEMES[scheme.lower()]}://{rest}"], None)
+    if len(named.members) > 1:
+        raise ConfigError("name one source at a time")
+    return named
+
+
+class ImportSource:
+    """Sends commands to the source. Methods raise StorageError if the connection fails.
+
+    `database` is None if all databases are to be copied.
+    """
+
+    def __init__(self, named: ParsedAddresses) -> None:
+        self.place = named.members[0]
+        self.database = named.database
+        self._parser = ReplyParser(bulk_bytes_max=REPLY_BYTES_MAX)
+        try:
+            line = socket.create_connection(self.place, SILENCE_SECONDS)
+            if named.context is not None:
+                line = secured(line, named.context, self.place.host)
+        except OSError as error:  # includes TLS errors
+            raise StorageError(f"cannot connect to {self.place}: {error}") from None
+        self._line = line
+        if named.password:
+            user = [named.user] if named.user else []
+            (reply,) = self.ask_all([["AUTH", *user, named.password]])
+            if isinstance(reply, ReplyError):  # not shown, since it may quote the command
+                line.close()
+                raise ReplyError(f"{self.place} rejected the user name or password")
+
+    def __enter__(self) -> ImportSource:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._line.close()
+
+    def ask(self, *words: Any) -> Any:
+        """Run one command and return its reply. Raises ReplyError for an error reply."""
+        (reply,) = self.ask_all([words])
+        if isinstance(reply, ReplyError) and str(reply).startswith("NOAUTH"):
+            raise ReplyError(
+                f"{self.place} requires a password: set {PASSWORD_VARIABLE}, or use "
+                "--source-password-file"
+            )
+        if isinstance(reply, ReplyError):
+            raise ReplyError(f"{self.place} answers {words[0]}: {reply}")
+        return reply
+
+    def ask_all(self, commands: Sequence[Sequence[Any]]) -> Iterator[Any]:
+        """Pipeline commands and yield their replies, including errors, as they arrive."""
+        left = len(commands)
+        try:
+            self._line.sendall(b"".join(map(encode_command, commands)))
+            while left:
+                size = self._line.recv_into(self._parser.get_buffer())
+                if not size:
+                    raise ConnectionResetError("it closed the connection")
+                self._parser.buffer_updated(size)
+                for reply in self._parser.take():
+                    left -= 1
+                    yield reply
+        except (OSError, ProtocolError) as error:
+            raise StorageError(f"reading from {self.place} failed: {error}") from None

@@ -1,0 +1,228 @@
+"""Writes imported keys to the cluster, and keeps a list of those that failed."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable, Iterator
+from itertools import count
+from typing import Any, Final
+
+from pyraft_fast._limits import COMMAND_BYTES_MAX, KIB, MIB
+from pyraft_fast._native._routing import slot_of
+from pyraft_fast._rdb.payload import (
+    VERSIONS,
+    dump_libraries,
+    dump_value,
+    is_newer,
+    restore_libraries,
+    restore_value,
+    version_of,
+)
+from pyraft_fast._rdb.values import STRING, Value
+from pyraft_fast._rdb.writer import FORMS
+from pyraft_fast._tools.data.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
+from pyraft_fast._tools.data.progress import size_of
+from pyraft_fast.client.batches import Batches
+from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
+
+BATCH_BYTES: Final = MIB
+BATCH_COMMANDS: Final = 1000
+BATCH_WORDS: Final = 20_000  # a node restores this many in 10 to 20 ms
+SMALL_BYTES: Final = KIB  # payloads up to this size are forwarded without being decoded
+WHOLE_BYTES_MAX: Final = 4 * MIB  # larger collections are sent in pieces
+PAYLOAD_BYTES_MAX: Final = COMMAND_BYTES_MAX - 64 * KIB  # leaves room for the other arguments
+FUNCTIONS: Final = "(functions)"  # stands in for a key in the list of refusals
+STAGING_SUFFIX: Final = ":pyraft-fast-import"
+STAGING_MS: Final = 3_600_000  # an interrupted import's half-built key expires after this
+BUILD_ATTEMPTS: Final = 3
+SCAN_COUNT: Final = 1000
+
+
+class ImportTarget:
+    """Collects keys and sends them in batches. `options` are passed to `Client`."""
+
+    def __init__(self, members: str, options: dict[str, Any]) -> None:
+        self._members = members
+        self._options = options
+        self._clients: dict[int, Batches] = {}
+        self._waiting: list[list[Any]] = []
+        self._waiting_bytes = self._waiting_words = 0
+        self._database = 0  # the database of the queued commands
+        self.refusals: dict[tuple[int, str], str] = {}  # reasons, by database and key
+        self.taken = 0
+
+    def __enter__(self) -> ImportTarget:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for client in self._clients.values():
+            client.close()
+
+    def client(self, database: int) -> Batches:
+        """Return a client for a database. It connects, and can fail, at its first command."""
+        client = self._clients.get(database)
+        if client is None:
+            client = self._clients[database] = Batches(
+                self._members, database=database, **self._options
+            )
+        return client
+
+    def each_group(self, database: int) -> Iterator[Batches]:
+        """Yield a client for each group, for commands that have no key."""
+        groups = self.client(database).groups()
+        if not groups:
+            yield self.client(database)
+        for group in groups:
+            with Batches(self._members, database=database, group=group, **self._options) as client:
+                yield client
+
+    def scan(self, database: int) -> Iterator[list[str]]:
+        """Yield the keys that the cluster has in a database, some at a time."""
+        for client in self.each_group(database):
+            cursor = None
+            while cursor != "0":
+                cursor, keys = client.command("SCAN", cursor or 0, "COUNT", SCAN_COUNT)
+                yield keys
+
+    def check_databases(self, databases: Iterable[int]) -> None:
+        """Raise RaftException unless the cluster is reachable and has all these databases."""
+        highest = max(databases, default=0)
+        try:
+            self.client(highest).batch([["PING"]])
+        except CommandError as error:
+            raise CommandError(f"cannot import into database {highest}: {error}") from None
+
+    def put(self, database: int, key: str, end_ms: int, value: Value) -> None:
+        """Queue a key. `end_ms` is its deadline in epoch milliseconds, or 0 for none."""
+        words = words_in(value)
+        if words <= BATCH_WORDS:
+            payload = dump_value(value)
+            if value[0] == STRING or len(payload) <= WHOLE_BYTES_MAX:
+                self._restore(database, key, end_ms, payload, words)
+                return
+        self._put_in_pieces(database, key, end_ms, value)
+
+    def put_payload(self, database: int, key: str, end_ms: int, payload: bytes) -> None:
+        """Like `put`, for a reply of DUMP. Newer formats are converted for older nodes."""
+        is_string = payload[0] == FORMS[STRING]
+        if version_of(payload) not in VERSIONS:
+            self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
+        elif (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
+            self._restore(database, key, end_ms, payload, 1 if is_string else len(payload) // 2)
+        else:
+            try:
+                value = restore_value(payload)
+            except CommandError as error:
+                self.refuse(database, key, str(error))
+            else:
+                self.put(database, key, end_ms, value)
+
+    def _restore(self, database: int, key: str, end_ms: int, payload: bytes, words: int) -> None:
+        if len(payload) + len(key) > PAYLOAD_BYTES_MAX:
+            self.refuse(database, key, f"a string of {size_of(len(payload))} is too large")
+            return
+        self.send(database, ["RESTORE", key, end_ms, payload, "REPLACE", "ABSTTL"])
+        self._waiting_bytes += len(payload)
+        self._waiting_words += words
+
+    def renew(self, database: int, key: str, end_ms: int) -> bool:
+        """Change a key's deadline. Returns False if that failed, say because the key expired."""
+        command = ["PEXPIREAT", key, end_ms] if end_ms else ["PERSIST", key]
+        return self.client(database).batch([command]) == [1]
+
+    def send(self, database: int, command: list[Any]) -> None:
+        """Queue an idempotent command whose first argument is a key."""
+        is_full = len(self._waiting) >= BATCH_COMMANDS or self._waiting_bytes >= BATCH_BYTES
+        if is_full or self._waiting_words >= BATCH_WORDS or database != self._database:
+            self.flush()
+        self._database = database
+        self._waiting.append(command)
+
+    def flush(self) -> None:
+        """Send the queued commands. Raises RaftException if no member accepts them."""
+        waiting, self._waiting = self._waiting, []
+        self._waiting_bytes = self._waiting_words = 0
+        if not waiting:
+            return
+        answers = self.client(self._database).batch(waiting)
+        for command, answer in zip(waiting, answers, strict=True):
+            if isinstance(answer, RaftException):
+                self.refuse(self._database, command[1], str(answer))
+            else:
+                self._took(self._database, command[1], command[0] != "DEL")
+
+    def refuse(self, database: int, key: str, reason: str) -> None:
+        """Record why a key could not be imported."""
+        self.refusals[database, key] = reason
+
+    def _took(self, database: int, key: str, is_set: bool = True) -> None:
+        self.taken += is_set
+        if self.refusals:  # it may have been refused in an earlier round
+            self.refusals.pop((database, key), None)
+
+    def put_functions(self, payload: bytes) -> None:
+        """Load function libraries, keeping those with other names."""
+        try:
+            self.client(0).command("FUNCTION", "RESTORE", payload, "REPLACE")
+        except CommandError as error:
+            self.refuse(0, FUNCTIONS, str(error))
+            with contextlib.suppress(CommandError):
+                codes = restore_libraries(payload, accepts_newer=True)
+                for code in codes if len(codes) > 1 else ():  # one must not cost the others
+                    self.put_functions(dump_libraries([code]))
+
+    def remove_library(self, name: str) -> None:
+        """Delete a function library, if the cluster has it."""
+        try:
+            self.client(0).command("FUNCTION", "DELETE", name)
+        except CommandError as error:
+            if "Library not found" not in str(error):
+                self.refuse(0, FUNCTIONS, str(error))
+
+    def _put_in_pieces(self, database: int, key: str, end_ms: int, value: Value) -> None:
+        """Build a value under a staging key and rename it, so that readers never see half of it."""
+        self.flush()
+        client, staging = self.client(database), key + STAGING_SUFFIX
+        if client.groups():  # RENAME needs both keys in one slot
+            names = (f"{key}{STAGING_SUFFIX}:{number}" for number in count())
+            staging = next(name for name in names if slot_of(name) == slot_of(key))
+        may_be_gone = bool(end_ms)
+        try:
+            if not any(_build(client, staging, value) for _ in range(BUILD_ATTEMPTS)):
+                raise CommandError("the cluster did not keep all of its elements")
+            client.command(*(("PEXPIREAT", staging, end_ms) if end_ms else ("PERSIST", staging)))
+            for commands in lifetimes_of(staging, value):  # last, since they may remove fields
+                may_be_gone = True
+                for reply in client.batch(commands):
+                    if isinstance(reply, RaftException):
+                        raise reply
+            try:
+                client.command("RENAME", staging, key)
+            except CommandError as error:
+                if not may_be_gone or "no such key" not in str(error):
+                    raise
+                client.command("DEL", key)  # the deadline has already passed
+        except (CommandError, NoPerm, OutOfMemory) as error:
+            client.batch([["DEL", staging]])
+            self.refuse(database, key, str(error))
+        else:
+            self._took(database, key)
+
+
+def _build(client: Batches, key: str, value: Value) -> bool:
+    """Send a value in pieces, and return whether all its elements arrived.
+
+    A single command runs exactly once, but a leader change can repeat or reorder part of a batch.
+    XADD rejects both, so a repeat does no harm and a reordering shows in the length.
+    """
+    client.command("DEL", key)
+    for number, commands in enumerate(pieces_of(key, value)):
+        if len(commands) == 1:
+            client.command(*commands[0])
+        else:
+            for reply in client.batch(commands):
+                if isinstance(reply, RaftException) and "equal or smaller" not in str(reply):
+                    raise reply
+        if number == 0:
+            client.command("PEXPIRE", key, STAGING_MS)
+    return bool(client.command(COUNTING[value[0]], key) == length_of(value))

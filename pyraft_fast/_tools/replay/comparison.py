@@ -1,0 +1,249 @@
+"""Chooses which runs of the log to compare, and collects the differences.
+
+Only two things record what the log originally did: later snapshots, and the original program. So
+there are two methods. One replays from an older state to the newest snapshot and compares the data.
+The other replays through both programs and compares each command's reply and changes.
+
+A first pass finds what differs. If anything does, a second pass collects examples.
+"""
+
+from __future__ import annotations
+
+import sys
+from array import array
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from pyraft_fast._storage.parts import hashable
+from pyraft_fast._tools.replay.differences import (
+    UNCHANGED,
+    Held,
+    PlainBytes,
+    ValueChange,
+    answers_apart,
+    held_in,
+    keys_apart,
+)
+from pyraft_fast._tools.replay.history import NodeHistory, StartingPoint
+from pyraft_fast._tools.replay.program import ReplayProgram
+from pyraft_fast._tools.replay.states import blocks, differing, words_in
+from pyraft_fast.errors import ConfigError
+
+EXAMPLES: Final = 3  # per command name
+KEYS_MAX: Final = 10_000  # differing keys that are traced
+WORDS: Final = 3  # per command; see `tracer.Words`
+COPY: Final = (
+    "copy the folder of a node while it runs, and replay that: it has the commands since the "
+    "newest snapshot"
+)
+Values: TypeAlias = Callable[[list[Any]], list[Held]]
+
+
+class Example(NamedTuple):
+    """One run of a command, with its log index."""
+
+    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+    command: str
+    changes: list[ValueChange]
+
+
+@dataclass(slots=True)
+class CommandDifferences:
+    """The differences for one command name: `count` of `total` runs, or keys if `total` is 0."""
+
+    count: int = 0
+    total: int = 0
+    examples: list[Example] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Verdict:
+    """The result. `place` is where the replay began, and `summary` is the player's summary.
+
+    `before` names the original program, or is empty if a snapshot was compared. `unknown` lists the
+    commands that the original program lacks.
+    """
+
+    program: str
+    place: StartingPoint
+    summary: dict[str, Any]
+    before: str = ""
+    unknown: list[str] = field(default_factory=list)
+    commands: dict[str, CommandDifferences] = field(default_factory=dict)  # with a different effect
+    # Final differences, by last writer.
+    keys: dict[str, CommandDifferences] = field(default_factory=dict)
+    keys_total: int = 0
+
+    @property
+    def differs(self) -> bool:
+        """Whether any difference was found."""
+        return bool(self.commands or self.keys_total or self.summary["missing"])
+
+
+def with_snapshot(past: NodeHistory, program: str) -> Verdict:
+    """Run the log up to the newest snapshot and compare the data with what that holds.
+
+    Raises ConfigError if the necessary files are missing.
+    """
+    target, place = _stretch(past)
+    with ReplayProgram(program, past) as player:
+        player.ask("run", place, target.index)
+        verdict = Verdict(player.name, place, player.value())
+        if verdict.summary["index"] < target.index:
+            raise ConfigError(
+                f"the log ends at entry {verdict.summary['index']}, before the snapshot of entry "
+                f"{target.index}: {verdict.summary['ended']}"
+            )
+        _check_ran(verdict)
+        player.ask("state")
+        keys = differing(blocks(words_in(target.path)), player.blocks())
+    verdict.keys_total = len(keys)
+    if keys:
+        with ReplayProgram(program, past) as player:
+            player.ask("trace", place, target.index, [], keys[:KEYS_MAX])
+            _, writers = player.value()
+            verdict.keys = _by_writer(
+                writers, lambda some: held_in(target.path, some), player.held, player.plain_bytes()
+            )
+    return verdict
+
+
+def _stretch(past: NodeHistory) -> tuple[StartingPoint, StartingPoint]:
+    """The newest snapshot, and the oldest state from which the log leads there."""
+    advice = "compare with the original program (--before)"
+    if not past.snapshots:
+        raise ConfigError(
+            f"there is no snapshot yet to compare with: {advice}, or have the node write one "
+            "(RAFT SNAPSHOT)"
+        )
+    target = past.snapshots[-1]
+    for place in past.places():
+        if place.index < target.index:
+            return target, place
+    raise ConfigError(
+        f"the log no longer leads from an older state to the snapshot of entry {target.index}, so "
+        f"there is nothing to compare with: {advice}"
+    )
+
+
+def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
+    """Run the log through both programs and compare all that their commands do.
+
+    Raises ConfigError if the necessary files are missing.
+    """
+    place = next(iter(past.places()), None)
+    if place is None:
+        raise ConfigError(f"the log does not continue from any available snapshot: {COPY}")
+    with _both(past, before, after) as (old, new):
+        _ask(old, new, "words", place, sys.maxsize)
+        runs = _differing_runs(old.blocks(), new.blocks())
+        unknown = list(old.value()["missing"])
+        verdict = Verdict(new.name, place, new.value(), old.name, unknown)
+        _check_ran(verdict)
+        _ask(old, new, "state")
+        keys = differing(old.blocks(), new.blocks())
+    verdict.keys_total = len(keys)
+    if not (runs or keys):
+        return verdict
+    with _both(past, before, after) as (old, new):
+        wanted = [number for run in runs.values() for number in run.numbers]
+        _ask(old, new, "trace", place, sys.maxsize, wanted, keys[:KEYS_MAX])
+        (seen, writers), (seen_now, writers_now) = old.value(), new.value()
+        totals = list(verdict.summary["counts"].items())
+        plain = new.plain_bytes()
+        for at, run in runs.items():
+            name, total = totals[at]
+            examples = [_example(seen[at], seen_now[at], plain) for at in run.numbers]
+            verdict.commands[name] = CommandDifferences(run.count, total, examples)
+        both = zip(writers, writers_now, strict=True)
+        known = (then if then[1] else now for then, now in both)
+        others = [
+            by for by in known if by[1] not in verdict.commands
+        ]  # the rest is already reported
+        verdict.keys = _by_writer(others, old.held, new.held, plain)
+    return verdict
+
+
+def _check_ran(verdict: Verdict) -> None:
+    """Raise ConfigError if there was nothing to replay."""
+    if not verdict.summary["commands"]:
+        raise ConfigError(
+            f"there is no command in the log after entry {verdict.place.index}, where the replay "
+            f"starts: {COPY}"
+        )
+
+
+@contextmanager
+def _both(
+    past: NodeHistory, before: str, after: str
+) -> Iterator[tuple[ReplayProgram, ReplayProgram]]:
+    with ReplayProgram(before, past) as old, ReplayProgram(after, past) as new:
+        yield old, new
+
+
+def _ask(old: ReplayProgram, new: ReplayProgram, name: str, *fields: Any) -> None:
+    for player in (old, new):
+        player.ask(name, *fields)
+
+
+@dataclass(slots=True)
+class _Runs:
+    """Runs of one command that differ: how many, and the numbers of the first ones."""
+
+    count: int = 0
+    numbers: list[int] = field(default_factory=list)
+
+
+def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int, _Runs]:
+    """The runs that differ, keyed by the number of the command's name."""
+    found: dict[int, _Runs] = {}
+    number = 0
+    for one, other in zip(before, after, strict=True):
+        if one != other:
+            old, new = array("Q", one), array("Q", other)
+            for at in range(0, len(old), WORDS):
+                if old[at : at + WORDS] != new[at : at + WORDS]:
+                    runs = found.setdefault(old[at], _Runs())
+                    runs.count += 1
+                    if len(runs.numbers) < EXAMPLES:
+                        runs.numbers.append(number + at // WORDS)
+        number += len(one) // (WORDS * 8)
+    return found
+
+
+def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
+    """Compare one run of a command in both programs."""
+    index, command, answer, held = before
+    _, _, answer_now, held_now = after
+    changes = [*answers_apart(answer, answer_now)]
+    old = {hashable(key): (changed, one) for key, changed, one in held}
+    new = {hashable(key): (changed, one) for key, changed, one in held_now}
+    for key in {**old, **new}:
+        if key in old and key in new:
+            changes += keys_apart(key, old[key][1], new[key][1], plain)
+            continue
+        changed, (value, deadline_ms) = old.get(key) or new[key]
+        if changed:  # the other program left it as it was
+            then, now = ((value if key in side else UNCHANGED, deadline_ms) for side in (old, new))
+            changes += keys_apart(key, then, now, plain)
+    return Example(index, command, changes)
+
+
+def _by_writer(
+    writers: list[Any], before: Values, after: Values, plain: PlainBytes
+) -> dict[str, CommandDifferences]:
+    """Keys that differ in the end, by the command that wrote them last."""
+    found: dict[str, CommandDifferences] = {}
+    chosen: list[Any] = []
+    for by in writers:
+        row = found.setdefault(by[1], CommandDifferences())
+        row.count += 1
+        if row.count <= EXAMPLES:
+            chosen.append(by)
+    keys = [hashable(key) for key, *_ in chosen]
+    for by, key, old, new in zip(chosen, keys, before(keys), after(keys), strict=True):
+        _, name, index, command = by
+        found[name].examples.append(Example(index, command, [*keys_apart(key, old, new, plain)]))
+    return found

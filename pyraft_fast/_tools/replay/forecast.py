@@ -1,0 +1,58 @@
+"""What deploying a program would do, found by migrating a backup inside that program."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyraft_fast._commands.state.agreement import LEVEL, MACHINES, Meaning
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._server.upgrades.agreement import Offers, can
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines.versions.lineage import Lineage
+from pyraft_fast.machines.versions.migration import Migration
+from pyraft_fast.machines.versions.registry import Registry
+
+
+def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:
+    """The `changes`, and what is `refused`. `store` holds the backup and is changed."""
+    changes, refused = list(_commands(store, machines, offers)), []
+    store.agree(store.agreement._replace(level=LEVEL))
+    for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
+        changes.append(f"{name} is not in this program; its data stay")
+    for name, lineage in machines.lineages.items():
+        if not lineage.version:
+            changes.append(f"{name} starts empty at version {lineage.newest.version}")
+        try:
+            for words in machines.entries_at_once(lineage):
+                if words[3] == "switch":
+                    changes += _migration(lineage)
+                machines.apply(None, words)
+        except CommandError as error:
+            refused.append(str(error))
+    return {"changes": changes, "refused": refused}
+
+
+def _commands(store: Store, machines: Registry, offers: Offers) -> Iterator[str]:
+    for name, meaning in store.agreement.commands.items():
+        if name not in offers:
+            yield f"{name} is removed"
+        elif isinstance(meaning, Meaning) and not can(offers[name], meaning):
+            yield f"{name} has other code, so it is unavailable during the rollout"
+        elif isinstance(meaning, Meaning) and not machines.machine_of(name):
+            version = offers[name][0].version
+            if version != meaning.version:
+                yield f"{name} goes from version {meaning.version} to {version}"
+
+
+def _migration(lineage: Lineage) -> Iterator[str]:
+    new, old = lineage.next or lineage.newest, lineage.releases.get(lineage.version)
+    yield f"{lineage.name} migrates from version {lineage.version} to {new.version}"
+    for name, step in new.shape.steps.items():
+        yield f"  converts {step.source}" + (f" to {name}" if name != step.source else "")
+    for name in new.shape.kind.machine_drops:
+        yield f"  deletes {name}"
+    if new.runs_migrate(lineage.version):
+        fits = Migration(lineage, new).rehearse()
+        yield "  runs `migrate`" + ("" if fits else ", and is read-only meanwhile")
+    for name in sorted(old.methods.keys() - new.methods.keys()) if old else ():
+        yield f"  removes the command {name}"

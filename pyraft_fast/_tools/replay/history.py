@@ -1,0 +1,166 @@
+"""Reads a node's history from its snapshots and log files.
+
+It never writes. It accepts the files of a node that was killed or is still running, and copies made
+while it ran. If the log ends early, it reports why.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
+from pyraft_fast._server.replica.members import Members, read_members
+from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import OsDisk, failed
+from pyraft_fast._storage.segments import find_segments, read_segment
+from pyraft_fast._storage.snapshot import Meta, verify_snapshot
+from pyraft_fast._storage.write_groups import BrokenGroup, parse_group
+from pyraft_fast.errors import ConfigError, DamagedFile
+
+
+class StartingPoint(NamedTuple):
+    """A starting point for a replay: a snapshot, or the start of the log if `path` is empty."""
+
+    path: str
+    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+
+
+BEGINNING: Final = StartingPoint("", 0)
+
+
+class _PinningDisk(OsDisk):
+    """Keeps files open, because a running node may delete them at any time."""
+
+    def __init__(self, folder: str, shown: Sequence[str]) -> None:
+        self._shown = shown
+        self._held: dict[str, int] = {}
+        for name in shown:
+            if name.endswith((names.LOG, names.SNAPSHOT)):
+                path = names.joined(folder, name)
+                try:
+                    self._held[path] = super().open(path)
+                except OSError as error:
+                    raise failed("read", path, error) from error
+
+    def lasting(self, path: str) -> str:
+        """A path to the file that stays valid in this process and its forks."""
+        return f"/proc/self/fd/{self._held[path]}"
+
+    def open(self, path: str, *, writable: bool = False) -> int:
+        return os.dup(self._held[path])
+
+    def listdir(self, folder: str) -> list[str]:
+        return list(self._shown)
+
+
+class NodeHistory:
+    """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
+
+    `warnings` lists what could not be read. Raises ConfigError if the files belong to no node, or
+    to several and `nid` is not given. Raises StorageError if the log is unreadable.
+    """
+
+    def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
+        folder, shown = _listed(files)
+        self.nid = _chosen_node(files, shown, nid)
+        self.disk = _PinningDisk(folder, shown)
+        self._segments = find_segments(self.disk, folder, self.nid)
+        self._newest = read_segment(self.disk, self._segments[-1])  # the node may still be writing
+        self.warnings: list[str] = []
+        self.ended = ""  # why the log ended early; set by `entries`
+        self.snapshots: list[StartingPoint] = []  # oldest first
+        self.members = Members(0, (), ())
+        for name in reversed(names.snapshots(shown, self.nid)):
+            try:
+                self._take(names.joined(folder, name.name))
+            except DamagedFile as error:
+                self.warnings.append(str(error))
+        first = next(self.entries(0), None)
+        self.first = 0 if first is None else header(first).index  # first index; 0 if empty
+        if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
+            self.members = read_members(first[HEADER_SIZE:])
+
+    def _take(self, path: str) -> None:
+        meta: Meta = verify_snapshot(path, self.disk)
+        if meta.cluster == self._segments[0].head.identity.cluster:
+            self.snapshots.append(StartingPoint(self.disk.lasting(path), meta.index))
+            self.members = read_members(meta.membership)
+
+    @property
+    def addr(self) -> str:
+        """The node's address, as far as that is known."""
+        known = (member.addr for member in self.members.members if member.nid == self.nid)
+        return next(known, "127.0.0.1:5010")
+
+    def places(self) -> list[StartingPoint]:
+        """The states from which the log continues without a gap, oldest first."""
+        known = [BEGINNING, *self.snapshots]
+        return [place for place in known if 0 < self.first <= place.index + 1]
+
+    def entries(self, behind: int) -> Iterator[bytes]:
+        """The log records after index `behind`, in order.
+
+        Entries that are not known to be committed are held back, since later ones may replace them.
+        """
+        waiting: deque[tuple[int, bytes]] = deque()
+        for commit, index, record in self._written():
+            while waiting and (waiting[-1][0] >= index or not record):
+                waiting.pop()
+            if record and index > behind:
+                waiting.append((index, record))
+            while waiting and waiting[0][0] <= commit:
+                yield waiting.popleft()[1]
+        for _, record in waiting:
+            yield record
+
+    def _written(self) -> Iterator[tuple[int, int, bytes]]:
+        """The log in the order it was written, as (commit index, index, record).
+
+        An empty record means that the log was reset and continues after that index.
+        """
+        self.ended = ""
+        for segment in self._segments:
+            is_newest = segment is self._segments[-1]
+            data = self._newest if is_newest else read_segment(self.disk, segment)
+            offset = segment.begin
+            while (group := parse_group(data, segment.head, offset)) is not None:
+                if isinstance(group, BrokenGroup):
+                    self.ended = (
+                        f"{segment.path} is incomplete from offset {offset} on, which is normal "
+                        f"after a crash or in a copy of a running node: {group.reason}"
+                    )
+                    return
+                for at, found in group.records:
+                    record = b"" if found.kind == KIND_RESET else data[at : at + found.length]
+                    yield group.state.commit, found.index, record
+                offset = group.end
+
+
+def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
+    """The folder, and the selected file names in it."""
+    if len(files) == 1 and os.path.isdir(files[0]):
+        return files[0], os.listdir(files[0])
+    for path in files:
+        if not os.path.isfile(path):
+            what = "a folder beside other files" if os.path.isdir(path) else "no file"
+            raise ConfigError(f"{path} is {what}: give a node's folder, or files from it")
+    folders = {os.path.dirname(path) or "." for path in files}
+    if len(folders) > 1:
+        raise ConfigError(f"the files of a node must be in one folder, not in {', '.join(folders)}")
+    return folders.pop(), [os.path.basename(path) for path in files]
+
+
+def _chosen_node(files: Sequence[str], shown: Sequence[str], nid: str | None) -> str:
+    parsed = [names.parse_segment(name) for name in shown]
+    found = sorted({segment.nid for segment in parsed if segment is not None})
+    where = files[0] if len(files) == 1 else "these files"
+    if not found:
+        raise ConfigError(f"no log of a node is in {where}")
+    if nid is None and len(found) > 1:
+        raise ConfigError(f"{where}: there are several nodes ({', '.join(found)}); choose with -i")
+    if nid is not None and nid not in found:
+        raise ConfigError(f"{where}: there is no log of node {nid}, only of {', '.join(found)}")
+    return nid or found[0]

@@ -1,0 +1,197 @@
+"""Replays the log inside a program's process, with the real applier, and answers queries about it.
+
+Handlers see the node as they would while it applies its log: data, time, random numbers and
+deadlines all come from the entries. The node has no threads, ports or files.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import threading
+import traceback
+from collections import Counter
+from multiprocessing.connection import Connection
+from typing import Any, Final, NoReturn
+
+from pyraft_fast._commands.data.once import Once
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._native._entry import header
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.divergence.running_digest import OFF, Track
+from pyraft_fast._server.process.engine import Engine
+from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.replica.apply import Applier, NodeFailure
+from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._server.upgrades.programs import Functions, Unable
+from pyraft_fast._storage.parts import hashable
+from pyraft_fast._tools.replay.differences import held_by
+from pyraft_fast._tools.replay.forecast import forecast
+from pyraft_fast._tools.replay.history import NodeHistory
+from pyraft_fast._tools.replay.states import blocks, words_of
+from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
+from pyraft_fast.errors import CommandError, DamagedFile, broken
+from pyraft_fast.machines.shape import shape_of
+
+READY: Final = b"ready"  # the program has reached the start of its node
+END: Final = b""  # follows the last block
+
+
+class _ReplayApplier(Applier):
+    """An applier that, unlike a node's, continues past commands that the program lacks."""
+
+    def __init__(self, service: NodeService, track: Track) -> None:
+        super().__init__(
+            service.host, service.shard.rows, service.shard.proposer,
+            service.shard.read_queue, service.shard.dirty,
+            lambda: None, track,
+        )  # fmt: skip
+        self._versions = service.shard.versions
+        self.missing: Counter[str] = Counter()
+        self.ours = 0  # internal commands in the log
+
+    @property
+    def failures(self) -> dict[str, int]:
+        """How often handlers raised, by name."""
+        return dict(self._rows.failures)
+
+    def changed(self) -> list[str]:
+        """The logged commands whose code has changed since they were written."""
+        return sorted(self._versions.accepted.keys() & self._versions.used.keys())
+
+    def find_row(self, offset: int, words: Any) -> Any:
+        """Look up a row as a node does, with a stand-in for unknown commands."""
+        if offset == SYSTEM_OFFSET:
+            self.ours += 1
+            try:
+                return self._rows.find_logged(offset, words[0])
+            except Unable:  # a migration that this program lacks
+                return Row(words[0], self._lack, 1, UNLIMITED, self._rows.failures)
+        try:
+            return super().find_row(offset, words)
+        except NodeFailure:
+            row = Row(str(words[0]).lower(), self._lack, 1, UNLIMITED, self._rows.failures)
+            return self._track.digested(row) if self._digesting else row
+
+    def _lack(self, node: Any, words: Any) -> NoReturn:
+        name = str(words[0]).lower()
+        self.missing[name] += 1
+        raise CommandError(f"this program has no handler {name!r}")
+
+
+class Player(Engine):
+    """Replaces the engine of the program's node. `past` and `line` must be set first."""
+
+    uses_folder = False
+    past: NodeHistory
+    line: Connection
+
+    def start(self) -> None:
+        """Answer queries until the parent is done, then exit without returning to the program."""
+        try:
+            self.line.send_bytes(READY)
+            while True:
+                name, *fields = unpackb(self.line.recv_bytes())
+                getattr(self, f"answer_{name}")(*fields)
+        except (EOFError, ConnectionError):  # the parent is gone
+            os._exit(0)
+        except BaseException:  # the program must not catch this and continue
+            traceback.print_exc()
+            sys.stderr.flush()
+            os._exit(1)
+
+    def answer_run(self, place: list[Any], until: int) -> None:
+        """Run the log from a place up to entry `until`."""
+        self._send(self._play(place, until, Track(OFF, self._host.store)))
+
+    def answer_words(self, place: list[Any], until: int) -> None:
+        """Replay, and send the checksums of every command in blocks."""
+        store = self._host.store
+        words = Words(store, self.line.send_bytes)
+        summary = self._play(place, until, Tracer(store, words))
+        words.flush()
+        self.line.send_bytes(END)
+        self._send({**summary, "counts": words.counts()})
+
+    def answer_trace(
+        self, place: list[Any], until: int, numbers: list[int], keys: list[Any]
+    ) -> None:
+        """Replay, and send details of the given commands and the last writers of the keys."""
+        store = self._host.store
+        trace = Trace(store, numbers, map(hashable, keys))
+        self._play(place, until, Tracer(store, trace))
+        self._send([trace.seen, trace.writers()])
+
+    def answer_forecast(self, path: str) -> None:
+        """What this program would do to the data of a backup."""
+        host: Any = self._host
+        for _ in self._set_up(Track(OFF, host.store)).load(path):
+            continue
+        self._send(forecast(host.store, host.machines.versions, Functions(host.worker_map).scan()))
+
+    def answer_state(self) -> None:
+        """Send the checksums of all keys in blocks."""
+        for block in blocks(words_of(self._host.store)):
+            self.line.send_bytes(block)
+        self.line.send_bytes(END)
+
+    def answer_plain_bytes(self) -> None:
+        """Send the machine fields that hold raw bytes instead of msgpack."""
+        machines = getattr(self._host, "machines", ())
+        self._send([place for kind in machines for place in shape_of(kind).plain_bytes])
+
+    def answer_held(self, keys: list[Any]) -> None:
+        """Send the values of these keys."""
+        self._send([held_by(self._host.store, hashable(key)) for key in keys])
+
+    def _send(self, answer: Any) -> None:
+        self.line.send_bytes(packb(answer))
+
+    def _play(self, place: list[Any], until: int, track: Track) -> dict[str, Any]:
+        applier = self._set_up(track)
+        path, index = place
+        if path:
+            for _ in applier.load(path):
+                continue
+        if applier.index != index:
+            raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
+        gap, goes_on = "", False
+        for record in self.past.entries(index):
+            at = header(record).index
+            if at > until:
+                goes_on = True
+                break
+            if at != applier.index + 1:
+                gap = f"entries {applier.index + 1} to {at - 1} are not in any file"
+                break
+            applier.record(record)
+        return {
+            "index": applier.index,
+            "commands": applier.commands_total - applier.ours,
+            "missing": dict(applier.missing),
+            "failures": applier.failures,
+            "changed": applier.changed(),
+            "goes_on": goes_on,
+            "ended": gap or self.past.ended,
+        }
+
+    def _set_up(self, track: Track) -> _ReplayApplier:
+        """Build a service that is never started, with a replay applier."""
+        host = self._host
+        host.store.clear()
+        loop = asyncio.new_event_loop()
+        service = NodeService(host, self.settings, Callbacks(host), loop, _no_consensus)
+        service.shard.versions.accepts_changes = True
+        service.shard.versions.refresh()
+        applier = _ReplayApplier(service, track)
+        service.shard.applier = applier
+        host.store.databases.once = Once(host.store, applier.run_wrapped)
+        self._service, self._ident = service, threading.get_ident()
+        return applier
+
+
+def _no_consensus(loop: asyncio.AbstractEventLoop, events: ConsensusEvents) -> Consensus:
+    raise broken("a replay starts no consensus process")

@@ -1,0 +1,187 @@
+"""A child process that runs a program up to the start of its node, and then becomes a player.
+
+Forking is safe because this process has neither threads nor a node. The program's output is kept,
+and shown if it exits too early.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import runpy
+import shlex
+import signal
+import sys
+import tempfile
+import traceback
+from collections.abc import Iterator, Sequence
+from multiprocessing import Pipe
+from typing import Any, Final, NoReturn
+
+from pyraft_fast import node
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._tools.replay.differences import Held, PlainBytes
+from pyraft_fast._tools.replay.history import NodeHistory
+from pyraft_fast._tools.replay.player import Player
+from pyraft_fast.errors import ConfigError
+
+START_SECONDS: Final = 60.0  # for a program to reach the start of its node
+LINES_SHOWN: Final = 12
+OUTPUT_BYTES_SHOWN: Final = 4096
+FLAGS_HINT: Final = " (flags of its own go into the same quotes: --program 'my_node.py --every 5')"
+OURS: Final = (__file__, runpy.run_path.__code__.co_filename)  # left out of tracebacks
+WRITING: Final = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+
+
+class ReplayProgram:
+    """A program that replays `past`. `line` is its file or `-m module`, followed by its flags.
+
+    Use it as a context manager, which ends the process. Raises ConfigError if the program never
+    starts a node.
+    """
+
+    def __init__(self, line: str, past: NodeHistory | None) -> None:
+        words = _words(line)
+        self.name = words[1] if words[0] == "-m" and len(words) > 1 else words[0]
+        self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-replay-")
+        self._output = os.path.join(self._folder.name, "output")
+        data = os.path.join(self._folder.name, "data")  # the node's own folder is left alone
+        os.mkdir(data)
+        nid, addr = ("1", "127.0.0.1:5010") if past is None else (past.nid, past.addr)
+        identity = ["-i", nid, "-a", addr, "--dir", data]
+        self._is_ready = False
+        self._status: int | None = None  # exit status, once the process has ended
+        self._line, theirs = Pipe()
+        self._pid = os.fork()
+        if not self._pid:
+            self._line.close()
+            Player.line = theirs
+            if past is not None:
+                Player.past = past
+            _become(words, identity, self._output)
+        theirs.close()
+
+    def __enter__(self) -> ReplayProgram:
+        try:
+            if not self._line.poll(START_SECONDS):
+                raise ConfigError(
+                    f"{self.name} has not started a node within {START_SECONDS:.0f} s{self._tail()}"
+                )
+            self.receive()
+            self._is_ready = True
+        except BaseException:
+            self._end()
+            raise
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: object
+    ) -> None:
+        self._end()
+
+    def _end(self) -> None:
+        self._line.close()
+        if self._status is None:
+            os.kill(self._pid, signal.SIGKILL)
+            os.waitpid(self._pid, 0)
+        self._folder.cleanup()
+
+    def ask(self, name: str, *fields: Any) -> None:
+        """Send the player a query. Its `answer_` methods define the replies."""
+        with contextlib.suppress(OSError):  # `receive` says why it is gone
+            self._line.send_bytes(packb([name, *fields]))
+
+    def receive(self) -> bytes:
+        """The next part of an answer."""
+        try:
+            return self._line.recv_bytes()
+        except (EOFError, OSError):
+            raise self._ended() from None
+
+    def value(self) -> Any:
+        """An answer that comes in one part."""
+        return unpackb(self.receive())
+
+    def blocks(self) -> Iterator[bytes]:
+        """An answer that comes in blocks."""
+        while block := self.receive():
+            yield block
+
+    def held(self, keys: Sequence[Any]) -> list[Held]:
+        """The values of these keys after a replay."""
+        self.ask("held", keys)
+        found: list[Held] = self.value()
+        return found
+
+    def plain_bytes(self) -> PlainBytes:
+        """The machine fields that hold raw bytes instead of msgpack."""
+        self.ask("plain_bytes")
+        return {(title, name) for title, name in self.value()}
+
+    def _ended(self) -> ConfigError:
+        if self._status is None:
+            self._status = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+        code = self._status
+        how = f"was ended by signal {-code}" if code < 0 else f"ended with status {code}"
+        when = "while it ran the log" if self._is_ready else "before it started a node"
+        hint = FLAGS_HINT if code == 2 and not self._is_ready else ""
+        return ConfigError(f"{self.name} {how} {when}{hint}{self._tail()}")
+
+    def _tail(self) -> str:
+        """The last lines of what the program printed."""
+        try:
+            with open(self._output, "rb") as file:
+                file.seek(max(0, os.path.getsize(self._output) - OUTPUT_BYTES_SHOWN))
+                lines = file.read().decode("utf-8", "replace").splitlines()[-LINES_SHOWN:]
+        except OSError:
+            return ""
+        return ". It said:\n" + "\n".join(f"  {line}" for line in lines) if lines else ""
+
+
+def _words(line: str) -> list[str]:
+    """Split a program's command line. Raises ConfigError if it cannot be run."""
+    if os.path.isfile(line):
+        return [line]
+    try:
+        words = shlex.split(line)
+    except ValueError as error:
+        raise ConfigError(f"{line!r} is not a valid command line: {error}") from None
+    if not words or not (os.path.isfile(words[0]) or (words[0] == "-m" and len(words) > 1)):
+        raise ConfigError(f"{line!r} is not a program: give its file, followed by its flags")
+    return words
+
+
+def _become(words: list[str], identity: list[str], output: str) -> NoReturn:
+    """Run the program in this process, then exit."""
+    status = 1
+    try:
+        for number, path, flags in ((0, os.devnull, os.O_RDONLY), (1, output, WRITING)):
+            os.dup2(os.open(path, flags, 0o600), number)
+        os.dup2(1, 2)
+        vars(node)["Engine"] = Player
+        is_module = words[0] == "-m"
+        name, *own = words[is_module:]
+        folder = os.getcwd() if is_module else os.path.dirname(os.path.abspath(name))
+        if not getattr(sys.flags, "safe_path", False):  # otherwise Python added no folder
+            del sys.path[0]
+        sys.path.insert(0, folder)
+        sys.argv = [name, *identity, *own]
+        if is_module:
+            runpy.run_module(name, run_name="__main__", alter_sys=True)
+        else:
+            runpy.run_path(name, run_name="__main__")
+        status = 0
+    except SystemExit as error:
+        status = error.code if isinstance(error.code, int) else int(error.code is not None)
+        if isinstance(error.code, str):
+            sys.stderr.write(f"{error.code}\n")
+    except BaseException as error:
+        at = error.__traceback__
+        while at is not None and at.tb_frame.f_code.co_filename in OURS:
+            at = at.tb_next
+        traceback.print_exception(type(error), error, at)
+    finally:
+        for stream in (sys.stdout, sys.stderr):
+            with contextlib.suppress(Exception):
+                stream.flush()
+        os._exit(status & 0xFF)

@@ -1,0 +1,78 @@
+"""Finds the keys in which two states differ, by comparing blocks of 64-bit checksums ("words").
+
+A key's word covers its type, value and deadline as a snapshot stores them. Both states arrive in
+nearly the same order. An unmatched key is kept only until it turns up on the other side, so memory
+grows with the differences and not with the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import zip_longest
+from typing import Any, Final, TypeAlias
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._entry import crc32c, packb, unpackb
+from pyraft_fast._storage.parts import hashable
+from pyraft_fast._storage.snapshot import read_items
+from pyraft_fast._tools.replay.differences import by_database
+from pyraft_fast.errors import CommandError
+
+BLOCK_KEYS: Final = 1024
+Word: TypeAlias = tuple[Any, int]  # a key and its checksum
+
+
+def word_of(data: bytes) -> int:
+    """A checksum of these bytes."""
+    return len(data) << 32 | crc32c(data)
+
+
+def words_of(store: Store) -> Iterator[Word]:
+    """The word of every key in a store."""
+    items = store.dump_items()
+    for key, value in items.data.items():
+        try:
+            code, plain = items.freeze(key, value)
+        except CommandError as error:  # no snapshot could hold it
+            code, plain = -1, str(error)
+        yield key, word_of(packb([code, plain, items.deadlines.get(key)]))
+    for key, code, plain, deadline_ms in by_database(items.rest()):
+        yield key, word_of(packb([code, plain, deadline_ms]))
+
+
+def words_in(path: str) -> Iterator[Word]:
+    """The word of every key in a snapshot. Raises StorageError or DamagedFile."""
+    for key, code, plain, deadline_ms in by_database(read_items(path)):
+        yield key, word_of(packb([code, plain, deadline_ms]))
+
+
+def blocks(words: Iterable[Word], keys: int = BLOCK_KEYS) -> Iterator[bytes]:
+    """Pack words into blocks that can be sent and compared without unpacking."""
+    block: list[Any] = []
+    for word in words:
+        block += word
+        if len(block) >= 2 * keys:
+            yield packb(block)
+            block = []
+    yield packb(block)
+
+
+def differing(before: Iterable[bytes], after: Iterable[bytes]) -> list[Any]:
+    """The keys that differ between two states."""
+    old: dict[Any, int] = {}
+    new: dict[Any, int] = {}
+    for one, other in zip_longest(before, after, fillvalue=packb([])):
+        if one != other:
+            _settle(one, old, new)
+            _settle(other, new, old)
+    return [*old, *(key for key in new if key not in old)]
+
+
+def _settle(block: bytes, mine: dict[Any, int], theirs: dict[Any, int]) -> None:
+    words = unpackb(block)
+    for key, word in zip(words[::2], words[1::2], strict=True):
+        key = hashable(key)
+        if theirs.get(key) == word:
+            del theirs[key]
+        else:
+            mine[key] = word

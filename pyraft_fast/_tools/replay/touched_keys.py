@@ -1,0 +1,93 @@
+"""Tracks the keys that one command touches, across all databases.
+
+Machines keep their state in named databases, and one command can change several machines.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, TypeAlias
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._digest import Keyspace, KeyTracker, digest, mix
+
+Keys: TypeAlias = list[Any]
+
+
+def _nothing() -> int:
+    """The digest of a command that changes nothing."""
+    tracker = KeyTracker()
+    tracker.begin()
+    return tracker.end("", Keyspace(), Keyspace())
+
+
+UNCHANGED: Final = _nothing()
+
+
+class KeyRecorder:
+    """Tracks all databases while a command at `offset` runs.
+
+    Keys outside database 0 are reported as (number or name, key).
+    """
+
+    def __init__(self, main: Store, offset: int) -> None:
+        self._databases = main.databases
+        self._own = main.databases.at(offset)
+        self._others: list[Store] = []
+        self._count = 0  # how many databases existed at the last check
+
+    @property
+    def stores(self) -> list[Store]:
+        """All databases, starting with the command's own."""
+        return [self._own, *self._others]
+
+    def begin(self) -> None:
+        """A command is about to run."""
+        if self._count != len(self._databases):
+            self._look_up()
+        self._own.tracker.begin()
+        for store in self._others:
+            store.tracker.begin()
+
+    def _look_up(self) -> list[Store]:
+        """Refresh the list of databases and return the new ones."""
+        known = [store for store in self._databases.all() if store is not self._own]
+        new = [store for store in known if store not in self._others]
+        self._others, self._count = known, len(self._databases)
+        return new
+
+    def _entered(self) -> list[Store]:
+        """The databases that this command created. It wrote everything in them."""
+        return [] if self._count == len(self._databases) else self._look_up()
+
+    def digest(self, name: str) -> int:
+        """Finish tracking, and return a 64-bit digest of the changes."""
+        own = self._own
+        total = own.tracker.end(name, own.data, own.deadlines)
+        for store in self._others:
+            word = store.tracker.end("", store.data, store.deadlines)
+            if word != UNCHANGED:
+                total = mix(total, mix(digest(store.number), word))
+        for store in self._entered():
+            total = mix(total, mix(digest(store.number), digest(dict(store.data))))
+        return total
+
+    def keys(self) -> tuple[Keys, Keys] | None:
+        """Finish tracking. Returns the changed keys in order, and those that were only fetched.
+
+        Returns None if the command touched more keys than can be tracked.
+        """
+        changed: Keys = []
+        fetched: Keys = []
+        is_known = True
+        for store in self.stores:
+            touched = store.tracker.touched(store.data)
+            store.tracker.end("", store.data, store.deadlines)
+            if touched is None:
+                is_known = False
+                continue
+            number = store.number
+            changed += ((number, key) for key in touched[0]) if number else touched[0]
+            fetched += ((number, key) for key in touched[1]) if number else touched[1]
+        for store in self._entered():
+            changed += ((store.number, key) for key in store.data)
+        return (changed, fetched) if is_known else None

@@ -1,0 +1,146 @@
+"""Records the effect of each command during a replay.
+
+A `Tracer` replaces the node's running digest (`_server.divergence.running_digest`). It uses the
+same notes of touched keys, but covers every command and also sees the replies.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections import Counter
+from collections.abc import Callable, Iterable
+from typing import Any, Final, Protocol, TypeAlias
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._entry import crc32c
+from pyraft_fast._native._resp import encode
+from pyraft_fast._server.divergence.running_digest import ALL, Track
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
+from pyraft_fast._tools.replay.touched_keys import KeyRecorder
+
+BLOCK_WORDS: Final = 3 * 4096
+WIDE: Final = 3  # the protocol version that tells most types apart
+NOBODY: Final = ("", 0, "")
+Function: TypeAlias = Callable[[Any, list[Any]], Any]
+
+
+class CommandObserver(Protocol):
+    """Records something about each command in the log."""
+
+    def watch(self, row: Row) -> Function:
+        """Wrap a row in a function that runs it, records it, and returns its reply."""
+
+
+class Tracer(Track):
+    """Passes every command to a watcher."""
+
+    def __init__(self, store: Store, watcher: CommandObserver) -> None:
+        super().__init__(ALL, store)
+        self._watcher = watcher
+
+    def begin(self) -> None:
+        """An entry is about to apply."""
+
+    def digested(self, row: Row) -> Any:
+        """The row to run in place of `row`."""
+        return Row(row.name, self._watcher.watch(row), 1, UNLIMITED, row.failures)
+
+    def end(self, index: int) -> None:
+        """The entry is applied."""
+        self._store.outcome.take()
+
+
+class Words:
+    """Sends three 64-bit words per command: its name's number, its reply and its changes."""
+
+    def __init__(self, store: Store, send: Callable[[bytes], None]) -> None:
+        self._store = store
+        self._send = send
+        self._block: list[int] = []
+        self._names: dict[str, int] = {}
+        self._counts: Counter[int] = Counter()
+
+    def watch(self, row: Row) -> Function:
+        """Wrap a row so that each run adds its three words."""
+        touching = KeyRecorder(self._store, row.offset)
+        block, name = self._block, row.name
+        number = self._names.setdefault(name, len(self._names))
+
+        def run(node: Any, words: list[Any]) -> Any:
+            touching.begin()
+            answer = row.perform(node, words)
+            change = touching.digest(name)
+            block.extend((number, crc32c(encode(answer, WIDE, row)), change))
+            if len(block) >= BLOCK_WORDS:
+                self.flush()
+            return answer
+
+        return run
+
+    def flush(self) -> None:
+        """Send the current block."""
+        if self._block:
+            self._counts.update(self._block[::3])
+            self._send(array("Q", self._block).tobytes())
+            self._block.clear()
+
+    def counts(self) -> dict[str, int]:
+        """How often each command ran, in the order in which the names were numbered."""
+        return {name: self._counts[number] for name, number in self._names.items()}
+
+
+class Trace:
+    """Records selected commands in full, and the last writer of selected keys."""
+
+    def __init__(self, store: Store, numbers: Iterable[int], keys: Iterable[Any]) -> None:
+        self.seen: dict[int, list[Any]] = {}  # index, command, answer, [key, is changed, held]
+        self._store = store  # its `version` is the index of the entry
+        self._numbers = frozenset(numbers)
+        self._keys = dict.fromkeys(keys)
+        self._names = frozenset(map(name_of, self._keys))
+        self._number = -1
+        self._wrote: dict[Any, list[Any]] = {}
+        self._named: dict[Any, list[Any]] = {}  # or fetched: a possible writer
+        self._wrote_all: list[Any] = []
+
+    def watch(self, row: Row) -> Function:
+        """Wrap a row so that its runs are traced."""
+        touching = KeyRecorder(self._store, row.offset)
+
+        def run(node: Any, words: list[Any]) -> Any:
+            touching.begin()
+            answer = row.perform(node, words)
+            self._ran(row.name, words, answer, touching.keys())
+            return answer
+
+        return run
+
+    def _ran(
+        self, name: str, words: list[Any], answer: Any, touched: tuple[list[Any], list[Any]] | None
+    ) -> None:
+        self._number += 1
+        index = self._store.version
+        changed, fetched = touched or ([], [])
+        if self._number in self._numbers:
+            keys = [*((key, True) for key in changed), *((key, False) for key in fetched)]
+            held = [[key, is_changed, held_by(self._store, key)] for key, is_changed in keys]
+            self.seen[self._number] = [index, command_line(words), pack_value(answer), held]
+        if touched is None:
+            self._wrote.clear()
+            self._wrote_all = [name, index, command_line(words)]
+        named = [*map(name_of, fetched), *(word for word in words if isinstance(word, str))]
+        both = (self._wrote, changed, self._keys), (self._named, named, self._names)
+        for known, used, wanted in both:
+            mine = [key for key in used if key in wanted]
+            if mine:
+                by = [name, index, command_line(words)]
+                known.update((key, by) for key in mine)
+
+    def writers(self) -> list[list[Any]]:
+        """[key, name, index, command] for each key's likely last writer; name is "" if none."""
+        found = []
+        for key in self._keys:
+            by = self._wrote.get(key) or self._wrote_all or self._named.get(name_of(key)) or NOBODY
+            found.append([key, *by])
+        return found

@@ -1,0 +1,110 @@
+"""`pyraft-fast versions`: where a cluster stands, and what a program would do to it."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import tempfile
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, TextIO
+
+from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._tools.data.backup import fetch, write_file
+from pyraft_fast._tools.data.connection_flags import (
+    ADDRESS_HELP,
+    add_client_flags,
+    client_options,
+    explained,
+)
+from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast._tools.replay.program import ReplayProgram
+from pyraft_fast.client.threads import Client
+from pyraft_fast.errors import RaftException
+
+DESCRIPTION: Final = """\
+Show the versions that a running cluster has and those that its nodes could run. With --program,
+fetch a backup and try that program's migrations on it. The cluster's data are not changed.
+"""
+EPILOG: Final = """\
+  pyraft-fast versions 10.0.0.1:5010
+  pyraft-fast versions 10.0.0.1:5010 --program shop.py
+
+exit status: 0 nothing is in the way; 1 the program would be refused, or the cluster did not
+answer; 2 invalid flags, or a program that does not start.
+"""
+
+
+def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
+    """Carry out the command; returns the exit status. Raises RaftException."""
+    args = _parser().parse_args(argv)
+    with tempfile.TemporaryDirectory(prefix="pyraft-fast-versions-") as folder:
+        path = os.path.join(folder, "backup")
+        client = Client(args.address, **client_options(args))
+        with explained(), ProgressLine(err) as progress, client:
+            report = _report(client)
+            if args.program is not None:
+                write_file(path, fetch(client, progress))
+        if args.program is not None:
+            with ReplayProgram(args.program, None) as program:
+                program.ask("forecast", path)
+                report["program"] = program.value()
+    lines = [json.dumps(report, indent=2)] if args.json else _lines(report, args.program)
+    out.writelines(f"{line}\n" for line in lines)
+    return int(args.program is not None and bool(report["program"]["refused"]))
+
+
+def _report(client: Client) -> Any:
+    try:
+        return client.command("RAFT.VERSIONS")
+    except RaftException as error:
+        if "unknown command" not in str(error):
+            raise
+        raise RaftException(
+            "the node that answered runs an older release; ask again when it is upgraded"
+        ) from None
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = FlagParser(
+        prog="pyraft-fast versions",
+        description=DESCRIPTION,
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
+    parser.add_argument(
+        "--program", metavar="FILE", help="a program that starts a node, with its flags in quotes"
+    )
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    add_client_flags(parser)
+    return parser
+
+
+def _lines(report: dict[str, Any], program: str | None) -> Iterator[str]:
+    level, possible = report["level"], min(report["nodes"].values())
+    advice = f"; RAFT.UPGRADE raises it to {possible}" if possible > level else ""
+    yield f"cluster: level {level}{advice}"
+    for nid, known in report["nodes"].items():
+        yield f"  node {nid} " + (f"knows level {known}" if known else "has not reported")
+    for name, machine in report["machines"].items():
+        version, possible = machine["version"], machine["possible"]
+        state = f"version {version}, {machine['items']:,} items" if version else "no data yet"
+        yield f"{name}: {state}" + (f"; all nodes have {possible}" if possible > version else "")
+        for nid, versions in machine["nodes"].items():
+            yield f"  node {nid} can run {', '.join(map(str, versions)) or 'none'}"
+        for field in ("migration", "problem", "backup"):
+            if machine[field]:
+                yield f"  {field}: {machine[field]}"
+    for name, version in report["handlers"].items():
+        yield f"handler {name}: version {version}"
+    for name, nids in report["refused"].items():
+        yield f"{name} is refused because of node {', '.join(nids)}"
+    if program is not None:
+        forecast = report["program"]
+        yield f"with {program}:"
+        yield from (f"  {line}" for line in forecast["changes"])
+        yield from (f"  REFUSED: {line}" for line in forecast["refused"])
+        if not any(forecast.values()):
+            yield "  nothing changes"

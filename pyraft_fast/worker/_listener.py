@@ -1,0 +1,228 @@
+"""A threaded listener for each additional worker that is registered on a node.
+
+One thread accepts a limited number of connections, and each connection gets its own thread. Closing
+shuts the sockets down, which wakes all threads at once. Commands go through `node.propose`, which
+takes care of the log, read consistency and timeouts. If the node's own port requires a password, so
+does this one, whatever protocol the worker speaks.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import threading
+import time
+from typing import Any, Final
+
+from pyraft_fast._commands.acl.users import DEFAULT, Users
+from pyraft_fast._commands.admin.info import REDIS_VERSION
+from pyraft_fast._commands.admin.passwords import authenticate, greet, no_auth
+from pyraft_fast._commands.gate import WAIT, Caller, Signature, signature_of
+from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.table import http_error, is_http, unknown_command
+from pyraft_fast._limits import LEADERLESS_SECONDS_MAX
+from pyraft_fast.errors import HandlerError, Loading, NoPerm, RaftException
+from pyraft_fast.protocol.replies import Map, Status
+from pyraft_fast.protocol.resp import resp_io
+
+logger = logging.getLogger("pyraft_fast.worker")
+
+CONNECTIONS_MAX: Final = 1024
+_BACKLOG: Final = 128
+_READ_SECONDS: Final = 1.0
+_RETRY_SECONDS: Final = 0.01  # while the gate holds a command
+_CONTROL: Final = ("bypass", "quit", "quit_after_send")
+
+
+class Listener:
+    """Accepts connections for one worker until it is closed."""
+
+    def __init__(self, worker: Any, node: Any) -> None:
+        self._worker = worker
+        self._node = node
+        self._lock = threading.Lock()
+        self._open: dict[socket.socket, threading.Thread] = {}
+        self._closed = False
+        family = socket.AF_INET6 if ":" in worker.ip else socket.AF_INET
+        self._sock = socket.socket(family, socket.SOCK_STREAM)
+        try:
+            self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            self._sock.bind((worker.ip, worker.port))
+            self._sock.listen(_BACKLOG)
+        except OSError:
+            self._sock.close()
+            raise
+        self.port: int = self._sock.getsockname()[1]
+        self._thread = threading.Thread(
+            target=worker.worker_listen, args=(node,), name=f"worker:{self.port}", daemon=True
+        )
+
+    def start(self) -> None:
+        """Start accepting connections."""
+        self._thread.start()
+
+    def accept_loop(self) -> None:
+        """Accept until `close`."""
+        while True:
+            try:
+                sock, _ = self._sock.accept()
+            except OSError as error:
+                if self._closed:
+                    break
+                logger.warning("worker on port %d cannot accept: %s", self.port, error)
+                time.sleep(0.1)  # out of descriptors: give connections time to end
+                continue
+            self._admit(sock)
+        self._sock.close()
+
+    def _admit(self, sock: socket.socket) -> None:
+        thread = threading.Thread(target=self._run, args=(sock,), daemon=True)
+        with self._lock:
+            refused = self._closed or len(self._open) >= self._worker.connections_max
+            if not refused:
+                self._open[sock] = thread
+        if refused:
+            sock.close()
+            return
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        thread.start()
+
+    def _run(self, sock: socket.socket) -> None:
+        try:
+            self._worker.process_work(self._node, sock)
+        except OSError as error:
+            logger.debug("worker connection ended: %s", error)
+        except Exception:
+            logger.exception("worker connection failed")
+        finally:
+            sock.close()
+            with self._lock:
+                self._open.pop(sock, None)
+
+    def close(self) -> None:
+        """Stop accepting and wake every connection; returns at once."""
+        with self._lock:
+            self._closed = True
+            open_now = list(self._open)
+        for sock in [self._sock, *open_now]:
+            try:
+                sock.shutdown(socket.SHUT_RDWR)
+            except OSError:
+                continue  # not connected, or already closed
+
+    def join(self, timeout: float | None = None) -> None:
+        """Wait for all threads, at most `timeout` seconds in total."""
+        until = None if timeout is None else time.monotonic() + timeout
+        with self._lock:
+            threads = [self._thread, *self._open.values()]
+        for thread in threads:
+            if thread is threading.current_thread() or not thread.is_alive():
+                continue
+            thread.join(None if until is None else max(0.0, until - time.monotonic()))
+
+
+class WorkerCaller(Caller):
+    """The user and protocol state of one connection."""
+
+    def __init__(self, pio: Any, users: Users) -> None:
+        super().__init__(LEADERLESS_SECONDS_MAX)
+        self.is_worker_client = self.is_restricted = True
+        self._pio = pio
+        self._users = users
+        self._name = DEFAULT
+        self.is_authenticated = users.lets_in
+
+    def denial(self, command: Signature, words: Any) -> RaftException | None:
+        """Return NoPerm unless the user still exists and is allowed everything.
+
+        ACL rules cannot tell what the commands on a worker's own port do.
+        """
+        user = self._users.known.get(self._name)
+        if user is None or not user.allows_all:
+            return NoPerm(
+                f"user '{self._name}' may not use this port: it is for users who may run every "
+                "command, with all keys and channels"
+            )
+        return None
+
+    def greet(self, words: Any) -> Any:
+        """Answer a command that reaches no handler: AUTH, HELLO, or one that is refused."""
+        try:
+            return self._greet([str(word) for word in words])
+        except RaftException as error:
+            return error
+
+    def _greet(self, words: list[str]) -> Any:
+        name = words[0].lower()
+        if name == "auth" and len(words) > 1:
+            self._name = authenticate(words, self._users).name
+            self.is_authenticated = True
+            return Status("OK")
+        if name == "hello":
+            proto, _, user = greet(words, self._users, self.is_authenticated)
+            self._name = self._name if user is None else user.name
+            self.is_authenticated = True
+            if proto and isinstance(self._pio, resp_io):
+                self._pio.proto = proto
+            return Map({"server": "redis", "version": REDIS_VERSION, "proto": proto or 2})
+        return unknown_command(words) if self.is_authenticated else no_auth()
+
+
+def serve(worker: Any, node: Any, sock: socket.socket) -> None:
+    """Read, run and answer the commands of one connection until either side ends it."""
+    pio = worker.p.open_io(sock)
+    users = node.store.databases.users
+    caller = None
+    try:
+        while not worker.shutdown_flag:
+            words = pio.read(timeout=_READ_SECONDS)
+            if words is None:
+                return
+            if isinstance(words, str):  # an inline command of a protocol written for pyraft
+                words = words.split()
+            if not words or words == [""]:
+                continue
+            spec = worker.table.resolve(str(words[0]))
+            if isinstance(pio, resp_io):
+                pio.source = spec
+            if not users.are_current.wait(_READ_SECONDS):
+                pio.write(Loading("the node has not caught up with its cluster; try again soon"))
+                continue
+            caller = caller or WorkerCaller(pio, users)
+            reply = _answer(worker, node, caller, spec, words)
+            if not (isinstance(reply, dict) and any(name in reply for name in _CONTROL)):
+                pio.write(reply)
+                continue
+            if "bypass" in reply:
+                pio.raw_write(reply["bypass"])
+                continue
+            if "quit_after_send" in reply:
+                pio.write(reply["quit_after_send"])
+            return
+    finally:
+        pio.close()
+
+
+def _answer(
+    worker: Any, node: Any, caller: WorkerCaller, spec: CommandSpec | None, words: Any
+) -> Any:
+    """The reply to one command, errors included."""
+    if (spec is None or not spec.fits(len(words) - 1)) and is_http(words):
+        return {"quit_after_send": http_error()}
+    if spec is None or not caller.is_authenticated:
+        return caller.greet(words)
+    gate, command = node.store.databases.gate, signature_of(spec)
+    caller.deadline = 0.0
+    while (refusal := gate.admit(caller, command, words)) is WAIT:
+        if worker.shutdown_flag:
+            return {"quit": True}
+        time.sleep(_RETRY_SECONDS)
+    if refusal is not None:
+        return refusal
+    try:
+        return node.propose(words, worker.worker_offset)
+    except RaftException as error:
+        return error
+    except Exception as error:
+        logger.exception("handler %s failed", spec.name)
+        return HandlerError(f"handler {spec.name!r} failed: {type(error).__name__}: {error}")

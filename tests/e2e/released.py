@@ -1,0 +1,79 @@
+"""Earlier releases, taken from the Git history and built once.
+
+Only their Cython modules are built. The modules that mypyc would compile run from source.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.e2e.cluster import ROOT
+
+RELEASED: Final = "02851c3"  # agreement level 1
+PREVIOUS: Final = {2: "147e794", 3: "ea84eec"}  # by level
+PARTS: Final = ("pyraft_fast", "ext")
+BUILD: Final = """
+import glob, os
+from Cython.Build import cythonize
+from setuptools import Extension, setup
+
+names = [os.path.basename(path)[:-4] for path in glob.glob("ext/*.pyx")]
+flags = ["-O0", "-g0", "-w", "-include", "ext/cold_paths.h"]
+directives = {"language_level": 3, "boundscheck": False, "wraparound": False}
+jobs = os.cpu_count()
+setup(
+    name="released",
+    packages=[],
+    ext_modules=cythonize(
+        [
+            Extension(f"pyraft_fast.{name}", [f"ext/{name}.pyx"], include_dirs=["ext"],
+                      extra_compile_args=flags)
+            for name in names
+        ],
+        compiler_directives=directives, build_dir="build", nthreads=jobs,
+    ),
+    options={"build_ext": {"parallel": jobs}},
+    script_args=["-q", "build_ext", "--inplace"],
+)
+"""
+
+
+def released(commit: str = RELEASED) -> dict[str, str]:
+    """The environment in which nodes run that release. Skips the test if it is unavailable."""
+    if not hasattr(os, "memfd_create"):
+        pytest.skip("earlier releases do not run on this build of Python")
+    place = Path(sys.prefix) / "released"
+    place.mkdir(exist_ok=True)
+    folder = place / f"{commit}-{sysconfig.get_config_var('SOABI')}"
+    with (place / "lock").open("w") as lock:  # tests run in parallel
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            _build(commit, folder)
+    return {"PYTHONPATH": str(folder)}
+
+
+def _build(commit: str, folder: Path) -> None:
+    found = subprocess.run(
+        ["git", "archive", commit, *PARTS], cwd=ROOT, capture_output=True, check=False
+    )
+    if found.returncode:
+        pytest.skip(f"the history with {commit} is not here: {found.stderr.decode()[:200]}")
+    making = folder.with_suffix(".new")
+    shutil.rmtree(making, ignore_errors=True)
+    making.mkdir()
+    subprocess.run(["tar", "-x"], cwd=making, input=found.stdout, check=True)
+    subprocess.run([sys.executable, "-c", BUILD], cwd=making, check=True, env=_environment())
+    making.rename(folder)
+
+
+def _environment() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}

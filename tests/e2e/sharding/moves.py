@@ -1,0 +1,69 @@
+"""Two groups without nodes, to which a test applies the entries of a move."""
+
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+
+from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._server.sharding import chunks
+from pyraft_fast._server.sharding.codec import encode
+from pyraft_fast._server.sharding.entries import apply_entry
+from pyraft_fast._server.sharding.guards import guarded
+from pyraft_fast._server.sharding.router import DirtyKeys, Router
+from pyraft_fast._server.sharding.shared import SharedState, content_of
+from pyraft_fast._server.sharding.slots import Slots
+from pyraft_fast._server.sharding.state import ENTRY, LEVEL, GroupMember, Listing
+from pyraft_fast._server.sharding.topology import Report
+from pyraft_fast._storage.snapshot import Meta, write_snapshot
+
+UPPER = Slots.share(1, 2)  # has "a" and "d", but not "b"
+
+
+class Group:
+    def __init__(self, number, now_ms):
+        self.store = Store()
+        self.store.agree(Agreement(LEVEL))
+        self.store.begin(now_ms)
+        self.node = SimpleNamespace(store=self.store, random=Random(1))
+        self.router = Router(self.store, lambda: None)
+        self.listing = Listing(f"g{number}", [GroupMember(str(number), f"127.0.0.1:{number + 1}")])
+        self.log("begin", number, 1, self.listing)
+        self.state = self.router.state
+
+    def log(self, verb, *arguments):
+        return apply_entry(self.router, self.node, [ENTRY, verb, encode(arguments)])
+
+    def run(self, line):
+        words = line.split()
+        spec = SPECS[words[0]]
+        return guarded(self.router, spec, spec.function, spec.logged)(self.node, words)
+
+    def changes(self):
+        return chunks.take_chunk(self.store, self.router.touched, self.router.touched)
+
+    def save(self, path):
+        meta = Meta(0, 1, 1, 0, b"", {}, 0, agreement=self.store.agreement.encode())
+        write_snapshot(str(path), meta, self.store.dump_items())
+        return str(path)
+
+
+@pytest.fixture
+def moving():
+    """A source and a target, in the middle of attempt 1. The key "a" has been copied."""
+    source, target = Group(0, 1000), Group(1, 500_000)
+    source.log("register", 1, target.listing, True)
+    target.log("adopt", encode(SharedState(source.state.directory, content_of(source.store))))
+    for group in (source, target):
+        group.router.topology.receive(0, Report(source.listing.members))
+        group.router.topology.receive(1, Report(target.listing.members))
+    source.log("plan", [(1, UPPER)])
+    source.log("export")
+    source.router.touched = DirtyKeys()
+    target.log("import", source.state.export)
+    source.run("set a 1 px 100")
+    source.run("set b 1")
+    target.log("put", "g0", 1, 0, source.changes(), False)
+    return source, target

@@ -1,0 +1,34 @@
+"""A backup exists on one node only, so its download must not fail over."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
+from pyraft_fast._tools.data.backup import fetch, write_file
+from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast.client import Client
+from tests.e2e.cluster import cluster
+
+pytestmark = pytest.mark.smoke
+
+
+def test_a_download_outlasts_a_node_that_stalls_after_each_piece(tmp_path: Path) -> None:
+    with cluster(tmp_path, 2) as two:
+        node = two.follower()
+        node.client().set("key", "x" * SNAPSHOT_CHUNK_BYTES)
+        pieces = []
+        with Client(node.addr) as client:
+            for piece in fetch(client, ProgressLine(None)):
+                pieces.append(piece)
+                client.silence = 0.25
+                node.send(signal.SIGSTOP)
+                os.waitpid(node.pid, os.WUNTRACED)
+                threading.Timer(2 * client.silence, node.send, [signal.SIGCONT]).start()
+    assert len(pieces) == 2
+    assert write_file(str(tmp_path / "backup"), iter(pieces)).keys == 1

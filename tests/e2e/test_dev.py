@@ -1,0 +1,180 @@
+"""The first minutes: `pyraft-fast dev`, `status` and `state`, and the status page in a browser."""
+
+from __future__ import annotations
+
+import base64
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast._tools.console.members import free_port
+from pyraft_fast.client import Client
+from tests.e2e.browser import Browser
+from tests.e2e.cluster import (
+    LOOPBACK,
+    ROOT,
+    WAIT_SECONDS,
+    Node,
+    eventually,
+    with_ports,
+)
+from tests.e2e.cluster import free_port as spare_port
+from tests.e2e.command_line import PROGRAM, Dev, command
+from tests.e2e.http_client import ask
+
+
+@pytest.mark.smoke
+def test_the_first_examples_of_the_manual_do_what_it_shows(tmp_path: Path) -> None:
+    readme = (ROOT / "README.md").read_text()
+    blocks = re.findall(r"```python\n(.*?)```", readme, re.DOTALL)
+    machine = next(block for block in blocks if "class Orders" in block)
+    handler = re.search(r"(?s)```python\n(.*?)```", (ROOT / "docs/handlers.md").read_text())[1]
+    program = machine.partition("if __name__")[0] + handler.replace(
+        "node()", "node(machines=[Orders])"
+    )
+    session = re.search(r"```console\n(.*?)```", readme, re.DOTALL)[1]
+    with Dev(tmp_path, "orders.py", program=program + "raise SystemExit(node.run())") as dev:
+        dev.pages()
+        ports = dict(zip(("5010", "5020", "5030"), dev.ports, strict=True))
+        for step in session.split("$ ")[1:]:
+            line, _, shown = step.partition("\n")
+            tool, *words = shlex.split(with_ports(line, ports), comments=True)
+            if tool == "redis-cli":
+                assert subprocess.check_output([tool, "--no-raw", *words], text=True) == shown
+            else:
+                assert command(*words, "-a", dev.ports[0]) == (0, shown)
+        with Client(f":{dev.ports[1]}") as client:
+            client.command("set", "key", "old")
+            assert client.command("cas", "key", "old", "new") == "new"
+            assert client.command("cas", "key", "old", "newer") == "new"
+
+
+@pytest.mark.smoke
+def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) -> None:
+    with Dev(tmp_path, "orders.py") as dev:
+        assert len(dev.pages()) == 3
+        with Client(f":{dev.ports[0]}") as client:
+            client.command("orders.add", "pen", 120)
+        old = dev.status(dev.ports[0], 0)["leader"]
+        survivor = dev.ports[int(old) % 3]
+
+        dev.type("k")
+        eventually(lambda: dev.status(survivor, 3)["leader"] != old)
+        status = dev.status(survivor, 3)
+        assert [(m["id"], m["lag"]) for m in status["members"] if m["state"] == "down"] == [
+            (old, None)
+        ]
+        assert re.search(r"\norders +1 +120\n", command("status", survivor)[1])
+        shown = command("state", "orders", "orders", "-a", survivor)[1].splitlines()
+        assert len(shown) == 121 and shown[-1] == '  120: {"item": "pen", "is_paid": false}'
+        assert "last: int = 120" in command("state", "orders", "-a", survivor)[1]
+        assert command("state", "orders", "orders", 0, "-a", survivor)[0] == 1
+
+        dev.type("r")
+        dev.status(survivor, 0)
+        eventually(lambda: all(f"node {n} | " in dev.text() for n in (1, 2, 3)), what=dev.text)
+        dev.process.send_signal(signal.SIGINT)
+        assert dev.process.wait(WAIT_SECONDS) == 0
+        assert all(map(free_port, dev.ports))
+        assert command("status", survivor)[0] == 1
+        assert sorted(path.name for path in tmp_path.iterdir()) == ["orders.py", "output"]
+
+
+def test_a_program_that_fails_at_its_start_ends_everything(tmp_path: Path) -> None:
+    script = "import os, sys; sys.exit(f'{n} got ' + os.environ['NODE'])"
+    with Dev(tmp_path, "--nodes", "1", sys.executable, "-c", script) as dev:
+        assert dev.process.wait(WAIT_SECONDS) == 1
+        assert f"node 1 | 1 got -i 1 -a {LOOPBACK}:{dev.ports[0]} " in dev.text()
+        assert "node 1 ended with status 1 while starting" in dev.text()
+
+
+@pytest.mark.smoke
+def test_no_node_starts_if_one_of_the_ports_is_taken() -> None:
+    port = spare_port()
+    with socket.create_server((LOOPBACK, port + 1)):
+        status, text = command("dev", "--port", port)
+    assert status == 1 and f"port {port + 1} on {LOOPBACK} is not available" in text
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[tuple[Node, int]]:
+    """One node with the machine, and its HTTP port."""
+    (tmp_path / "orders.py").write_text(PROGRAM)
+    node = Node("1", tmp_path / "n1", program=[str(tmp_path / "orders.py")])
+    port = spare_port()
+    try:
+        node.start("--http", f":{port}")
+        eventually(lambda: ask(port, "/readyz")[0] == 200, what=node.text)
+        yield node, port
+    finally:
+        node.cleanup()
+
+
+@pytest.mark.smoke
+def test_only_users_who_may_read_a_machine_see_its_state(shop: tuple[Node, int]) -> None:
+    node, port = shop
+    client = node.client()
+    client.execute_command("orders.add", "a secret")
+
+    def look(login: str = "", **headers: str) -> int:
+        if login:
+            headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
+        status, text, _ = ask(port, "/state.json?machine=orders", **headers)
+        assert ("a secret" in text) == (status == 200)
+        return status
+
+    assert look() == 200
+    assert look(Forwarded="for=192.0.2.1") == 401
+    assert "a secret" not in ask(port, "/status.json")[1]
+    users = {
+        "reader": "+info +raft.state %R~orders", "elsewhere": "+info +raft.state ~other",
+        "caller": "+info +@orders +@read ~*", "default": "",
+    }  # fmt: skip
+    for name, rules in users.items():
+        client.execute_command("ACL", "SETUSER", name, "on", ">word", *rules.split())
+    refused = ("", "reader:wrong", "elsewhere:word", "caller:word")
+    assert [look(login) for login in refused] == [401] * 4
+    assert look("reader:word") == look("reader:word", Forwarded="for=192.0.2.1") == 200
+
+    def state(login: str) -> tuple[int, str]:
+        return command("state", "orders", "-a", f"redis://{login}@{node.addr}")
+
+    assert "a secret" in state("reader:word")[1]
+    assert "NOPERM" in state("elsewhere:word")[1] and "NOPERM" in state("caller:word")[1]
+    assert "rejected the user name or password" in state("reader:wrong")[1]
+    assert "asks for a password" in command("status", node.addr)[1]
+
+
+@pytest.mark.long
+def test_the_page_shows_state_and_a_dead_member_in_a_browser(tmp_path: Path) -> None:
+    with Dev(tmp_path, "orders.py") as dev, Browser(tmp_path / "profile") as browser:
+        pages = dev.pages()
+        with Client(f":{dev.ports[0]}") as client:
+            client.command("orders.add", "<img src=x>", 120)
+        old = int(dev.status(dev.ports[0], 0)["leader"])
+        browser.open(pages[old % 3])
+
+        def shows(selector: str, text: str) -> None:
+            eventually(lambda: text in browser.text(selector), what=lambda: browser.text("body"))
+
+        shows("#members", "leader")
+        shows("#machines", "orders version 1, 120 items")
+        browser.click("#machines summary")
+        shows("#machines td:last-child", '{"item":"<img src=x>","is_paid":false}')
+        browser.click("#machines button")
+        shows("#machines tr:last-child", "110")
+
+        dev.type(str(old))
+        shows(f"#members tr:nth-child({old})", "down")
+        assert "now" not in browser.text(f"#members tr:nth-child({old})")
+        shows("#warnings", "Only 2 of 3 voters")
+        dev.type(str(old % 3 + 1))
+        shows("#lost", "This node cannot be reached")
+        assert browser.errors == []

@@ -1,0 +1,190 @@
+"""Typed machines on three real nodes, called by Redis clients and by the program itself."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+
+from tests.e2e.cluster import PATIENT, Cluster, Node, cluster, eventually
+
+PROGRAM = """
+import threading
+
+from pyraft_fast import raft
+from tests.unit.machines.orders import Orders, Stock
+
+node = raft.make_default_node(machines=[Orders, Stock])
+
+def greet(node):
+    while not node.shutdown_flag:
+        try:
+            return node.sync[Stock].put("greeting " + node.nid)
+        except raft.RaftException:  # no leader for a moment
+            node.shutdown_event.wait(0.1)
+
+node.worker.handler["on_ready"] = greet
+raise SystemExit(node.run())
+"""
+
+FIRST = """
+from pyraft_fast import Machine, raft, read, write
+
+class Prices(Machine):
+    cents: dict[str, int]
+
+    @write
+    def put(self, item: str, price: int) -> int:
+        self.cents[item] = price
+        return 1
+
+    @read
+    def count(self) -> int:
+        return len(self.cents)
+
+if __name__ == "__main__":
+    raise SystemExit(raft.make_default_node(machines=[Prices]).run())
+"""
+SECOND = """
+import first
+from pyraft_fast import Machine, raft, read, write
+
+class Prices(Machine, version=2, earlier=[first.Prices]):
+    cents: dict[str, int]
+    euros: dict[str, float]
+
+    def migrate(self, version: int) -> None:
+        for item, price in self.cents.items():
+            self.euros[item] = price / 100
+        self.cents.clear()
+
+    @write
+    def put(self, item: str, price: int) -> int:
+        self.euros[item] = price / 100
+        return 2
+
+    @read
+    def count(self) -> int:
+        return len(self.euros)
+
+    @read
+    def euro(self, item: str) -> float:
+        return self.euros[item]
+
+raise SystemExit(raft.make_default_node(machines=[Prices]).run())
+"""
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    folder = tmp_path_factory.mktemp("shop")
+    program = folder / "shop.py"
+    program.write_text(PROGRAM)
+    made = Cluster(folder, 3, [str(program)])
+    try:
+        yield made.start("--digests", "all", *PATIENT)
+    finally:
+        made.cleanup()
+
+
+def state_of(client: redis.Redis) -> list[Any]:
+    return [client.execute_command("orders.all"), client.execute_command("stock.all")]
+
+
+def greetings_of(shop: Cluster, node: Node) -> int:
+    """How many greetings of this node are in stock. A node adds one after each start."""
+    with shop.leader().client() as client:
+        stock = client.execute_command("stock.all")
+    return int(dict(zip(stock[::2], stock[1::2], strict=True)).get(f"greeting {node.nid}", 0))
+
+
+def test_all_nodes_have_the_same_state_also_from_a_snapshot(shop: Cluster) -> None:
+    rng = random.Random(7)
+    clients = [node.client() for node in shop.nodes]
+    for number in range(600):
+        client = rng.choice(clients)
+        order, item = f"order {rng.randrange(50)}", rng.choice(["pen", "ink"])
+        words = rng.choice(
+            [
+                ["stock.put", item, 3], ["orders.add", order, item, 1, "red", "blue"],
+                ["orders.ship", order], ["orders.forget", order, 0.01],
+            ]
+        )  # fmt: skip
+        try:
+            client.execute_command(*words)
+        except redis.ResponseError as error:
+            assert "SOLDOUT" in str(error) or "KeyError" in str(error), error
+        if number == 300:
+            away = shop.follower()
+            away.kill()
+            leader = shop.leader()
+            leader.client().execute_command("CHECKPOINT")
+            clients = [node.client() for node in shop.running()]
+    before = greetings_of(shop, away)
+    away.start()
+    shop.wait_ready()
+    # Its greeting is a write, which must not land between the reads that are compared.
+    eventually(lambda: greetings_of(shop, away) > before, what=shop.tails)
+    state = state_of(shop.leader().client())
+    assert state[0]
+    assert all(state_of(node.client()) == state for node in shop.nodes)
+
+
+def test_a_program_asks_its_own_machines(shop: Cluster) -> None:
+    greetings = {f"greeting {node.nid}" for node in shop.nodes}
+    with shop.nodes[0].client() as client:
+        eventually(lambda: greetings <= set(client.execute_command("stock.all")[::2]))
+
+
+def test_a_caller_waits_at_another_node_until_there_is_something(shop: Cluster) -> None:
+    leader, follower = shop.leader(), shop.follower()
+    with leader.client() as one, follower.client() as other:
+        while one.execute_command("stock.take_one", 0):
+            pass
+        connection = other.connection_pool.get_connection()
+        connection.send_command("stock.take_one", 60)
+        eventually(lambda: leader.client() and follower.info("clients")["blocked_clients"] == "1")
+        one.execute_command("stock.put", "late")
+        assert connection.read_response() == "late"
+
+
+def test_redis_commands_do_not_reach_the_state(shop: Cluster) -> None:
+    with shop.leader().client() as client:
+        client.execute_command("stock.put", "kept")
+        client.flushall()
+        assert client.keys() == []
+        assert "kept" in client.execute_command("stock.all")
+        docs = client.execute_command("COMMAND DOCS", "orders.get")
+        assert "One order." in str(docs)
+
+
+def test_a_machine_is_upgraded_node_by_node(tmp_path: Path) -> None:
+    for name, text in (("first", FIRST), ("second", SECOND)):
+        (tmp_path / f"{name}.py").write_text(text)
+    with cluster(tmp_path, 3, *PATIENT, program=[str(tmp_path / "first.py")]) as made:
+        written = 0
+
+        def put() -> int:
+            nonlocal written
+            with rng.choice(made.nodes).client() as client:
+                answer = int(client.execute_command("prices.put", f"item {written}", 250))
+            written += 1
+            return answer
+
+        rng = random.Random(3)
+        assert put() == 1
+        for node in made.nodes:
+            assert node.stop() == 0
+            node.program = [str(tmp_path / "second.py")]
+            node.start()
+            made.wait_ready()
+            assert [put() for _ in range(20)] == [1] * 20 or node is made.nodes[-1]
+        eventually(lambda: put() == 2, what=made.tails)
+        for node in made.nodes:
+            with node.client() as client:
+                assert client.execute_command("prices.count") == written
+                assert client.execute_command("prices.euro", "item 0") == "2.5"

@@ -1,0 +1,59 @@
+"""The outbox recipe in docs/programs.md, with a leader that dies at the worst moment."""
+
+from __future__ import annotations
+
+import re
+from itertools import groupby
+from pathlib import Path
+
+from pyraft_fast.client import Client
+from tests import ROOT
+from tests.e2e.cluster import Cluster, eventually
+
+BLOCKS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/programs.md").read_text(), re.DOTALL)
+
+PROVIDER = """
+import asyncio, pathlib
+
+REQUESTS = pathlib.Path(__file__).with_name("requests")
+
+class Declined(Exception):
+    pass
+
+async def charge(cents, idempotency_key):
+    is_new = idempotency_key not in REQUESTS.read_text()
+    with REQUESTS.open("a") as file:
+        file.write(idempotency_key + "\\n")
+    if is_new and idempotency_key == "order-crash":
+        await asyncio.Event().wait()  # charged, but the node is killed before it learns that
+    if is_new and idempotency_key == "order-flaky":
+        raise ConnectionError
+    if cents > 1000:
+        raise Declined
+"""
+
+
+def test_every_payment_is_delivered_and_repeats_have_the_same_key(tmp_path: Path) -> None:
+    (recipe,) = (block for block in BLOCKS if block.startswith("# outbox.py"))
+    (tmp_path / "outbox.py").write_text(recipe)
+    (tmp_path / "provider.py").write_text(PROVIDER)
+    requests = tmp_path / "requests"
+    requests.touch()
+    orders = {"first": 1, "dear": 5000, "crash": 2, "flaky": 3, "last": 4}
+    cluster = Cluster(tmp_path, 3, [str(tmp_path / "outbox.py")])
+    try:
+        with Client([node.addr for node in cluster.start().nodes]) as client:
+            for order, cents in orders.items():
+                client.command("SHOP.BUY", order, cents)
+            eventually(lambda: "order-crash" in requests.read_text())
+            cluster.leader().kill()
+            client.command("SHOP.BUY", "first", 1)  # a caller that retries
+            client.command("SHOP.BUY", "late", 5)
+            eventually(lambda: client.command("SHOP.STATUS", "late") == "paid")
+            results = [client.command("SHOP.STATUS", order) for order in orders]
+    finally:
+        cluster.cleanup()
+    assert results == ["paid", "declined", "paid", "paid", "paid"]
+    keys = requests.read_text().split()
+    assert [key for key, _ in groupby(keys)] == [f"order-{order}" for order in (*orders, "late")]
+    assert keys.count("order-crash") >= 2 and keys.count("order-flaky") >= 2

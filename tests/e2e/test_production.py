@@ -1,0 +1,146 @@
+"""The commands in the operator docs run as written, in the environment that the docs name."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from string import Template
+
+import pytest
+import redis
+
+from pyraft_fast._config.address import Address
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.transport.dialer import Unreachable, ask
+from pyraft_fast._consensus.transport.handshake import Principal, make_authenticator
+from tests.e2e.cluster import (
+    LOOPBACK,
+    ROOT,
+    WAIT_SECONDS,
+    Node,
+    connect,
+    eventually,
+    free_port,
+    with_ports,
+)
+from tests.support.deployment import unit
+
+DOCS = ROOT / "docs"
+BLOCKS = re.findall(r"```sh\n(.*?)```", (DOCS / "production.md").read_text(), re.DOTALL)
+
+
+def test_every_command_on_the_production_page_works(tmp_path: Path) -> None:
+    ports = {name: free_port() for name in ("6379", "5010", "5020", "5030", "8010", "8020", "8030")}
+    text = "\n".join(BLOCKS)
+    assert all(name in text for name in ports)
+    text = with_ports(text, ports)
+    for folder in ("here", "bin", "redis"):
+        (tmp_path / folder).mkdir()
+    (script,) = re.findall(
+        r"```sh\n(# certificates\.sh.*?)```", (DOCS / "security.md").read_text(), re.DOTALL
+    )
+    (tmp_path / "here" / "certificates.sh").write_text(script)
+    program = tmp_path / "bin" / "pyraft-fast"
+    program.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m pyraft_fast "$@"\n')
+    program.chmod(0o755)
+    server = shutil.which("redis-server")
+    assert server is not None, "redis-server is not installed"
+    folder = tmp_path / "redis"
+    source = subprocess.Popen(
+        [server, "--port", str(ports["6379"]), "--bind", LOOPBACK, "--save", "", "--dir", folder],
+        stdout=subprocess.DEVNULL,
+    )
+    said = tmp_path / "said"
+    with said.open("wb") as out:
+        try:
+            with connect(ports["6379"]) as old:
+                eventually(old.ping)
+                old.mset({"a": "1", "b": "2"})
+            page = subprocess.Popen(
+                ["sh", "-ec", text],
+                cwd=tmp_path / "here", stdout=out, stderr=out, start_new_session=True,
+                env={
+                    **os.environ, "PYTHONPATH": str(ROOT),
+                    "PATH": f"{program.parent}:{os.environ['PATH']}",
+                },
+            )  # fmt: skip
+            try:
+                assert page.wait(4 * WAIT_SECONDS) == 0, said.read_text()
+                look_at(tmp_path / "here", ports["5020"])
+                run_the_cron_line(tmp_path / "here")
+                assert "pyraft_leader_known 1.0" in said.read_text()
+            finally:
+                os.killpg(page.pid, signal.SIGTERM)  # the nodes, which the page leaves running
+        finally:
+            source.kill()
+            source.wait()
+
+
+def run_the_cron_line(here: Path) -> None:
+    """Run the crontab line as cron does: in the home folder, with a bare environment."""
+    (line,) = re.findall(r"^0 3 \* \* \* (.*)", (DOCS / "production.md").read_text(), re.MULTILINE)
+    assert "%" not in line, "cron ends the command there"
+    next(here.glob("*.backup")).unlink()
+    subprocess.run(
+        ["/bin/sh", "-c", line.replace("/path/to/this/folder", str(here))], cwd=here.parent,
+        env={"PATH": "/usr/bin:/bin", "HOME": str(here.parent)}, check=True, timeout=WAIT_SECONDS,
+    )  # fmt: skip
+    assert len(list(here.glob("*.backup"))) == 1
+
+
+@pytest.mark.long
+def test_a_new_secret_takes_effect_under_systemd_after_a_restart(node: Node) -> None:
+    """Runs the unit's command line as systemd does: on a copy of the secret, made at each start."""
+    (command,), (credential,) = unit()["ExecStart"], unit()["LoadCredential"]
+    folder = node.folder.parent
+    values = {"STATE_DIRECTORY": node.folder, "CREDENTIALS_DIRECTORY": folder}
+    flags = Template(command).substitute(values, FLAGS="").split()[1:]
+
+    def accepts(secret: str) -> bool:
+        settings = Settings("2", node.addr, cluster_secret=secret)
+        auth = make_authenticator(settings, lambda: Principal(0, "2"), print)
+        with contextlib.suppress(Unreachable):
+            return bool(asyncio.run(ask(Address(LOOPBACK, node.port), "PROBE", {}, 20.0, auth)))
+        return False
+
+    old, new = "the old secret of the cluster", "the new secret of the cluster"
+    for lines in ([old], [new, old], [new]):
+        (folder / credential.partition(":")[0]).write_text("\n".join(lines))
+        node.start(*flags)
+        eventually(node.answers, what=node.text)
+        assert [secret for secret in (new, old) if accepts(secret)] == lines
+        assert node.stop() == 0
+
+
+def test_the_first_commands_on_the_troubleshooting_page_work(node: Node) -> None:
+    (text,) = re.findall(r"```sh\n(.*?)```", (DOCS / "troubleshooting.md").read_text(), re.DOTALL)
+    ports = {"5010": node.port, "8010": free_port()}
+    node.start("--http", f":{ports['8010']}")
+    eventually(node.is_ready, what=node.text)
+    text = with_ports(text, ports)
+    said = subprocess.check_output(["sh", "-ec", text], text=True, timeout=WAIT_SECONDS)
+    assert "raft_role:leader" in said and said.endswith("OK\n") and "ERR" not in said
+
+
+def look_at(here: Path, port: int) -> None:
+    """Assert that the application can use its data, and that strangers cannot."""
+    assert len(list(here.glob("20*-*.backup"))) == 1
+    secured = {"ssl": True, "ssl_ca_certs": str(here / "ca.crt")}
+    password = (here / "shop.password").read_text().strip()
+    with connect(port, username="shop", password=password, **secured) as shop:
+        assert shop.mget("a", "b") == ["1", "2"]
+        shop.set("a", "3")
+    with connect(port, **secured) as stranger:
+        try:
+            stranger.get("a")
+        except redis.AuthenticationError as error:
+            assert "Authentication required" in str(error)
+        else:
+            raise AssertionError("a client without a user was let in")

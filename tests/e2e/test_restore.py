@@ -1,0 +1,109 @@
+"""Restoring a backup takes one flag, on any node and in any order. The flag may stay in place."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.cluster import Cluster, Node, eventually
+
+SECONDS = 20.0
+
+
+@pytest.fixture
+def backup(nodes: Callable[..., Node], tmp_path: Path) -> Path:
+    """A snapshot from a cluster that no longer exists."""
+    old = nodes("old").start()
+    eventually(lambda: old.client().set("key", "value"), what=old.text)
+    old.client().execute_command("CHECKPOINT")
+    old.stop()
+    (snapshot,) = old.folder.glob("*.dat")
+    return snapshot.rename(tmp_path / "backup.dat")
+
+
+@pytest.fixture
+def three(nodes: Callable[..., Node], tmp_path: Path) -> Cluster:
+    """Nodes that were never started."""
+    cluster = Cluster(tmp_path, 0)
+    cluster.nodes = [nodes(nid) for nid in ("1", "2", "3")]
+    for node in cluster.nodes:
+        listed = [f"{other.nid}/{other.addr}" for other in cluster.nodes if other is not node]
+        node.flags = ["-e", ",".join(listed)]
+    return cluster
+
+
+def has(nodes: Sequence[Node], **data: str) -> Callable[[], bool]:
+    return lambda: all(node.client().mget(*data) == list(data.values()) for node in nodes)
+
+
+def await_data(cluster: Cluster, **data: str) -> None:
+    eventually(has(cluster.nodes, **data), SECONDS, cluster.tails)
+
+
+def test_the_load_flag_restores_all_nodes_once_and_is_then_ignored(
+    three: Cluster, backup: Path
+) -> None:
+    for node in three.nodes:
+        node.flags += ["-l", str(backup)]
+    first, second, late = three.nodes
+    first.start()
+    second.start()
+    eventually(lambda: "no answer yet from" in first.text(), what=first.text)
+    late.start()
+    await_data(three, key="value")
+    assert second.client().set("key", "newer")
+    for node in three.nodes:
+        node.stop()
+    backup.unlink()  # it is no longer read
+    for node in three.nodes:
+        node.start()
+    await_data(three, key="newer")
+    assert all("is not loaded" in node.text() for node in three.nodes)
+
+
+def test_a_node_that_lost_its_files_takes_the_clusters_data(three: Cluster, backup: Path) -> None:
+    for node in three.nodes:
+        node.start(*node.flags, "-l", str(backup))
+    await_data(three, key="value")
+    assert three.nodes[0].client().set("key", "newer")
+    lost = three.nodes[2]
+    lost.stop()
+    shutil.rmtree(lost.folder)
+    lost.start()
+    await_data(three, key="newer")
+    assert "this node takes its data: the file given with -l is not loaded" in lost.text()
+
+
+def test_the_flag_on_one_node_alone_is_enough(three: Cluster, backup: Path) -> None:
+    three.nodes[1].flags += ["-l", str(backup)]
+    for node in three.nodes:
+        node.start()
+    await_data(three, key="value")
+
+
+def test_nodes_may_come_one_after_the_other(three: Cluster, backup: Path) -> None:
+    first, second, third = three.nodes
+    first.start("-l", str(backup))
+    eventually(has([first], key="value"), SECONDS, first.text)
+    second.start("-e", first.addr, "-l", str(backup))
+    third.start("-e", second.addr)
+    await_data(three, key="value")
+
+
+def test_different_files_are_refused_by_name_until_they_are_the_same(
+    three: Cluster, backup: Path, tmp_path: Path
+) -> None:
+    text = tmp_path / "other.dat"
+    text.write_text("{'key': 'other'}")
+    first, second, third = three.nodes
+    first.start(*first.flags, "-l", str(text))
+    second.start(*second.flags, "-l", str(backup))
+    third.start()
+    for node in three.nodes:
+        eventually(lambda n=node: "different files were given with -l (node" in n.text(), SECONDS)
+    first.stop()
+    first.start(*first.flags[:-1], str(backup))
+    await_data(three, key="value")

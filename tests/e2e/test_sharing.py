@@ -1,0 +1,319 @@
+"""The workers of one server share a node. The test's own process is one of them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import stat
+import subprocess
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+
+from pyraft_fast import Node
+from pyraft_fast._server.relay import rendezvous
+from pyraft_fast.errors import HandlerError, NoAnswer, StartError, TryAgain
+from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port
+from tests.e2e.sharing import Item, Shop, SoldOut, Worker, shared_node
+from tests.support.certificates import Authority
+
+pytestmark = pytest.mark.smoke
+
+
+class Server:
+    """Starts workers and nodes on one folder, and ends them all."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.port = folder, free_port()
+        self.undo = contextlib.ExitStack()
+
+    def worker(self, **settings: Any) -> Worker:
+        worker = Worker(self.folder, self.port, **settings)
+        self.undo.callback(worker.kill)
+        return worker
+
+    def node(self, **settings: Any) -> Node:
+        return self.undo.enter_context(shared_node(self.folder, self.port, **settings))
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[Server]:
+    made = Server(tmp_path / ("a long path " * 10))
+    with made.undo:
+        yield made
+    eventually(lambda: not [t for t in threading.enumerate() if t.name.startswith("pyraft")])
+
+
+def owner_of(node: Node) -> int:
+    return int(node.info_fields()["process_id"])
+
+
+def blocked(node: Node) -> int:
+    return int(node.request("info", "clients").partition("blocked_clients:")[2].split()[0])
+
+
+class TestRelayClient:
+    @pytest.fixture(scope="class")
+    @classmethod
+    def relayed(cls, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+        made = Server(tmp_path_factory.mktemp("shared"))
+        with made.undo:
+            made.worker()
+            yield made.node()
+
+    def test_calls_keep_their_types(self, relayed: Node) -> None:
+        item = Item(3, b"\xff\x00")
+        assert relayed.sync[Shop].put("pen", item) == item == relayed.sync[Shop].get("pen")
+        assert asyncio.run(relayed[Shop].get("pen")) == item
+        assert relayed.retrying(WAIT_SECONDS).sync[Shop].put("pen", item) == item
+        assert relayed.request("rpush", "list", "a", "b") == 2
+        assert relayed.request("lrange", "list", 0, -1) == ["a", "b"]
+        assert "unknown command" in str(relayed.request("nonsense"))
+        assert not relayed.engine.running
+
+    def test_errors_keep_their_types(self, relayed: Node) -> None:
+        for calls in relayed.sync[Shop], relayed.retrying(WAIT_SECONDS).sync[Shop]:
+            with pytest.raises(SoldOut) as caught:
+                calls.sell("ink")
+            assert caught.value.name == "ink"
+            assert isinstance(caught.value, HandlerError)
+            assert "in sell" in "".join(traceback.format_exception(caught.value))
+            with pytest.raises(KeyError):
+                calls.get("ink")
+
+    def test_a_relay_client_knows_the_leader(self, relayed: Node) -> None:
+        eventually(lambda: relayed.is_leader)
+        assert (relayed.leader, relayed.state, relayed.term > 0) == ("1", "l", True)
+        assert owner_of(relayed) != os.getpid()
+
+    def test_a_condition_sees_earlier_writes_indexes_and_expiry(self, relayed: Node) -> None:
+        shop = relayed.sync[Shop]
+        for price in range(20):
+            shop.put("cup", Item(-price))
+            assert relayed.until(Shop, lambda shop: [shop.items["cup"].price], 0).get() == [-price]
+        assert cheapest(relayed) == [Item(-19)]
+        shop.expire("cup", 1000)
+        assert 900 < relayed.until(Shop, lambda shop: shop.items.seconds_left("cup")).get() <= 1000
+        is_gone = relayed.until(Shop, lambda shop: "cup" not in shop.items, WAIT_SECONDS)
+        with pytest.raises(TimeoutError):
+            relayed.until(Shop, lambda shop: "cup" not in shop.items, 0.05).get()
+        shop.expire("cup", 0.01)
+        assert is_gone.get()
+
+    def test_a_wait_that_was_given_up_takes_no_job(self, relayed: Node) -> None:
+        cancelled, paused = relayed[Shop].take(), relayed[Shop].take()
+        eventually(lambda: blocked(relayed) == 2)
+        cancelled.cancel()
+        with pytest.raises(NoAnswer):
+            paused.get(0.01)
+        eventually(lambda: blocked(relayed) == 0)
+        relayed.sync[Shop].offer("job")
+        assert relayed.until(Shop, lambda shop: [*shop.jobs], 0).get() == ["job"]
+        assert paused.get(WAIT_SECONDS) == "job"
+
+
+def cheapest(node: Node) -> list[Item]:
+    return node.until(Shop, lambda shop: shop.by_price.values(limit=1), WAIT_SECONDS).get()
+
+
+def fill(node: Node) -> str:
+    """Make some changes, and return a position among them."""
+    node.wait_ready()
+    changes = node.changes(Shop)
+    next(changes)
+    for answer in [node[Shop].put(f"\N{EURO SIGN}{at}", Item(at)) for at in range(2500)]:
+        answer.get(WAIT_SECONDS)
+    return str(next(changes).position)
+
+
+def test_a_relay_client_follows_changes_from_a_position_and_through_a_takeover(
+    server: Server,
+) -> None:
+    owner, spare = server.worker(), server.worker()
+    position = owner.run(fill)
+    node = server.node()
+    assert next(node.changes(Shop, since=position)).value == Item(1)
+    changes = node.changes(Shop)
+    state = next(changes).value
+    assert state["items"] == {f"\N{EURO SIGN}{at}": Item(at) for at in range(2500)}
+    assert cheapest(node) == [Item(0)]
+    node.sync[Shop].sell("\N{EURO SIGN}0")
+    next(changes)
+    for count, ending in enumerate([lambda: None, owner.kill, spare.kill], 1):
+        ending()
+        assert node.sync[Shop].up() == count
+        change = next(changes)
+        while change.field is None and change.value["count"] < count:
+            change = next(changes)
+        assert (change.value if change.field else change.value["count"]) == count
+        node.sync[Shop].sell(f"\N{EURO SIGN}{count}")
+        assert cheapest(node) == [Item(count + 1)]
+        assert next(changes).is_gone
+    assert owner_of(node) == os.getpid()
+
+
+def use_in_a_child(node: Node) -> int:
+    """Return the exit status of a forked child that uses the node."""
+    node.wait_ready()
+    node.sync[Shop].put("pen", Item(1))
+    if pid := os.fork():
+        return os.waitpid(pid, 0)[1]
+    try:
+        assert node.is_leader and node.sync[Shop].put("cup", Item(0))
+        assert cheapest(node) == [Item(0)]
+        assert len(next(node.changes(Shop)).value["items"]) == 2
+        os._exit(0)
+    finally:
+        os._exit(1)
+
+
+def test_the_children_of_owner_and_relay_client_work_through_the_node(server: Server) -> None:
+    owner, relayed = server.worker(), server.worker()
+    assert [worker.run(use_in_a_child) for worker in (owner, relayed, owner)] == [0, 0, 0]
+
+
+@pytest.mark.parametrize("end", [Worker.kill, Worker.end])
+def test_writes_happen_once_when_the_owner_ends(
+    server: Server, end: Callable[[Worker], None]
+) -> None:
+    owner = server.worker()
+    node = server.node()
+    counts: list[int] = []
+    job, is_offered = node[Shop].take(), node.until(Shop, lambda shop: "pen" in shop.items)
+
+    def count() -> None:
+        while not node.engine.running or node.engine.remote is not None:
+            counts.append(node.sync[Shop].up())
+
+    with ThreadPoolExecutor(8) as pool:
+        counting = [pool.submit(count) for _ in range(8)]
+        eventually(lambda: len(counts) > 50)
+        end(owner)
+        for one in counting:
+            one.result()
+    assert sorted(counts) == [*range(1, len(counts) + 1)]
+    assert node.sync[Shop].up() == len(counts) + 1
+    node.sync[Shop].offer("job")
+    node.sync[Shop].put("pen", Item(1))
+    assert (job.get(WAIT_SECONDS), is_offered.get()) == ("job", True)
+
+
+def test_a_write_whose_answer_was_lost_is_not_repeated(server: Server) -> None:
+    owner = server.worker()
+    node = server.node()
+    link = node._this_run.sharing._link  # type: ignore[union-attr]
+    node.sync[Shop].up()
+    link.on_answer = lambda *_: os.kill(owner.pid, signal.SIGKILL)  # type: ignore[union-attr]
+    assert node.sync[Shop].up() == 2
+    assert node.sync[Shop].up() == 3
+
+
+def test_relay_clients_need_no_password_and_others_cannot_use_the_socket(
+    server: Server, tmp_path: Path
+) -> None:
+    authority = Authority(tmp_path)
+    certificate, key = authority.sign("node")
+    settings = {
+        "password": "secret", "tls_port": server.port, "tls_cert_file": certificate,
+        "tls_key_file": key, "tls_auth_clients": "no",
+    }  # fmt: skip
+    server.worker(**settings)
+    assert server.node(**settings).sync[Shop].up() == 1
+    with connect(server.port, ssl=True, ssl_cert_reqs="none") as client:  # noqa: SIM117
+        with pytest.raises(redis.AuthenticationError):
+            client.execute_command("shop.up")
+    assert stat.S_IMODE((server.folder / rendezvous.socket_name("1")).stat().st_mode) == 0o600
+
+
+def test_the_owner_turns_away_another_user(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This holds even if someone has opened up the socket's permissions."""
+    server.node()
+    monkeypatch.chdir(server.folder)
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    with socket.socket(socket.AF_UNIX) as stranger:
+        stranger.connect(rendezvous.socket_name("1"))
+        assert stranger.recv(100) == b""
+    with pytest.raises(StartError, match="of another user"):
+        rendezvous.connect(str(server.folder), "1", os.getpid())
+
+
+UNRELATED = """
+import sys
+from tests.e2e.sharing import shared_node
+shared_node(sys.argv[1], int(sys.argv[2])).start()
+"""
+
+
+def test_an_unrelated_program_is_refused(server: Server) -> None:
+    server.node()
+    command = [sys.executable, "-c", UNRELATED, server.folder, str(server.port)]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=WAIT_SECONDS)
+    assert f"is in use by node 1 in process {os.getpid()}" in done.stderr
+
+
+def test_replay_does_not_join_the_running_node(server: Server, tmp_path: Path) -> None:
+    node = server.node()
+    node.sync[Shop].up()
+    node.checkpoint()
+    program = tmp_path / "program.py"
+    program.write_text(
+        "from tests.e2e.sharing import shared_node\n"
+        f"shared_node({str(server.folder)!r}, {server.port}).start()\n"
+    )
+    done = subprocess.run(
+        [sys.executable, "-m", "pyraft_fast", "replay", server.folder, "--program", program],
+        env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def has_stopped(node: Node) -> bool:
+    return node.join(WAIT_SECONDS)
+
+
+def test_the_shutdown_command_stops_the_node_in_all_workers(server: Server) -> None:
+    owner = server.worker()
+    node = server.node()
+    with connect(server.port) as client:
+        client.shutdown()
+    assert node.join(WAIT_SECONDS) and owner.run(has_stopped)
+    assert not (server.folder / rendezvous.socket_name("1")).exists()
+    with pytest.raises(TryAgain, match="not running"):
+        node.sync[Shop].up()
+
+
+def test_a_relay_client_that_stops_fails_its_waits_and_can_start_again(server: Server) -> None:
+    server.worker()
+    with shared_node(server.folder, server.port) as node:
+        changes, never = node.changes(Shop), node.until(Shop, lambda shop: False)
+        next(changes)
+    assert list(changes) == []
+    with pytest.raises(TryAgain, match="not running"):
+        never.get()
+    with node:
+        assert node.sync[Shop].up() == next(node.changes(Shop)).value["count"] == 1
+
+
+def test_port_0_gives_each_node_two_free_ports(tmp_path: Path) -> None:
+    one, two = (Node("1", "127.0.0.1:0", folder=tmp_path / name) for name in "ab")
+    assert (one.is_leader, one.leader) == (False, None)
+    with one, two, connect(one.port) as client:
+        assert abs(one.port - two.port) > 1
+        assert client.info("raft")["raft_leader_addr"] == one.addr == f"127.0.0.1:{one.port}"
+        assert (one.is_leader, one.leader) == (True, "1")
+
+
+def test_a_program_keeps_its_own_attributes_about_the_leader() -> None:
+    node = Node("1", "127.0.0.1:5010")
+    node.is_leader, node.leader = True, "mine"
+    assert (node.is_leader, node.leader) == (True, "mine")

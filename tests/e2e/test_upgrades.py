@@ -1,0 +1,324 @@
+"""Rolling upgrades and downgrades under load stop no node and change no acknowledged write."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+
+from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, cluster, eventually
+from tests.e2e.released import released
+from tests.e2e.writer import Writer
+from tests.support.samples import sample
+
+FIRST = """
+from pyraft_fast import raft
+
+RATE = 100
+
+
+def add(node, words):
+    node.data[words[1]] = str(int(node.data.get(words[1], "0")) + 1)
+    return int(node.data[words[1]])
+
+
+def price(node, words):
+    node.data[words[1]] = str(int(words[2]) * RATE // 100)
+    return node.data[words[1]]
+
+
+def stamp(node, words):
+    node.data[words[1]] = "first"
+    return node.data[words[1]]
+
+
+def leave(node, words):
+    node.data[words[1]] = "left"
+    return 1
+
+
+node = raft.make_default_node()
+node.worker.handler["add"] = [add, "we", 1, 1]
+node.worker.handler["price"] = [price, "we", 2, 2]
+node.worker.handler["stamp"] = [stamp, "we", 1, 1]
+node.worker.handler["leave"] = [leave, "we", 1, 1]
+raise SystemExit(node.run())
+"""
+
+# `price` changes silently, `stamp` declares its change, `leave` is gone, and `offer` is new.
+SECOND = (
+    FIRST.replace("RATE = 100", "RATE = 120")
+    .replace("def stamp", "def stamp_1")
+    .replace(
+        "def leave",
+        """@raft.version(2, earlier={1: stamp_1})
+def stamp(node, words):
+    node.data[words[1]] = "second"
+    return node.data[words[1]]
+
+
+def leave""",
+    )
+    .replace('handler["leave"]', 'handler["offer"]')
+)
+
+
+@pytest.fixture
+def programs(tmp_path: Path) -> dict[str, Path]:
+    found = {}
+    for name, text in (("first", FIRST), ("second", SECOND)):
+        found[name] = tmp_path / f"{name}.py"
+        found[name].write_text(text)
+    return found
+
+
+@pytest.fixture
+def three(tmp_path: Path, programs: dict[str, Path]) -> Iterator[Cluster]:
+    with cluster(tmp_path, 3, *PATIENT, program=[str(programs["first"])]) as made:
+        yield made
+
+
+def restart(node: Node, program: Path) -> None:
+    """Stop a node cleanly, and restart it with another program."""
+    assert node.stop() == 0
+    node.program = [str(program)]
+    node.start()
+    eventually(lambda: node.info()["raft_role"] in ("leader", "follower"), what=node.text)
+    with node.client() as client:
+        eventually(lambda: client.execute_command("add", "other"), what=node.text)
+
+
+def test_a_program_is_upgraded_node_by_node_and_halfway_back(
+    three: Cluster, programs: dict[str, Path]
+) -> None:
+    first, second, third = nodes = three.nodes
+    writer = Writer(nodes, "add sum", "price price:# 100", "stamp stamp:#", "leave leave:#")
+    try:
+        writer.wait_for("price", 1)  # the log must hold a command of the handler that changes
+        restart(second, programs["second"])
+        assert "handler 'price' has changed since the log was written" in second.text()
+        restart(first, programs["second"])
+        eventually(lambda: writer.refusals("price"), what=three.tails)
+        with (
+            third.client() as client,
+            pytest.raises(redis.ResponseError, match=r"not executed: nodes? .*3"),
+        ):
+            client.execute_command("offer", "tea")
+        restart(first, programs["first"])  # roll back
+        restart(first, programs["second"])
+        restart(third, programs["second"])
+        with third.client() as client:
+            assert eventually(lambda: client.execute_command("offer", "tea")) == 1
+            assert client.execute_command("price", "tea", 100) == "120"
+            assert eventually(lambda: client.execute_command("stamp", "tea") == "second")
+    finally:
+        writer.stop()
+    assert three.running() == nodes
+    prices = {key: answer for key, answer in writer.answers.items() if key.startswith("price")}
+    for node in nodes:
+        with node.client() as client:
+            assert dict(zip(prices, client.mget(prices), strict=True)) == prices
+            assert 0 <= int(client.get("sum")) - writer.done["add"] <= writer.unknown["add"]
+        assert node.info()["raft_digests_differing"] == ""
+    for name in ("add", "stamp"):  # the version that all nodes have kept working
+        assert not writer.refusals(name)
+
+
+def test_a_node_alone_says_what_its_changed_program_lacks_and_may_go_on_anyway(
+    nodes: Callable[..., Node], programs: dict[str, Path]
+) -> None:
+    node = nodes("1", program=[str(programs["first"])]).start()
+    with node.client() as client:
+        eventually(lambda: client.execute_command("price", "tea", 100) == "100", what=node.text)
+    node.kill()
+    node.program = [str(programs["second"])]
+    assert node.start().process.wait(WAIT_SECONDS) == 1
+    assert "needs handler 'price' as it was then" in node.text()
+    assert "--accept-changes" in node.text()
+    node.start("--accept-changes")
+    with node.client() as client:
+        assert eventually(lambda: client.get("tea"), what=node.text) == "120"
+    # After a clean stop, none of it has to be replayed.
+    assert node.stop() == 0
+    node.program = [str(programs["first"])]
+    node.flags = []
+    node.start()
+    with node.client() as client:
+        assert eventually(lambda: client.get("tea"), what=node.text) == "120"
+
+
+# A program written according to the released version's documentation.
+THEIRS = """
+import argparse
+
+from pyraft_fast import raft
+from pyraft_fast.worker.idle import idle
+
+
+def stamp(node, words):
+    log = node.data.setdefault("log", [])
+    log.append([node.now(), node.random.random()])
+    del log[:-20]
+    node.data[words[1]] = str(node.random.randint(1, 1000))
+    node.set_ttl(words[1], node.now() + 1000)
+    return node.data[words[1]]
+
+
+def nothing_to_take(node, words):
+    return NotImplemented if node.data.get(words[1]) else None
+
+
+@idle(nothing_to_take)
+def take(node, words):
+    queue = node.data.get(words[1])
+    return queue.pop(0) if queue else None
+
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--every", type=float, default=5.0)
+args = raft.parse_default_args(parser)
+node = raft.RaftNode(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
+node.worker.handler["stamp"] = [stamp, "we", 1, 1]
+node.worker.handler["take"] = [take, "we", 1, 1]
+raise SystemExit(node.run())
+"""
+TODAY: dict[str, str] = {}  # the environment of this version
+# Built-in commands that create new values. The released version's handlers run from source here, so
+# their digests see more in-place changes than those of compiled handlers.
+PLAIN = ("set text:# a", "incr sum", "rpush list:# a b", "sadd set:# a b", "zadd rank:# 1 a 2 b")
+
+
+def swap(node: Node, env: dict[str, str]) -> None:
+    """Stop a node cleanly, and restart it with another version of pyraft-fast."""
+    assert node.stop() == 0, node.text()
+    node.env = env
+    node.start()
+    eventually(lambda: node.info()["raft_role"] in ("leader", "follower"), what=node.text)
+    with node.client() as client:
+        eventually(lambda: client.incr("others"), what=node.text)
+
+
+def held(node: Node, keys: list[str]) -> list[Any]:
+    """Read these keys from a node, whatever their types."""
+    with node.client() as client, client.pipeline(transaction=False) as pipe:
+        for key in keys:
+            kind = key.partition(":")[0]
+            read = {"list": pipe.lrange, "rank": pipe.zrange}.get(kind)
+            if read is not None:
+                read(key, 0, -1)
+            elif kind == "set":
+                pipe.smembers(key)
+            else:
+                pipe.get(key)
+        return pipe.execute()
+
+
+@pytest.fixture
+def of_release(tmp_path: Path) -> Iterator[Callable[[str], Cluster]]:
+    """A factory for three nodes of the released version, optionally with a custom program."""
+    made: list[Cluster] = []
+
+    def start(program: str) -> Cluster:
+        path = tmp_path / "program.py"
+        path.write_text(program)
+        made.append(Cluster(tmp_path, 3, [str(path)] if program else ["-m", "pyraft_fast"]))
+        for node in made[0].nodes:
+            node.env = released()
+        made[0].start(*PATIENT)
+        assert "raft_level" not in made[0].nodes[0].info(), "it is the released version"
+        return made[0]
+
+    yield start
+    for cluster_ in made:
+        cluster_.cleanup()
+
+
+@pytest.mark.timeout(600)  # the release may have to be built first
+@pytest.mark.parametrize("program", sample(1, [THEIRS, ""]), ids=["program", "plain"])
+def test_the_released_version_is_upgraded_node_by_node_and_back(
+    of_release: Callable[[str], Cluster], program: str
+) -> None:
+    nodes = of_release(program).nodes
+    writer = Writer(nodes, *PLAIN, *(["stamp stamp:#", "take list:#"] if program else []))
+    try:
+        for env, level in ((TODAY, "1"), (released(), None)):
+            for node in nodes:
+                swap(node, env)
+                writer.wait_for("set", len(nodes))  # each mix of versions takes writes
+            assert {node.info().get("raft_level") for node in nodes} == {level}
+    finally:
+        writer.stop()
+    for node in nodes:
+        assert "[ERROR]" not in node.text()
+        assert "Traceback" not in node.text()
+    assert not [name for name in writer.done if writer.refusals(name)], "every node has these"
+    check_writes(nodes, writer)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("leader", sample(1, [1, 0]), ids=["todays leads", "released leads"])
+def test_a_member_of_another_version_than_the_leader_is_removed(
+    of_release: Callable[[str], Cluster], leader: int
+) -> None:
+    made = of_release("")
+    nodes = made.nodes
+    for node in nodes[1:]:
+        swap(node, TODAY)
+    leaving, staying = nodes[1 - leader], nodes[2]
+
+    if made.leader() is not nodes[leader]:
+        for node in nodes[1:]:  # a restarted node cannot vote or take over at once
+            eventually(node.is_ready, what=made.tails)
+        with staying.client() as client:
+            assert client.execute_command("raft", "transfer", nodes[leader].nid)
+        eventually(lambda: made.leader() is nodes[leader], what=made.tails)
+    writer = Writer([leaving], "incr sum")
+    try:
+        writer.wait_for("incr", 20)
+        with staying.client() as client:
+            assert client.execute_command("del_node", leaving.nid)
+        eventually(lambda: leaving.info()["raft_role"] == "removed", what=made.tails)
+    finally:
+        writer.stop()
+    with staying.client() as client:
+        total = int(client.get("sum"))
+    assert writer.done["incr"] <= total <= writer.done["incr"] + writer.unknown["incr"]
+
+
+@pytest.mark.timeout(600)
+def test_a_new_command_raises_the_level_and_the_old_release_explains_why_it_stops(
+    of_release: Callable[[str], Cluster], tmp_path: Path
+) -> None:
+    made = of_release(THEIRS)
+    first, *others = made.nodes
+    for node in made.nodes:
+        swap(node, TODAY)
+    later = tmp_path / "later.py"
+    later.write_text(THEIRS.replace('["take"]', '["pick"]'))
+    first.program = [str(later)]
+    swap(first, TODAY)
+    for node in made.nodes:
+        eventually(lambda node=node: node.info()["raft_level"] == "2", what=node.text)
+    with others[0].client() as client, pytest.raises(redis.ResponseError, match="node 1"):
+        client.execute_command("take", "list")
+    assert first.stop() == 0
+    first.env = released()
+    assert first.start().process.wait(WAIT_SECONDS) == 1
+    assert "this needs a newer release" in first.text()
+    assert made.running() == others
+
+
+def check_writes(nodes: list[Node], writer: Writer) -> None:
+    """Assert that all nodes have the same data, including every acknowledged write."""
+    keys = list(writer.answers)
+    one, *others = (held(node, keys) for node in nodes)
+    assert all(other == one for other in others)
+    for key, value in zip(keys, one, strict=True):
+        kind = key.partition(":")[0]
+        wanted = {"text": "a", "stamp": writer.answers[key], "set": {"a", "b"}, "rank": ["a", "b"]}
+        assert value == wanted.get(kind, value), key
+    total = int(one[keys.index("sum")])
+    assert 0 <= total - writer.done["incr"] <= writer.unknown["incr"]

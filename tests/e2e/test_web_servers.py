@@ -1,0 +1,350 @@
+"""The example projects under the servers that people use."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.e2e.cluster import (
+    ROOT,
+    WAIT_SECONDS,
+    alive,
+    children_of,
+    connect,
+    eventually,
+    free_port,
+)
+
+EXAMPLES = ROOT / "examples"
+ENVIRONMENT = {**{k: v for k, v in os.environ.items() if k != "NODE"}, "PYTHONPATH": str(ROOT)}
+NO_ANSWER = (OSError, http.client.HTTPException)
+GUNICORN_HOOKS = """
+def post_worker_init(worker):
+    worker.log.info("worker has booted")
+"""
+
+
+def family_of(pid: int) -> list[int]:
+    return [pid, *(one for child in children_of(pid) for one in family_of(child))]
+
+
+def has_crashed(output: str) -> bool:
+    """Whether there is a traceback other than that of a command's first exception."""
+    return "Traceback" in re.sub(r"' failed\n *Traceback", "", output)
+
+
+class WebServer:
+    """A server with a node inside. `command` follows `python`, with PORT for its own port."""
+
+    def __init__(self, folder: Path, command: str, nid: str = "1") -> None:
+        self.folder, self.nid = folder, nid
+        self.port, self.node_port = free_port(), free_port()
+        self.command = command.replace("PORT", str(self.port)).split()
+        self.output = folder / f"{nid}.out"
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def start(self, flags: str = "") -> None:
+        flags = f"-i {self.nid} -a 127.0.0.1:{self.node_port} --dir n{self.nid} {flags}"
+        with self.output.open("ab") as out:
+            self.process = subprocess.Popen(
+                [sys.executable, *self.command], cwd=self.folder, stdout=out, stderr=out,
+                stdin=subprocess.DEVNULL, start_new_session=True,
+                env={**ENVIRONMENT, "NODE": flags, "HOME": str(self.folder)},
+            )  # fmt: skip
+
+    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+        """Send a form if `body` is a string, and otherwise JSON."""
+        kind = "x-www-form-urlencoded" if isinstance(body, str) else "json"
+        data = body if body is None or isinstance(body, str) else json.dumps(body)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=WAIT_SECONDS)
+        with contextlib.closing(connection):
+            connection.request(method, path, data, {"Content-Type": f"application/{kind}"})
+            response = connection.getresponse()
+            text, is_json = response.read().decode(), "json" in response.headers["Content-Type"]
+            return response.status, json.loads(text) if is_json else text.strip()
+
+    def wait_for(self, path: str, status: int) -> None:
+        def answers() -> bool:
+            with contextlib.suppress(*NO_ANSWER):
+                return self.ask("GET", path)[0] == status
+            return False
+
+        eventually(answers, what=self.output.read_text)
+
+    def owner(self) -> int:
+        """The process that has the node."""
+
+        def pid() -> int:
+            with connect(self.node_port) as client:
+                return int(client.info("server")["process_id"])
+
+        return eventually(pid, what=self.output.read_text)
+
+    def stop(self, number: int) -> None:
+        """Send a signal as a terminal or systemd would, and wait for all its processes."""
+        assert self.process is not None
+        pids = family_of(self.process.pid)
+        with contextlib.suppress(ProcessLookupError):
+            (os.kill if number == signal.SIGTERM else os.killpg)(self.process.pid, number)
+        self.process.wait(WAIT_SECONDS)
+        eventually(lambda: not any(map(alive, pids)), what=self.output.read_text)
+
+
+Serve = Callable[..., WebServer]
+
+
+@pytest.fixture
+def serve(tmp_path: Path) -> Iterator[Serve]:
+    """Makes servers for a copy of an example, which tests may edit."""
+    made: list[WebServer] = []
+
+    def make(example: str, command: str, nid: str = "1") -> WebServer:
+        if (EXAMPLES / example).is_dir():
+            shutil.copytree(EXAMPLES / example, tmp_path, dirs_exist_ok=True)
+        else:
+            shutil.copy(EXAMPLES / example, tmp_path)
+        made.append(WebServer(tmp_path, command, nid))
+        return made[-1]
+
+    yield make
+    for server in made:
+        if server.process is not None and server.process.poll() is None:
+            server.stop(signal.SIGKILL)
+
+
+@pytest.mark.parametrize(
+    ("project", "command"),
+    [("fastapi-wallet", "-m pytest -q"), ("django-polls", "manage.py test")],
+)
+def test_a_project_passes_its_own_tests_without_the_variable(
+    project: str, command: str, tmp_path: Path
+) -> None:
+    folder = shutil.copytree(EXAMPLES / project, tmp_path / project)
+    done = subprocess.run(
+        [sys.executable, *command.split()], cwd=folder, env=ENVIRONMENT, capture_output=True,
+        text=True,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "4 passed" in done.stdout or "Ran 2 tests" in done.stderr
+
+
+def vote(server: WebServer, times: int) -> list[int]:
+    """Vote from several threads, and return the totals in the answers."""
+
+    def once(_: int) -> int:
+        status, poll = server.ask("POST", "/polls/1/votes", "choice=soup")
+        assert status == 200, server.output.read_text()
+        return int(poll["votes"]["soup"])
+
+    with ThreadPoolExecutor(6) as pool:
+        return sorted(pool.map(once, range(times)))
+
+
+def open_poll(server: WebServer) -> None:
+    server.start()
+    server.wait_for("/polls/1", 404)
+    assert server.ask("POST", "/polls", "question=Lunch&choice=soup&choice=salad")[0] == 201
+
+
+def await_boots(server: WebServer, total: int) -> None:
+    """Wait until gunicorn has booted this many workers, counting those that it has replaced.
+
+    A new worker has its master's signal handlers until it installs its own, which gevent's patching
+    delays. A SIGTERM in that time is lost, and the master waits 30 s for the worker to exit.
+    """
+    output = server.output.read_text
+    eventually(lambda: output().count("worker has booted") == total, what=output)
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "",
+        "--preload",
+        pytest.param("-k gevent", marks=pytest.mark.long),
+        pytest.param("-k gevent --preload", marks=pytest.mark.long),
+        pytest.param("--threads 4", marks=pytest.mark.long),
+    ],
+)
+def test_the_workers_of_gunicorn_count_together(serve: Serve, flags: str) -> None:
+    server = serve("django-polls", f"-m gunicorn polls.wsgi -w 3 -b 127.0.0.1:PORT {flags}")
+    (server.folder / "gunicorn.conf.py").write_text(GUNICORN_HOOKS)
+    open_poll(server)
+    await_boots(server, 3)
+    assert vote(server, 60) == [*range(1, 61)]
+    assert server.process is not None
+    owner, workers = server.owner(), set(children_of(server.process.pid))
+    assert (owner == server.process.pid) == ("--preload" in flags)
+    server.process.send_signal(signal.SIGHUP)  # replaces all workers
+    eventually(lambda: sum(map(alive, workers)) == ("--preload" in flags))  # consensus stays
+    await_boots(server, 6)
+    assert vote(server, 60) == [*range(61, 121)]
+    server.stop(signal.SIGTERM)
+    text = server.output.read_text()
+    assert server.process.returncode == 0 and "] stopped\n" in text, text
+    assert not (has_crashed(text) or re.search("ERROR|Warning|was sent SIG", text)), text
+
+
+def reload(server: WebServer, file: str, old: str, new: str) -> None:
+    """Edit a file, and wait until the node is in a new process."""
+    owner, path = server.owner(), server.folder / file
+    text = path.read_text().replace(old, new)
+    changed = count(int(path.stat().st_mtime) + 1)
+
+    def has_ended() -> bool:
+        if alive(owner):  # the reloader may not have seen the file yet, so we go on changing it
+            os.utime(path, (at := next(changed), at))
+        return not alive(owner)
+
+    path.write_text(text)
+    eventually(has_ended, what=server.output.read_text, poll_seconds=0.2)
+
+
+@pytest.mark.long
+def test_runserver_reloads_the_machine(serve: Serve) -> None:
+    server = serve("django-polls", "manage.py runserver PORT")
+    open_poll(server)
+    assert vote(server, 2) == [1, 2]
+    reload(server, "polls/state.py", "there is no poll", "nobody has made poll")
+    server.wait_for("/polls/1", 200)
+    assert server.ask("GET", "/polls/2") == (404, {"detail": "nobody has made poll 2"})
+    assert vote(server, 1) == [3]
+    server.stop(signal.SIGINT)
+    assert not has_crashed(server.output.read_text()), server.output.read_text()
+
+
+def test_flask_takes_the_node_from_its_reloader(serve: Serve) -> None:
+    server = serve("counter.py", "-m flask --app counter run --debug --port PORT")
+    server.start()
+    server.wait_for("/", 200)
+    assert server.process is not None and server.owner() != server.process.pid
+    reload(server, "counter.py", "visit {", "guest {")
+    server.wait_for("/missing", 404)
+    assert server.ask("GET", "/") == (200, "guest 2")
+    server.stop(signal.SIGINT)
+    assert not has_crashed(server.output.read_text()), server.output.read_text()
+
+
+class Load:
+    """Clients of the wallet. They repeat a transfer until it is answered, but never a deposit."""
+
+    def __init__(self, servers: list[WebServer]) -> None:
+        self.servers = servers
+        self.is_over = threading.Event()
+        self.transfers: list[dict[str, Any]] = []
+        self.deposits: list[int | None] = []  # the balance in each answer, or None without one
+
+    def send(self, rng: random.Random, method: str, path: str, body: Any) -> tuple[int, Any]:
+        """Status 0 means that the request may or may not have taken effect."""
+        while True:
+            try:
+                status, answer = rng.choice(self.servers).ask(method, path, body)
+            except ConnectionRefusedError:
+                continue
+            except NO_ANSWER:
+                return 0, None
+            return (0, None) if status == 503 else (status, answer)
+
+    def run(self, client: int) -> None:
+        rng = random.Random(client)
+        for number in count():
+            if self.is_over.is_set():
+                return
+            source, target = rng.sample("abc", 2)
+            transfer = {"source": source, "target": target, "cents": rng.randint(1, 9)}
+            statuses = [0]
+            while not statuses[-1]:
+                statuses.append(self.send(rng, "PUT", f"/transfers/{client}-{number}", transfer)[0])
+            assert statuses == [0, 201] or (len(statuses) > 2 and statuses[-1] in (200, 201))
+            self.transfers.append(transfer)
+            status, account = self.send(rng, "POST", "/accounts/tips/deposits", {"cents": 1})
+            assert status in (0, 200)
+            self.deposits.append(account and account["cents"])
+
+
+@pytest.mark.long
+def test_the_wallet_loses_and_doubles_nothing_when_workers_and_the_leader_die(serve: Serve) -> None:
+    command = "-m uvicorn wallet:app --workers 2 --port PORT --no-access-log"
+    servers = {nid: serve("fastapi-wallet", command, nid) for nid in "123"}
+    members = "-e " + ",".join(f"{nid}/127.0.0.1:{one.node_port}" for nid, one in servers.items())
+    for server in servers.values():
+        server.start(members)
+
+    def workers_of(server: WebServer) -> set[int]:
+        """Wait until two live workers have answered."""
+        seen: set[int] = set()
+
+        def has_two() -> bool:
+            with ThreadPoolExecutor(4) as pool, contextlib.suppress(*NO_ANSWER):
+                for _, status in pool.map(lambda _: server.ask("GET", "/status"), range(4)):
+                    seen.add(status["worker"])
+            return sum(map(alive, seen)) == 2
+
+        eventually(has_two, what=server.output.read_text)
+        return set(filter(alive, seen))
+
+    def leader() -> WebServer:
+        return servers[eventually(lambda: servers["1"].ask("GET", "/status")[1]["leader"])]
+
+    for name, server in zip("abc", servers.values(), strict=True):
+        workers_of(server)
+        assert server.ask("POST", f"/accounts/{name}/deposits", {"cents": 10**6})[0] == 200
+    load = Load([*servers.values()])
+    with ThreadPoolExecutor(8) as pool:
+        clients = [pool.submit(load.run, client) for client in range(8)]
+
+        def progress() -> None:
+            goal = len(load.transfers) + 100
+            eventually(lambda: len(load.transfers) > goal or any(one.done() for one in clients))
+
+        try:
+            for kills_leader, kills_owner in (True, True), (False, True), (True, False):
+                progress()
+                server = leader()
+                if not kills_leader:
+                    server = next(one for one in servers.values() if one is not server)
+                (relayed,) = workers_of(server) - {server.owner()}
+                victim = server.owner() if kills_owner else relayed
+                os.kill(victim, signal.SIGKILL)
+                progress()
+                assert victim not in workers_of(server)
+            server = leader()
+            server.stop(signal.SIGKILL)
+            progress()
+            server.start(members)
+            workers_of(server)
+            progress()
+        finally:
+            load.is_over.set()
+        for client in clients:
+            client.result()
+
+    balances = Counter(dict.fromkeys("abc", 10**6))
+    for transfer in load.transfers:
+        balances[transfer["source"]] -= transfer["cents"]
+        balances[transfer["target"]] += transfer["cents"]
+    answered = [cents for cents in load.deposits if cents is not None]
+    assert len(set(answered)) == len(answered)
+    for server in servers.values():
+        found = {name: server.ask("GET", f"/accounts/{name}")[1]["cents"] for name in balances}
+        assert found == balances
+        tips = server.ask("GET", f"/accounts/tips/reaches/{max(answered)}")[1]["cents"]
+        assert len(answered) <= tips <= len(load.deposits)
+        assert not has_crashed(server.output.read_text()), server.output.read_text()

@@ -1,0 +1,212 @@
+"""The port of a node in this process: who gets in, the order of frames, and bad input."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+import redis
+
+from pyraft_fast import Node
+from pyraft_fast._server.zookeeper import watches
+from pyraft_fast._server.zookeeper.tree import Tree
+from pyraft_fast._server.zookeeper.wire import FRAME_BYTES_MAX, Code
+from pyraft_fast.errors import ConfigError, StartError
+from tests.e2e.cluster import connect, eventually, free_port
+from tests.e2e.zookeeper import protocol as zk
+from tests.e2e.zookeeper.ensembles import kazoo
+from tests.e2e.zookeeper.requests import random_request
+from tests.fuzz.fuzz_zookeeper import damaged
+from tests.support.certificates import Authority
+
+pytestmark = [pytest.mark.process, pytest.mark.smoke]
+PASSWORD = "sesame"
+
+
+def make(folder: Path, **settings: Any) -> Node:
+    settings = {"zookeeper_port": free_port(), "fsync": "never", **settings}
+    return Node("1", f"127.0.0.1:{free_port()}", folder=folder, **settings)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with make(tmp_path_factory.mktemp("node"), password=PASSWORD) as made:
+        yield made
+
+
+@pytest.fixture
+def port(node: Node) -> int:
+    return node.settings.zookeeper_port
+
+
+def logged_in(port: int, credentials: str = f"default:{PASSWORD}") -> zk.Client:
+    client = zk.Client(port)
+    assert client.call(zk.auth(credentials)).error == 0
+    return client
+
+
+def errors(client: zk.Client, *requests: zk.Request) -> list[int]:
+    return [reply.error for reply in client.exchange(*requests)]
+
+
+def test_a_client_without_the_password_gets_nothing_and_stores_nothing(
+    node: Node, port: int
+) -> None:
+    logged_in(port).close()
+    zxid = node.sync[Tree].last_zxid()
+    with logged_in(port, "default:wrong") as stranger:
+        tries = zk.create("/s"), zk.get("/"), zk.exists("/"), zk.add_watch("/", True), zk.sync("/")
+        assert set(errors(stranger, *tries)) == {Code.NO_AUTH}
+        assert errors(stranger, zk.CLOSE) == [0]
+    assert node.sync[Tree].last_zxid() == zxid
+    assert zk.word(port, "ruok") == "imok"
+    assert "not executed" in zk.word(port, "mntr")
+
+
+def test_a_users_rules_apply_to_open_connections(node: Node, port: int) -> None:
+    node.propose(["acl", "setuser", "ann", "on", ">a", "+@zookeeper", "%R~zookeeper"])
+    node.propose(["acl", "setuser", "shop", "on", ">s", "+@all", "~shop:*"])
+    with logged_in(port, "ann:a") as ann, logged_in(port, "shop:s") as shop:
+        assert errors(shop, zk.get("/")) == [Code.NO_AUTH]
+        assert errors(ann, zk.get("/"), zk.create("/ann")) == [0, Code.NO_AUTH]
+        node.propose(["acl", "setuser", "ann", "~zookeeper"])
+        assert errors(ann, zk.create("/ann")) == [0]
+        node.propose(["acl", "deluser", "ann"])
+        assert ann.is_closed()
+
+
+def test_redis_clients_cannot_call_the_machine(node: Node) -> None:
+    claim = "zookeeper.execute", 1, 1, '["ann:x"]'
+    with connect(node.port, password=PASSWORD) as client:
+        once = "raft.once", "s", 1, client.execute_command("raft.clock") + 10_000
+        for words in (claim, (*once, *claim), ("zookeeper.last_zxid",)):
+            with pytest.raises(redis.exceptions.NoPermissionError, match="internal"):
+                client.execute_command(*words)
+        with pytest.raises(redis.ResponseError, match="Unknown"):
+            client.eval("return redis.call(unpack(ARGV))", 0, *claim)
+        client.execute_command("select", 1)
+        with pytest.raises(redis.exceptions.NoPermissionError, match="internal"):
+            client.execute_command(*claim)
+
+
+def test_digest_acls_keep_out_reads_writes_and_persistent_watches(port: int) -> None:
+    with logged_in(port) as owner, logged_in(port) as other:
+        owner.call(zk.auth("owner:x"))
+        other.call(zk.add_watch("/acl", True))
+        digest = "owner:KgY8mzCGlrQPu94GCSkBon1kiRg="
+        owner.exchange(zk.create("/acl"), zk.create("/acl/own", acl=[(31, "digest", digest)]))
+        replies = other.exchange(zk.get("/acl/own"), zk.put("/acl/own", b""))
+        assert [(one.xid, one.error) for one in replies] == [(-1, 0), (1, -102), (2, -102)]
+        assert errors(owner, zk.get("/acl/own")) == [0]
+
+
+def test_a_notification_lies_between_the_read_that_asked_and_the_one_that_shows(port: int) -> None:
+    with logged_in(port) as writer, logged_in(port) as reader:
+        writer.call(zk.create("/order", b"0"))
+        writer.send(*[zk.put("/order", b"1"), zk.PING] * 200)
+        seen, is_notified, is_watching = b"", True, False
+        while seen[-36:-32] != zk.number(200):  # the version
+            for reply in reader.exchange(*[zk.get("/order", True)] * 20):
+                if reply.xid == zk.NOTIFICATION:
+                    assert is_watching
+                    is_notified, is_watching = True, False
+                else:
+                    assert is_notified == (reply.body != seen)
+                    seen, is_notified, is_watching = reply.body, False, True
+
+
+def test_a_pipeline_of_reads_and_writes_runs_in_order(port: int) -> None:
+    with logged_in(port) as client:
+        steps = zk.get("/p"), zk.create("/p"), zk.create("/p"), (16, b""), zk.delete("/p")
+        expected = [Code.NO_NODE, 0, Code.NODE_EXISTS, Code.UNIMPLEMENTED, 0]
+        assert errors(client, *steps * 20) == expected * 20
+
+
+def test_bad_input_closes_only_its_own_connection(port: int) -> None:
+    rng = Random(1)
+    with logged_in(port) as bystander:
+        for frame in (zk.number(FRAME_BYTES_MAX + 1), zk.number(-1), zk.blob(zk.encode((1, b"x")))):
+            with logged_in(port) as client:
+                client.socket.sendall(frame)
+                assert client.is_closed()
+        for _ in range(30):
+            with logged_in(port) as client, contextlib.suppress(EOFError, ConnectionError):
+                body = damaged(rng, zk.encode(random_request(rng, "/fuzz")))
+                client.socket.sendall(zk.blob(body))
+                client.receive()
+            assert errors(bystander, zk.PING) == [0]
+        large = bytes(FRAME_BYTES_MAX - 100)
+        assert errors(bystander, zk.create("/large", large)) == [0]
+        replies = bystander.exchange(*[zk.get("/large")] * 20)
+        assert all(one.body.startswith(zk.blob(large)) for one in replies)
+
+
+def test_watches_are_limited(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watches, "CONNECTION_WATCHES_MAX", 1)
+    with logged_in(port) as client:
+        tries = zk.get("/", True), zk.get("/", True), zk.children("/", True)
+        assert errors(client, *tries) == [0, 0, Code.QUOTA_EXCEEDED]
+
+
+def test_only_deletes_work_at_maxmemory(node: Node, port: int) -> None:
+    with logged_in(port) as client:
+        client.call(zk.create("/full"))
+        node.config_set("maxmemory", "1")
+        try:
+            eventually(lambda: errors(client, zk.put("/full", b"")) == [Code.QUOTA_EXCEEDED])
+            with logged_in(port) as other:
+                assert errors(other, zk.delete("/full")) == [0]
+        finally:
+            node.config_set("maxmemory", "0")
+
+
+@pytest.mark.long
+def test_a_container_goes_some_time_after_its_last_child(port: int) -> None:
+    with logged_in(port) as client:
+        containers = (zk.create(path, flags=zk.CONTAINER) for path in ("/used", "/unused"))
+        client.exchange(*containers, zk.create("/used/a"), zk.delete("/used/a"))
+        eventually(lambda: errors(client, zk.exists("/used")) == [Code.NO_NODE])
+        assert errors(client, zk.exists("/unused")) == [0]
+
+
+def test_the_port_asks_for_tls_and_a_certificate_if_the_node_does(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.sign("node")
+    files = {"tls_cert_file": cert, "tls_key_file": key, "tls_ca_cert_file": authority.file}
+    with make(tmp_path / "node", tls_port=free_port(), **files) as node:
+        port = node.settings.zookeeper_port
+        with pytest.raises((EOFError, ConnectionError)):
+            zk.Client(port)
+        with (
+            socket.create_connection(("127.0.0.1", port)) as plain,
+            contextlib.suppress(ssl.SSLError, ConnectionError),
+            authority.context().wrap_socket(plain, server_hostname="127.0.0.1") as secured,
+        ):
+            secured.sendall(b"ruok")
+            assert secured.recv(4) == b""
+        tls = {"use_ssl": True, "ca": str(authority.file), "certfile": cert, "keyfile": key}
+        with kazoo(f"127.0.0.1:{port}", **tls) as client:
+            assert client.create("/a") == "/a"
+
+
+def test_a_port_that_is_taken_is_reported(tmp_path: Path, port: int) -> None:
+    with pytest.raises(StartError, match=f"--zookeeper-port {port}: Address already in use"):
+        make(tmp_path, zookeeper_port=port).__enter__()
+    with pytest.raises(ConfigError, match="choose another"):
+        Node("1", "127.0.0.1:5010", zookeeper_port=5011)
+
+
+def test_a_node_without_the_flag_loads_none_of_it() -> None:
+    code = (
+        "import sys, pyraft_fast; pyraft_fast.Node('1', '127.0.0.1:5010');"
+        "assert not [name for name in sys.modules if 'zookeeper' in name]"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True)

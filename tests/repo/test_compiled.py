@@ -1,0 +1,181 @@
+"""The compiled consensus, serving and built-in handlers pass the same tests as their sources.
+
+Tests that replace parts of the product cannot be repeated, because those parts are compiled in.
+That excludes the driver's and the log writer's tests, which use fakes, the simulator's deliberate
+bugs, and tests that lower a limit. The long run repeats everything else. A normal run repeats a
+third of the tests, and only the first case of a parametrized test.
+"""
+
+from __future__ import annotations
+
+import ast
+import configparser
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+from fnmatch import fnmatch
+from itertools import chain
+from typing import Final
+
+import pytest
+
+import tests
+from tests import ROOT
+from tests.support.samples import IS_LONG
+from tests.support.sources import nodes_of
+
+SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
+SOURCES: Final = sorted(tests.BY_MYPYC)
+TYPED: Final = sorted((ROOT / "pyraft_fast").glob("**/[!_]*.pxd"))  # one per Cython module
+REPLACED: Final = (  # tests that lower limits or replace parts
+    "tests/unit/raft/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
+    "tests/sim/scenarios/test_laggards.py::test_a_damaged_snapshot_is_replaced_before_a_node_gets_it",
+    "tests/sim/scenarios/test_laggards.py::test_a_dead_node_catches_up_from_the_tail",
+    "tests/sim/scenarios/test_laggards.py::test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
+    "tests/unit/commands/test_commands.py::test_values_past_the_bulk_limit_are_refused",
+    "tests/unit/commands/test_older_levels.py::test_script_ends_at_the_same_step",
+    "tests/unit/commands/test_patterns.py::test_a_search_that_would_not_end_is_ended",
+    "tests/unit/commands/test_script_limits.py",
+    "tests/unit/commands/test_scripts.py::test_a_script_that_does_not_end_is_ended",
+    "tests/unit/commands/test_scripts.py::test_memory_ends_a_script_alike_whatever_ran_before",
+    "tests/unit/commands/test_scripts.py::test_a_text_is_compiled_alike_whatever_ran_before",
+    "tests/unit/commands/test_scripts.py::test_the_oldest_scripts_make_room",
+    "tests/unit/commands/test_store.py::test_a_program_finds_no_due_keys_that_came_from_another_database",
+    "tests/unit/commands/test_store.py::test_keys_that_expire_together_are_removed_a_few_at_a_time",
+)
+REPEATED: Final = {  # tests that start nodes as processes already run them compiled
+    "core": ["tests/unit/raft"],
+    "storage": [f"tests/unit/storage/test_{name}.py" for name in ("wal", "wal_crash")],
+    "consensus": [f"tests/unit/consensus/test_{name}.py" for name in ("publish", "ticking")],
+    "handlers": ["tests/unit/commands"],
+    "scenarios": ["tests/sim/scenarios"],
+    "serving": [
+        "tests/unit/server/test_turn.py",
+        *(
+            f"tests/unit/server/test_{name}.py"
+            for name in ("idle", "order", "propose", "read_levels", "serving", "transactions")
+        ),
+    ],
+}
+# The long run starts pytest once per part. For a sample, that would take too long.
+PARTS: Final = REPEATED if IS_LONG else {"all": list(chain(*REPEATED.values()))}
+SEEDS: Final = 40 if IS_LONG else 6
+
+
+def run(*words: str, **more: str) -> subprocess.CompletedProcess[str]:
+    env = {**os.environ, tests.COMPILED: "1", **more}
+    return subprocess.run(
+        [sys.executable, *words], cwd=ROOT, env=env, capture_output=True, text=True, timeout=1200,
+        errors="backslashreplace",
+    )  # fmt: skip
+
+
+def test_nodes_run_what_is_compiled() -> None:
+    paths = [path.relative_to(ROOT).with_suffix("") for path in (*SOURCES, *TYPED)]
+    names = [".".join(path.parts) for path in paths]
+    code = f"import sys, importlib\nfor n in {names}: print(importlib.import_module(n).__file__)"
+    files = run("-c", code).stdout.split()
+    assert len(files) == len(names) > 20
+    assert all(file.endswith(".so") for file in files), files
+
+
+def test_compiled_modules_are_not_older_than_their_sources() -> None:
+    built = min(path.stat().st_mtime for path in (ROOT / "pyraft_fast").rglob(f"_*__mypyc{SUFFIX}"))
+    folders = {path.parent for path in SOURCES}
+    known = [path for folder in folders for path in folder.glob("*.py")]  # constants are inlined
+    known.append(ROOT / "pyraft_fast" / "_limits.py")
+    late = [path.name for path in known if path.stat().st_mtime > built]
+    for path in TYPED:
+        made = path.with_suffix(SUFFIX)
+        sources = (path, path.with_suffix(".py"))
+        late += [one.name for one in sources if one.stat().st_mtime > made.stat().st_mtime]
+    assert not late, f"changed since they were compiled, which `make test` does: {late}"
+
+
+def test_make_compiles_anew_after_a_change_of_any_of_them() -> None:
+    show = ("--no-print-directory", "--eval", "show:; @echo $(SOURCES)", "show")
+    made = subprocess.run(["make", *show], cwd=ROOT, capture_output=True, text=True, check=True)
+    compiled = {*SOURCES, *TYPED, *(path.with_suffix(".py") for path in TYPED)}
+    assert not compiled - {ROOT / name for name in made.stdout.split()}
+
+
+def test_nothing_is_compiled_that_would_do_something_else() -> None:
+    """Guards against two mypyc pitfalls.
+
+    An exception that asyncio throws into a compiled coroutine may not arrive. A variable assigned
+    in a `try` has the assigned type in the `finally`, even if the assignment never ran.
+    """
+    for path, node in nodes_of(SOURCES):
+        assert not isinstance(node, ast.AsyncFunctionDef | ast.Await), f"{path}:{node.lineno}"
+        if isinstance(node, ast.Try):
+            assigned = {name.id for name in names(node.body) if isinstance(name.ctx, ast.Store)}
+            used = {name.id for name in names(node.finalbody)}
+            assert not assigned & used, f"{path}:{node.lineno}: {assigned & used}"
+
+
+def test_mypyc_reads_what_compiled_modules_import() -> None:
+    """Modules that mypyc does not read are untyped, which silently makes the code slower."""
+    config = configparser.ConfigParser()
+    config.read(ROOT / "ext" / "mypyc.ini")
+    skipped = [name for name in config.sections() if config[name]["follow_imports"] == "skip"]
+    patterns = [each for name in skipped for each in name.removeprefix("mypy-").split(",")]
+    assert patterns
+    for path in SOURCES:
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.ImportFrom) and node.module:
+                found = [node.module, *(f"{node.module}.{alias.name}" for alias in node.names)]
+                assert not [one for one in found for each in patterns if fnmatch(one, each)], path
+
+
+def names(body: list[ast.stmt]) -> list[ast.Name]:
+    return [node for part in body for node in ast.walk(part) if isinstance(node, ast.Name)]
+
+
+def test_tests_run_the_sources() -> None:
+    from pyraft_fast._consensus import driver
+    from pyraft_fast._raft import raft
+    from pyraft_fast._server.clients import connection
+
+    assert connection.__file__.endswith(".py")
+    assert driver.__file__.endswith(".py")
+    assert raft.__file__.endswith(".py")
+
+
+def test_sources_get_packed_values_as_compiled_handlers_do() -> None:
+    from pyraft_fast._commands.state.store import Store
+
+    class Unpacking(dict):
+        def get(self, key):
+            raise AssertionError("compiled code would not come here")
+
+    store = Store()
+    store.data = Unpacking(key="value")
+    assert store.find("key") == "value"
+
+
+@pytest.mark.timeout(1300)
+@pytest.mark.parametrize("part", PARTS)
+def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
+    choice = [f"--deselect={test}" for test in REPLACED]
+    choice += [] if IS_LONG else ["--first-cases", "--every", "3"]
+    done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *PARTS[part], *choice)
+    assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]
+
+
+@pytest.mark.timeout(1300)
+def test_compiled_modules_match_their_sources_in_the_simulator() -> None:
+    """The runs match step for step, and every step is checked."""
+    words = ("-m", "tests.sim", "--first", "50000", "--seeds", str(SEEDS), "--jobs", "2")
+    runs = [run(*words, **{tests.SHIPPED_SIZES: "1", tests.COMPILED: mode}) for mode in ("1", "")]
+    for done in runs:
+        assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-5000:]
+    compiled, sources = (done.stdout[done.stdout.rindex(f"{SEEDS} seeds") :] for done in runs)
+    assert without_seconds(compiled) == without_seconds(sources)
+
+
+def without_seconds(text: str) -> str:
+    """Return a soak's summary without its duration."""
+    assert "; 0 failed" in text
+    return re.sub(r"\d+ s; 0 failed", "", text)

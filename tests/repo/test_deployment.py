@@ -1,0 +1,74 @@
+"""The systemd unit and the Compose file in examples/ start nodes with consistent settings."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from pyraft_fast import raft
+from pyraft_fast._config.settings import Settings, memory
+from tests import ROOT
+from tests.support.deployment import SYSTEMD, unit
+
+COMPOSE = ROOT / "examples" / "compose" / "compose.yaml"
+
+
+def read(command: str) -> Settings:
+    """The settings of a node that is started with these flags."""
+    args = raft.parse_default_args(argparse.ArgumentParser(), shlex.split(command))
+    return Settings(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
+
+
+def test_systemd_understands_the_unit(tmp_path: Path) -> None:
+    if shutil.which("systemd-analyze") is None:
+        pytest.skip("systemd is not here")
+    text = (SYSTEMD / "pyraft-fast.service").read_text()
+    path = tmp_path / "pyraft-fast.service"
+    path.write_text(text.replace("/opt/pyraft-fast/bin/pyraft-fast", "/bin/true"))
+    command = ["systemd-analyze", "verify", str(path)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_unit_starts_one_of_three_nodes() -> None:
+    (line,) = re.findall(r"^FLAGS=(.*)$", (SYSTEMD / "node.conf").read_text(), re.MULTILINE)
+    settings = read(line)
+    assert [nid for nid, _ in settings.others] == ["2", "3"]
+    (command,) = unit()["ExecStart"]
+    assert command.split()[0].endswith("/pyraft-fast")
+    assert command.endswith("$FLAGS")
+
+
+def test_the_unit_restarts_a_node_that_sighup_has_stopped() -> None:
+    assert unit()["Restart"] == ["always"]  # the node exits with status 0
+
+
+def test_pods_are_replaced_only_by_eviction_and_have_room_for_snapshots() -> None:
+    spec = yaml.safe_load((ROOT / "examples/kubernetes/statefulset.yaml").read_text())["spec"]
+    assert spec["updateStrategy"] == {"type": "OnDelete"}
+    (container,) = spec["template"]["spec"]["containers"]
+    flags = dict(flag.split("=", 1) for flag in container["args"])
+    limit = memory(container["resources"]["limits"]["memory"])
+    assert 0 < 2 * memory(flags["--maxmemory"]) <= limit
+
+
+def test_three_nodes_of_compose_know_each_other() -> None:
+    file: dict[str, Any] = yaml.safe_load(COMPOSE.read_text())
+    nodes = {name: read(one["command"]) for name, one in file["services"].items()}
+    assert len(nodes) == 3
+    everybody = {(one.nid, one.addr) for one in nodes.values()}
+    for name, settings in nodes.items():
+        assert settings.addr == f"{name}:5010"
+        assert {*settings.others, (settings.nid, settings.addr)} == everybody
+    volumes = [volume.split(":") for one in file["services"].values() for volume in one["volumes"]]
+    assert sorted(name for name, _ in volumes) == sorted(file["volumes"])
+    assert {folder for _, folder in volumes} == {"/data"}  # as in the Dockerfile
+    assert (COMPOSE.parent / file["x-node"]["build"] / "Dockerfile").exists()

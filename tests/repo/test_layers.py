@@ -1,0 +1,228 @@
+"""The import rules: which package may import which."""
+
+from __future__ import annotations
+
+import ast
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+import pytest
+
+from tests import ROOT
+from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
+
+BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
+BASE |= {"_serialization"}
+SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
+
+# Each layer, and the other layers that it may import besides BASE. A module belongs to the layer
+# with the longest matching name.
+LAYERS: dict[str, set[str]] = {
+    **{name: set() for name in BASE},
+    "common": set(),
+    "protocol": set(),
+    "_rdb": set(),
+    "_config": {"common"},
+    "_config.files": {"_commands", "_config", "_storage"},
+    "_security": {"_config"},
+    "_raft": set(),
+    "_storage": {"_raft"},
+    "_ipc": {"_storage"},
+    "_consensus": {"_config", "_ipc", "_raft", "_security", "_storage"},
+    "_commands": {"_config", "_rdb", "_security", "protocol"},
+    "worker": {"_commands", "protocol"},
+    "machines": {"_commands", "protocol", "worker"},
+    "ready": {"machines"},  # as any program could write them
+    "client": {"_config", "machines", "protocol"},
+    "_server": SERVER | {"_server.sharding", "common", "worker"},
+    "_server.sharding": SERVER - {"_ipc"} | {"client"},  # the server gives it a replica
+    "_server.relay": SERVER | {"_server", "client", "machines"},
+    "_server.tasks": {"_ipc", "machines"},
+    "_server.web": {"_config"},  # asks its node for the status
+    "_server.zookeeper": {"__init__", "machines"},  # a program on the public API
+    "_node": {"_commands", "_config", "_ipc", "machines", "worker"}
+    | {"_server", "_server.relay", "_server.tasks", "_server.web"},
+    "node": {"_commands", "_config", "_node", "client", "log", "machines", "worker"}
+    | {"_server", "_server.tasks", "_server.zookeeper"},
+    "_deferred": {"node"},
+    "raft": {"_commands", "_config", "_config.files", "_deferred", "_storage", "common"}
+    | {"_server", "_server.sharding", "machines", "node"},
+    "log": {"_storage"},
+    "resp": {"protocol"},
+    "storage": {"_storage"},
+    "_tools": set(),
+    "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
+    "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"},
+    "_tools.data": SERVER | {"_server", "_server.sharding", "client", "worker"},
+    "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
+    "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node"},
+    "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
+    "testing": {"_commands", "_server", "_storage", "_tools.replay"}  # nothing imports it
+    | {"client", "log", "machines", "node", "worker"},
+    "cli": {"_config", "_server", "_server.sharding", "_storage", "raft"}
+    | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
+    "run_raft": {"cli"},
+    "__main__": {"cli"},
+    "__init__": {"_commands", "_server.tasks", "machines", "node", "raft", "resp"},
+}
+PUBLIC = {
+    "cli", "client", "common", "errors", "future", "log", "machines", "node", "protocol", "raft",
+    "read_level", "ready", "resp", "run_raft", "storage", "testing", "worker",
+}  # fmt: skip
+
+# The standard modules that the core may import. It must have no I/O, clock or randomness.
+CORE_STDLIB = {
+    "__future__", "bisect", "collections", "dataclasses", "enum", "heapq", "itertools",
+    "operator", "random", "typing",
+}  # fmt: skip
+
+
+# Imports flow in one direction. These exceptions import a class only for type annotations, and are
+# listed with the reason.
+BACKWARDS: dict[str, tuple[set[str], str]] = {
+    "_server.clients.connection": (
+        {"_server.clients.front", "_server.clients.monitor", "_server.clients.subscriptions",
+         "_server.clients.transactions"},
+        "they work on the whole connection, so a protocol would repeat all its fields",
+    ),
+    "_commands.state.store": (
+        {"_commands.state.databases"}, "it returns whole stores, and each store can reach the others",
+    ),
+}  # fmt: skip
+
+
+SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
+
+
+def name_of(path: Path) -> str:
+    parts = path.relative_to(PACKAGE).with_suffix("").parts
+    return ".".join(part for part in parts if part != "__init__")
+
+
+NAMES = {name_of(path) for path in [*PYTHON, *PACKAGE.rglob("*.pyi")]}
+
+
+def for_types_alone(path: Path) -> set[int]:
+    """The lines that only a type checker sees."""
+    return {
+        line
+        for _, node in nodes_of([path])
+        if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+        for line in range(node.body[0].lineno, (node.body[-1].end_lineno or 0) + 1)
+    }
+
+
+def arrows(path: Path) -> Iterator[tuple[str, int]]:
+    """The modules of ours that a module imports, with line numbers."""
+    for _, node in nodes_of([path]):
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("pyraft_fast"):
+            package = (node.module or "").removeprefix("pyraft_fast").removeprefix(".")
+            for alias in node.names:
+                name = f"{package}.{alias.name}".removeprefix(".")
+                yield (name if name in NAMES else package), node.lineno
+
+
+def layer_of(module: str) -> str:
+    matches = [name for name in LAYERS if f"{module or '__init__'}.".startswith(f"{name}.")]
+    assert matches, f"{module} belongs to no layer"
+    return max(matches, key=len)
+
+
+def test_layers_import_only_what_they_may() -> None:
+    wrong = [
+        f"{path}:{line}: {layer} may not import {target}"
+        for path in PYTHON
+        for layer in [layer_of(name_of(path))]
+        for target, line in arrows(path)
+        if layer_of(target) not in {layer, *BASE, *LAYERS[layer]}
+    ]
+    assert not wrong
+
+
+def test_layers_form_no_cycle() -> None:
+    TopologicalSorter({**LAYERS, "__init__": set()}).prepare()
+
+
+def test_the_top_of_the_package_shows_only_the_api() -> None:
+    assert {name.partition(".")[0] for name in NAMES if name[:1].isalpha()} == PUBLIC
+
+
+def test_modules_import_in_one_direction() -> None:
+    paths = {name_of(path): path for path in PYTHON if path != PACKAGE / "__init__.py"}
+    backwards = {(by, name) for name, (those, _) in BACKWARDS.items() for by in those}
+    seen = set()
+    graph: dict[str, set[str]] = {name: set() for name in paths}
+    for name, path in paths.items():
+        for target, line in arrows(path):
+            if (name, target) in backwards:
+                seen.add((name, target))
+                assert line in for_types_alone(path), f"{path}:{line}: only for types"
+            elif target in paths:
+                graph[name].add(target)
+    assert seen == backwards, "what is not imported needs no permission"
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        pytest.fail("they import each other: " + " <- ".join(error.args[1]))
+
+
+def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
+    for path in (PACKAGE / "_server").rglob("*.py"):
+        if layer_of(name_of(path)) != "_server" or path.parent.name == "process":
+            continue
+        found = {target for target, _ in arrows(path) if target.startswith("_server.process")}
+        if path.parent.name != "clients":
+            found |= {target for target, _ in arrows(path) if target.startswith("_server.clients")}
+            found |= {target for target, _ in imports(path)} & SOCKETS
+        assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"
+
+
+def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
+    for path in (PACKAGE / "_raft").glob("*.py"):
+        for name, line in imports(path):
+            top = name.split(".")[0]
+            assert top in {"pyraft_fast", *CORE_STDLIB}, f"{path}:{line}: the core imports {name}"
+
+
+def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:
+    """A clock that the simulator cannot replace would make its runs differ from each other."""
+    paths = [*(PACKAGE / "_consensus").rglob("*.py"), *(PACKAGE / "_server/replica").glob("*.py")]
+    found = [path.name for path in paths if "time" in dict(imports(path))]
+    assert found == ["rescue.py"]  # a tool for stopped nodes
+
+
+def test_the_core_imports_random_only_for_its_type() -> None:
+    """The core may import `random` only to annotate the generator that it is given."""
+    for path in (PACKAGE / "_raft").glob("*.py"):
+        for _, node in nodes_of([path]):
+            if not isinstance(node, ast.Attribute) or not isinstance(node.value, ast.Name):
+                continue
+            if node.value.id == "random":
+                assert node.attr == "Random", f"{path}:{node.lineno}: random.{node.attr}"
+
+
+def test_importing_any_module_leaves_logging_alone() -> None:
+    names = sorted(name for name in NAMES if name and "__main__" not in name)
+    names.remove("_tools.bench.syncobj_driver")  # it needs a package that we do not depend on
+    code = (
+        "import importlib, logging\n"
+        f"for name in {names}: importlib.import_module('pyraft_fast.' + name)\n"
+        "assert not logging.getLogger().handlers\n"
+        "assert not logging.getLogger('pyraft_fast').level\n"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True, cwd=ROOT)
+
+
+def test_no_test_file_is_imported() -> None:
+    """Shared helpers belong in support modules. The search also covers programs in strings."""
+    pattern = re.compile(r"^\W*(?:from|import) (?:tests\b|\.)[\w., ]*\btest_\w+", re.MULTILINE)
+    found = {
+        str(path.relative_to(ROOT)): lines
+        for path in (ROOT / "tests").rglob("*.py")
+        if (lines := pattern.findall(path.read_text()))
+    }
+    assert not found

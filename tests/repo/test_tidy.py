@@ -1,0 +1,106 @@
+"""Limits that keep the code readable: function length, line length and coding habits.
+
+File length is left to judgement: a file is as long as its one idea needs.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import Path
+
+from tests import ROOT
+from tests.support.sources import CYTHON, PYTHON, nodes_of, tree_of
+
+FUNCTION_LINES_MAX = 70
+LINE_CHARACTERS_MAX = 100
+PRINTING = {"cli.py", "proxy.py"}
+
+
+def test_lines_are_short() -> None:
+    wrong = [
+        f"{path}:{number}"
+        for path in [*PYTHON, *CYTHON, *(ROOT / "tests").rglob("*.py")]
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if len(line) > LINE_CHARACTERS_MAX or "\t" in line
+    ]
+    assert not wrong
+
+
+def bad_habit(path: Path, node: ast.AST) -> str:
+    match node:
+        case ast.FunctionDef() | ast.AsyncFunctionDef():
+            length = node.end_lineno - node.lineno + 1
+            return f"{node.name} has {length} lines" if length > FUNCTION_LINES_MAX else ""
+        case ast.Assert():
+            return "use errors.check"
+        case ast.ExceptHandler(type=None):
+            return "bare except"
+        case ast.Call(func=ast.Name(id="eval" | "exec")):
+            return "bytes never become code"
+        case ast.Call(func=ast.Name(id="print")) if path.name not in PRINTING:
+            return "use the logger"
+        case ast.Import() | ast.ImportFrom():
+            names = {getattr(node, "module", ""), *(alias.name for alias in node.names)}
+            return " ".join(names & {"*", "pickle", "marshal", "shelve"})
+    return ""
+
+
+def test_product_modules_have_good_habits() -> None:
+    found = [(path, node, bad_habit(path, node)) for path, node in nodes_of(PYTHON)]
+    assert not [f"{path}:{node.lineno}: {habit}" for path, node, habit in found if habit]
+
+
+def public_definitions(path: Path) -> list[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]:
+    kinds = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+    found = [node for node in tree_of(path).body if isinstance(node, kinds)]
+    return [node for node in found if not (node.name.startswith("_") or is_overload(node))]
+
+
+def is_overload(node: ast.AST) -> bool:
+    """Return whether this is an overload, which only gives types for the definition after it."""
+    return any(ast.unparse(one) == "overload" for one in getattr(node, "decorator_list", ()))
+
+
+def test_modules_and_public_definitions_have_docstrings() -> None:
+    missing = [
+        path for path in PYTHON if path.stat().st_size and not ast.get_docstring(tree_of(path))
+    ]
+    missing += [
+        f"{path}: {node.name}"
+        for path in PYTHON
+        for node in public_definitions(path)
+        if not (ast.get_docstring(node) or any(map(is_record, node.decorator_list)))
+    ]
+    assert not missing
+
+
+def is_record(decorator: ast.expr) -> bool:
+    """Return whether this is a command's record, which carries its syntax and a summary."""
+    return ast.unparse(decorator).startswith("COMMANDS.")
+
+
+def test_no_module_is_an_orphan() -> None:
+    """Every module is imported somewhere, or is an entry point."""
+    entries = {"__main__", "__init__", "run_raft", "resp", "log", "raft", "proxy"}
+    entries |= {"growth", "idle", "storage", "waiting"}  # public paths of private modules
+    entries |= {"cas_node", "program", "syncobj_driver"}  # programs that the benchmark starts
+    entries |= {"plugin"}  # pytest imports it
+    imported: set[str] = set()
+    for _, node in nodes_of(PYTHON):
+        if isinstance(node, ast.Import):
+            imported.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module:
+            imported.add(node.module)
+            imported.update(f"{node.module}.{alias.name}" for alias in node.names)
+    for path in PYTHON:
+        dotted = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        assert path.stem in entries or dotted in imported, f"nothing imports {dotted}"
+
+
+def test_everything_said_about_the_project_speaks_of_the_project() -> None:
+    """Shipped files contain no machine-specific paths and no registry hosts."""
+    banned = re.compile(r"/(?:work|root|home)/[a-z]|pypi\.org/simple|/opt/")
+    for path in [*PYTHON, *CYTHON, *ROOT.glob("*.md"), ROOT / "Makefile", ROOT / "Dockerfile"]:
+        found = banned.search(path.read_text())
+        assert not found, f"{path}: {found}"

@@ -1,0 +1,503 @@
+"""One machine: a disk, a clock and a node's two processes, which run the product's code.
+
+The serving process is a `Service` with its handlers and store. The consensus process is the
+product's `Process` and `Node`. They talk through a real ring and real pipe frames. This module
+simulates the operating system's part: processes, pipes and wakeups.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from random import Random
+from threading import RLock
+from typing import TYPE_CHECKING, Any
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus import __main__ as main
+from pyraft_fast._ipc import ring as ring_module
+from pyraft_fast._ipc.spawn import Ends
+from pyraft_fast._native._mailbox import Mailbox
+from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.process import child as child_module
+from pyraft_fast._server.process import service as service_module
+from pyraft_fast._storage import snapshot as snapshot_module
+from tests import SHIPPED_SIZES
+from tests.sim.disk import FakeDisk, Trap
+from tests.sim.loop import Process
+from tests.sim.programs import worker_of
+from tests.sim.system import ProcessExit, consensus_system, serving_system
+
+if TYPE_CHECKING:
+    from tests.sim.run import Simulation
+
+PIPE_SECONDS = 0.0001
+WAKEUP_SECONDS = 0.00005
+
+
+class SimHost:
+    """Stands in for RaftNode as the host of an engine."""
+
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        self.nid = machine.nid
+        self.store = Store()
+        # Pack nearly all collections. When that happens depends on how long local variables live,
+        # so runs that compare compiled modules with their sources do without.
+        if not os.environ.get(SHIPPED_SIZES):
+            self.store.data.pack(1)
+        self.data_lock = RLock()
+        self.worker_map = {0: worker_of(machine.program)}
+        self.service: Any = None
+
+    def attach(self, service: Any) -> None:
+        self.service = service
+
+    @property
+    def random(self) -> Any:
+        applier = self.service.shard.applier
+        is_struck = self.machine.simulation.diverging.strikes(self.machine, applier.index)
+        return Random(0) if is_struck else applier.rng
+
+    @property
+    def data(self) -> dict[str, Any]:
+        return self.store.data
+
+    def log_info(self, msg: str) -> None:
+        self.machine.log_event("says: %s", msg)
+        self.machine.simulation.diverging.said(self.machine, msg)
+
+    log_warn = log_error = log_info
+
+    def fail(self, text: str, status: int) -> None:
+        self.machine.failed(text)
+
+
+class SimPipe:
+    """The serving side's end of the pipe, with the interface of a socket."""
+
+    def __init__(self, child: SimChild) -> None:
+        self.child = child
+        self.arrived: list[bytes] = []
+        self.at_end = False
+
+    def fileno(self) -> int:
+        return self.child.pipe_fd
+
+    def sendmsg(self, parts: Sequence[bytes | memoryview]) -> int:
+        data = b"".join(parts)
+        child = self.child
+        child.process.after(child.pipe_delay(), child.transport.deliver, data)
+        return len(data)
+
+    def recv_into(self, view: memoryview) -> int:
+        if not self.arrived:
+            if self.at_end:
+                return 0
+            raise BlockingIOError
+        data = self.arrived[0]
+        count = min(len(data), len(view))
+        view[:count] = data[:count]
+        if count == len(data):
+            del self.arrived[0]
+        else:
+            self.arrived[0] = data[count:]
+        return count
+
+    def arrive(self, data: bytes) -> None:
+        self.arrived.append(data)
+        reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
+        while reader is not None and self.arrived:
+            reader()
+            reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
+
+    def end(self) -> None:
+        self.at_end = True
+        reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
+        if reader is not None:
+            reader()
+
+
+class SimPipeTransport:
+    """The consensus side's end of the pipe."""
+
+    def __init__(self, child: SimChild) -> None:
+        self.child = child
+        self.protocol: Any = None
+        self.early: list[bytes] = []
+
+    def connect(self, factory: Callable[[], Any]) -> tuple[Any, Any]:
+        """Stand in for loop.create_connection on the inherited socket."""
+        self.protocol = factory()
+        self.protocol.connection_made(self)
+        early, self.early = self.early, []
+        for data in early:
+            self.deliver(data)
+        return self, self.protocol
+
+    def deliver(self, data: bytes) -> None:
+        if self.protocol is None:
+            self.early.append(data)
+            return
+        at = 0
+        while at < len(data):
+            view = self.protocol.get_buffer(-1)
+            count = min(len(view), len(data) - at)
+            view[:count] = data[at : at + count]
+            self.protocol.buffer_updated(count)
+            at += count
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def write(self, data: bytes) -> None:
+        child = self.child
+        child.serving.after(child.pipe_delay(), child.pipe.arrive, bytes(data))
+
+
+class SimChild:
+    """Stands in for `_ipc.spawn.Child`, the serving process's handle on the consensus process."""
+
+    def __init__(self, machine: Machine) -> None:
+        assert machine.serving is not None
+        self.machine = machine
+        self.serving: Process = machine.serving
+        self.process = Process(machine.world, f"{machine.nid} consensus", machine.clock)
+        self.process.machine = machine
+        self.process.loop.host = machine.host_ip
+        self.process.loop.network = machine.simulation.network
+        self.process.on_error = self.unhandled
+        self.pid = self.process.number
+        self.pipe = SimPipe(self)
+        self.transport = SimPipeTransport(self)
+        self.ring = ring_module.Ring.create(machine.ring_bytes)
+        self.mailbox = Mailbox.create(machine.ring_bytes // 64)  # some batches go by the pipe
+        machine.shared += [self.ring, self.mailbox]
+        self.pipe_fd = 3 * self.pid
+        self.to_serving = 3 * self.pid + 1
+        self.to_consensus = 3 * self.pid + 2
+        self.reader = ring_module.RingReader(self.ring, self.to_consensus, self.send_wakeup)
+        self.woken: dict[int, Process] = {}
+        machine.simulation.wakeups[self.to_serving] = self
+        machine.simulation.wakeups[self.to_consensus] = self
+        self.ended_how = ""
+        self.main: SimMain | None = None
+        machine.child = self
+        self.process.soon(self.begin)
+
+    def begin(self) -> None:
+        listener: Any = (self.machine.host_ip, self.machine.port + 1)
+        pipe: Any = self.transport
+        ends = Ends(pipe, self.ring, self.mailbox, self.to_serving, self.to_consensus, listener, 0)
+        self.main = SimMain(ends, self.process)
+        self.process.loop.create_task(self.main.run())
+
+    def send_wakeup(self, wakeup: int) -> None:
+        """Wake the other side. Two signals in a row wake it only once."""
+        if wakeup not in self.woken:
+            hearer = self.serving if wakeup == self.to_serving else self.process
+            self.woken[wakeup] = hearer
+            hearer.after(WAKEUP_SECONDS, self._receive, wakeup)
+
+    def _receive(self, wakeup: int) -> None:
+        reader = self.woken[wakeup].loop.readers.get(wakeup)
+        if reader is not None:
+            reader()
+
+    def pipe_delay(self) -> float:
+        return PIPE_SECONDS
+
+    def unhandled(self, error: BaseException) -> None:
+        if isinstance(error, ProcessExit):
+            return
+        if self.main is not None:
+            self.main.unhandled(error)
+        else:
+            self.machine.world.broken(error)
+
+    def end(self, how: str, silently: bool = False) -> None:
+        """End the process. The serving process sees its pipe close."""
+        if self.process.is_dead:
+            return
+        self.ended_how = how
+        self.process.die()
+        self.machine.simulation.network.process_died(self.process, silently)
+        if not self.serving.is_dead:
+            self.serving.after(PIPE_SECONDS, self.pipe.end)
+
+    # The interface of link.spawn.Child
+
+    def poll(self) -> int | None:
+        return 1 if self.process.is_dead else None
+
+    def wait(self, seconds: float | None = None) -> int:
+        return 1
+
+    def kill(self) -> None:
+        self.end("signal SIGKILL")
+
+    def how(self) -> str:
+        return self.ended_how or "it still runs"
+
+    def close(self) -> None:
+        self.kill()
+        if self.machine.child is self:
+            self.machine.child = None
+
+
+class SimMain(main.ConsensusProcess):
+    """The consensus process's main object, without the parts that need a real process."""
+
+    def __init__(self, ends: Ends, process: Process) -> None:
+        super().__init__(ends, 0, consensus_system(process))
+        self.machine = process.machine
+
+    async def run(self) -> None:
+        loop: Any = self.machine.world.current.loop
+        loop.set_exception_handler(self._unhandled)
+        await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
+        loop.add_reader(self._ends.to_consensus, self._on_wakeup)
+
+    def unhandled(self, error: BaseException) -> None:
+        self._unhandled(self.machine.world.current.loop, {"exception": error})
+
+    def _lock(self, settings: Settings) -> None:
+        return None
+
+    @property
+    def raft(self) -> Any:
+        """The core, or None if there is none."""
+        driver = None if self._node is None else self._node._driver
+        return None if driver is None else driver.raft
+
+
+class Machine:
+    """One node and what it runs on."""
+
+    def __init__(self, simulation: Simulation, nid: str, number: int) -> None:
+        self.simulation = simulation
+        self.world = world = simulation.world
+        self.nid = nid
+        self.host_ip = f"10.0.0.{number}"
+        self.port = 5000
+        self.addr = f"{self.host_ip}:{self.port}"
+        self.folder = f"/{nid}"
+        rng = world.random
+        self.disk = FakeDisk(rng.getrandbits(64), count=simulation.count, ended=self.trapped)
+        self.clock = simulation.make_clock()
+        self.ensemble: list[tuple[str, str]] = []
+        self.serving: Process | None = None
+        self.service: Any = None
+        self.host: SimHost | None = None
+        self.child: SimChild | None = None
+        self.shared: list[Any] = []  # the rings and mailboxes of all its consensus processes
+        self.port_of_clients: Any = None  # set once the serving process accepts clients
+        self.ring_bytes = simulation.shape.ring_bytes
+        self.disk_delay = simulation.shape.disk_delay
+        self.fatal = ""  # why the node stopped itself
+        self.wants_out = False  # it was asked to leave
+        self.is_rotten = False
+        self.past: dict[str, bytes] = {}  # its files before the last start
+        self.is_of_the_past = False  # its files were rolled back to `past`
+        self.is_gone = False  # removed for good
+        self.is_held = False  # do not restart it for now
+        self.overwrites = False  # started with -o, to replace the member with its name
+        self.observes = False  # started with --observer: it never votes
+        self.was_promoted = False  # an observer that the operator promoted anyway
+        self.starts = self.boots = 0
+        self.program = 0  # its version: see `programs`
+        self.child_kills = 0  # since it started
+        self.is_told_to_stop = False  # since it started
+
+    def log_event(self, text: str, *details: Any) -> None:
+        self.simulation.log_event(self.nid, text, *details)
+
+    @property
+    def is_up(self) -> bool:
+        return self.serving is not None and not self.serving.is_dead
+
+    @property
+    def raft(self) -> Any:
+        """The core that runs now, or None."""
+        child = self.child
+        if not self.is_up or child is None or child.process.is_dead or child.main is None:
+            return None
+        return child.main.raft
+
+    # Lifecycle
+
+    def start(self) -> None:
+        """Start the node, as its supervisor does."""
+        if self.is_up:
+            return
+        self.starts += 1
+        self.fatal = ""
+        self.child_kills = 0
+        self.is_told_to_stop = False
+        self.port_of_clients = None
+        self.disk.faults.clear()
+        if not self.is_of_the_past:
+            self.past = self.disk.copy()
+        self.log_event("starts")
+        process = Process(self.world, f"{self.nid} serving", self.clock)
+        process.machine = self
+        process.loop.host = self.host_ip
+        process.loop.network = self.simulation.network
+        self.serving = process
+        process.soon(self._begin)
+
+    def make_host(self) -> tuple[Any, Settings]:
+        """Return the program that a new serving process runs, and its settings."""
+        shape = self.simulation.shape
+        settings = Settings(
+            nid=self.nid,
+            addr=self.addr,
+            folder=self.folder,
+            ensemble=dict(self.ensemble),
+            overwrite_peer=self.overwrites,
+            observer=self.observes,
+            replace_after_seconds=self.simulation.replace_after_seconds,
+            heartbeat_ms=shape.heartbeat_ms,
+            election_ms=(shape.election_ms_min, shape.election_ms_max),
+            log_max=shape.log_max,
+            reads=shape.reads,
+            digests=shape.digests,
+            memory_bytes_max=shape.memory_bytes,
+            eviction=shape.eviction,
+        )
+        settings.ring_bytes, settings.segment_bytes = self.ring_bytes, shape.segment_bytes
+        return SimHost(self), settings
+
+    def _begin(self) -> None:
+        assert self.serving is not None
+        snapshot_module.remove_leftovers(self.folder, self.nid, self.disk)
+        host, settings = self.make_host()
+        self.host = host
+        loop = self.serving.loop
+        system = serving_system(self.serving, lambda *_, **__: SimChild(self))
+
+        def spawn(loop: Any, events: Any) -> Any:
+            return child_module.ConsensusChild(settings, 0, 0, loop, events, system)
+
+        service = service_module.NodeService(host, settings, Callbacks(host), loop, spawn, system)
+        self.service = service
+        host.attach(service)
+        service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
+        service.shard.started.add_done_callback(self.world.aloud(self._started))
+        service.start((self.host_ip, self.port))  # type: ignore[arg-type]
+
+    def _started(self, done: Any) -> None:
+        if isinstance(done.value, Exception) and not self.service.stopped.done():
+            self.failed(str(done.value))
+
+    def _stopped(self) -> None:
+        self.log_event("stopped in order")
+        self._end_processes(silently=False)
+
+    def failed(self, text: str) -> None:
+        """Called when the node reports a fatal error."""
+        if self.fatal:
+            return
+        self.fatal = text
+        self.log_event("cannot go on: %s", text)
+        self.simulation.diverging.said(self, text)
+        self.simulation.checks.node_failed(self, text)
+        self._end_processes(silently=False)
+
+    def _end_processes(self, silently: bool) -> None:
+        child, serving = self.child, self.serving
+        if child is not None:
+            child.end("signal SIGKILL", silently)
+            self.child = None
+        if serving is not None and not serving.is_dead:
+            serving.die()
+            self.simulation.network.process_died(serving, silently)
+            self.simulation.clients.node_died(self)
+            self.simulation.connections.node_died(self, silently)
+            self.simulation.later_start(self)
+
+    def kill(self) -> None:
+        """kill -9 the node. Its writes stay in the page cache."""
+        self.log_event("is killed")
+        self._end_processes(silently=False)
+        self.disk.drop_descriptors()
+
+    def kill_child(self) -> bool:
+        """kill -9 only the consensus process. Return whether it was alive."""
+        if self.child is None or self.child.process.is_dead:
+            return False
+        self.log_event("loses its consensus process")
+        self.child_kills += 1
+        self.child.end("signal SIGKILL")
+        return True
+
+    def lose_power(self) -> None:
+        """Cut the power. Unsynced writes may be lost."""
+        self.log_event("loses power")
+        self._end_processes(silently=True)
+        self._power_came_back()
+
+    def _power_came_back(self) -> None:
+        self.disk.lose_power()
+        self.boots += 1
+
+    def trapped(self, what: str, trap: Trap) -> None:
+        """Called when the disk reaches the operation at which this machine or process crashes."""
+        self.log_event("%s %s", "loses power" if trap.power else "is killed", what)
+        self.simulation.count("crash point")
+        self.simulation.count(
+            f"{'power loss' if trap.power else 'kill'} {trap.phase} "
+            f"{what.split(' of ')[0].split(' a ')[1]}"
+        )
+        self._end_processes(silently=trap.power)
+        self.world.harness.soon(self._after_trap, trap)
+
+    def _after_trap(self, trap: Trap) -> None:
+        if trap.power:
+            self._power_came_back()
+        else:
+            self.disk.drop_descriptors()
+
+    def discard(self) -> None:
+        """Release everything at the end of the simulation."""
+        if self.child is not None:
+            self.child.process.die()
+        if self.serving is not None:
+            self.serving.die()
+        for memory in self.shared:  # or their descriptors would wait for the garbage collector
+            memory.close()
+
+    def pause(self, which: str) -> list[Process]:
+        """SIGSTOP one process of the node, or both."""
+        child = [] if self.child is None else [self.child.process]
+        serving = [] if self.serving is None else [self.serving]
+        stopped = {"consensus": child, "serving": serving}.get(which, [*child, *serving])
+        for process in stopped:
+            process.stop()
+        return stopped
+
+    def suspend(self, seconds: float) -> list[Process]:
+        """Put the machine to sleep, which stops its processes and its clock."""
+        processes = self.pause("both")
+        self.clock.suspended += seconds
+        self.world.postpone(processes, seconds)
+        return processes
+
+    def move(self, number: int) -> None:
+        """Give the machine a new address for its next start."""
+        self.host_ip = f"10.0.1.{number}"
+        self.addr = f"{self.host_ip}:{self.port}"
+
+    def shut_down(self, seconds: float = 1.5) -> None:
+        """SIGTERM."""
+        if self.serving is not None and self.service is not None:
+            self.log_event("is asked to stop")
+            self.is_told_to_stop = True
+            self.serving.soon(self.service.stop, seconds)
+
+    def consensus_exits(self, status: int) -> None:
+        """os._exit in the consensus process."""
+        child = self.child
+        if child is not None:
+            child.end(f"exit status {status}")

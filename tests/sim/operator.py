@@ -1,0 +1,207 @@
+"""The operator, who empties folders, changes the membership and knows when the cluster is healthy.
+
+A voter may lose its promises (through an emptied folder or a flipped bit) only while a majority
+still remembers theirs. No protocol survives more than that.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from pyraft_fast._raft.work import Role
+from pyraft_fast._server.replica.consensus_link import ConsensusRequest
+from pyraft_fast.future import Future
+from tests.unit.raft.invariants import require
+
+if TYPE_CHECKING:
+    from tests.sim.machine import Machine
+    from tests.sim.run import Simulation
+
+CHANGE_SECONDS = 5.0  # a requested change happens within this time or not at all
+
+
+class Operator:
+    """Tracks which node lost its state, which are leaving, and what has yet to recover."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.simulation = simulation
+        self.shrinks: list[float] = []  # when each request to drop a voter expires
+        self.forgetful: Machine | None = None  # the node that has lost its promises
+
+    def machines(self) -> list[Machine]:
+        """Return the machines that were not removed for good."""
+        return [m for m in self.simulation.machines.values() if not m.is_gone]
+
+    def is_member(self, machine: Machine) -> bool:
+        """Return whether the machine is in the leader's committed membership."""
+        leader = self.simulation.leader()
+        return leader is not None and bool(leader.raft.committed_membership.get(machine.nid))
+
+    def may_forget(self, machine: Machine) -> bool:
+        """Return whether a majority would still remember everything if this machine forgot."""
+        leader = self.simulation.leader()
+        if leader is None or leader.raft is None or self.forgetful not in (None, machine):
+            return False
+        raft = leader.raft
+        if raft.log.config_index > raft.log.commit or raft.log.commit < raft.term_start:
+            return False
+        member = raft.membership.get(machine.nid)
+        if member is None or machine is leader:
+            return False
+        return not member.is_voter or self._voters_left() >= 3
+
+    def _voters_left(self) -> int:
+        """Return a lower bound on the number of voters once all requested changes have happened."""
+        leader = self.simulation.leader()
+        if leader is None:
+            return 0
+        self.shrinks = [time for time in self.shrinks if time > self.simulation.world.now]
+        outs = sum(machine.wants_out for machine in self.machines())
+        return len(leader.raft.membership.voters) - len(self.shrinks) - outs
+
+    def may_shrink(self) -> bool:
+        """Return whether the voters that remember would still be a majority with one voter
+        fewer."""
+        if self.forgetful is not None and self._voters_left() < 4:
+            return False
+        self.shrinks.append(self.simulation.world.now + CHANGE_SECONDS)
+        return True
+
+    def is_remembered(self, machine: Machine) -> bool:
+        """Return whether the others would detect a rollback of this node's files to `past`.
+
+        All others must have seen it start since then, and nothing that it acknowledged may be
+        uncommitted. Otherwise its forgotten votes and entries could count, and no node could tell.
+        """
+        raft, leader = machine.raft, self.simulation.leader()
+        if raft is None or leader is None or not any(".log" in name for name in machine.past):
+            return False
+        if raft.log.stable > leader.raft.log.commit:
+            return False  # its acknowledgement may be about to reach the leader
+        others = [other for other in self.machines() if other is not machine]
+        return all(self._has_seen(other, machine) and not other.disk.traps for other in others)
+
+    def _has_seen(self, other: Machine, machine: Machine) -> bool:
+        """Return whether `other` has accepted a link from the current process of `machine`."""
+        if other.raft is None or machine.raft is None:
+            return False
+        seen = other.child.main._node._driver.rollback_detector._seen.get(machine.raft.incarnation)
+        return seen is not None and seen.start == machine.child.main._node.start_info.start
+
+    def put_back(self, machine: Machine, incarnation: int) -> None:
+        """Roll a node's files back to before its last start, and start it."""
+        machine.log_event("its files are put back from an older copy")
+        self.forgetful = machine
+        machine.is_rotten = machine.is_of_the_past = True
+        machine.disk.put_back(machine.past)
+        self.simulation.checks.put_back(incarnation)
+        machine.start()
+
+    def empty(self, machine: Machine) -> None:
+        """Empty a node's folder and restart it."""
+        machine.log_event("its folder is emptied")
+        self.forgetful = machine
+        machine.is_rotten = machine.is_of_the_past = False
+        machine.overwrites = True
+        machine.disk.wipe()
+        machine.ensemble = self.listing(machine)
+        machine.start()
+
+    def listing(self, machine: Machine) -> list[tuple[str, str]]:
+        """The other nodes, as `-e` names them."""
+        return [(m.nid, m.addr) for m in self.machines() if m is not machine]
+
+    def settle_members(self) -> None:
+        """Work out which nodes have recovered, and which have left."""
+        leader = self.simulation.leader()
+        if leader is None or leader.raft.log.commit < leader.raft.term_start:
+            return
+        self._start_over()
+        membership = leader.raft.committed_membership
+        machine = self.forgetful
+        if machine is not None and machine.raft is not None and not machine.is_rotten:
+            member = membership.get(machine.nid)
+            if machine.is_gone or (
+                member is not None
+                and member.incarnation == machine.raft.incarnation
+                and member.role != "learner"
+            ):
+                self.forgetful = None
+        elif machine is not None and machine.is_of_the_past:
+            seen_by = [other.nid for other in self.machines() if self._has_seen(other, machine)]
+            require(not seen_by, "a rolled-back node is refused", machine.nid, seen_by)
+        elif (
+            machine is not None and machine.raft is not None and machine.service.shard.role.serving
+        ):
+            machine.is_rotten = False  # the flipped bit did not matter
+        for machine in self.machines():
+            if machine.wants_out and membership.get(machine.nid) is None:
+                machine.log_event("is out")
+                machine.is_gone = True
+                if machine is self.forgetful:
+                    self.forgetful = None
+                if machine.is_up:
+                    machine.kill()
+                self._tell_seekers()
+
+    def _start_over(self) -> None:
+        """Restart on an empty disk any node that has learned it was removed for its silence."""
+        for machine in self.machines():
+            raft = machine.raft
+            if machine.wants_out or raft is None:
+                continue
+            if self.simulation.replace_after_seconds and raft.role is Role.REMOVED:
+                machine.log_event("was removed for its silence, and starts over")
+                machine.kill()
+                machine.is_rotten = machine.is_of_the_past = False
+                machine.disk.wipe()
+                machine.ensemble = self.listing(machine)
+                machine.start()
+
+    def _tell_seekers(self) -> None:
+        """Restart nodes that list only removed nodes, because they could never find the cluster."""
+        gone = {m.nid for m in self.simulation.machines.values() if m.is_gone}
+        for machine in self.machines():
+            listed = {nid for nid, _ in machine.ensemble}
+            if machine.is_up and machine.raft is None and listed and listed <= gone:
+                machine.log_event("is told where the cluster is")
+                machine.kill()
+                machine.ensemble = self.listing(machine)
+                machine.start()
+
+    def ask(self, machine: Machine, name: str, *fields: Any) -> None:
+        """Send an operator's request to one node."""
+        assert machine.serving is not None
+        machine.log_event("is asked: %s %s", name, fields)
+        future = Future((name, *fields))
+        future.add_done_callback(lambda done: machine.log_event("answers %s: %r", name, done.value))
+        machine.serving.soon(machine.service.shard.ask, future, ConsensusRequest(name, fields))
+
+    def is_settled(self) -> bool:
+        """Return whether every node that should be in the cluster is serving."""
+        self.settle_members()
+        return not self.why()
+
+    def why(self) -> str:
+        """Return why the cluster is not settled, or "" if it is."""
+        leader = self.simulation.leader()
+        if leader is None:
+            return "nobody leads"
+        raft = leader.raft
+        if raft.log.commit < raft.term_start or raft.log.config_index > raft.log.commit:
+            return f"leader {leader.nid} has not committed its term or membership"
+        for machine in self.machines():
+            member = raft.membership.get(machine.nid)
+            if machine.raft is None:
+                return f"node {machine.nid} has no core ({machine.fatal or 'up'})"
+            if member is None or member.incarnation != machine.raft.incarnation:
+                return f"node {machine.nid} is no member"
+            if member.role == "learner":
+                return f"node {machine.nid} is still a learner"
+            if machine.service.shard.stall or machine.service.shard.versions.foreign:
+                return f"node {machine.nid} needs data of others"
+            if machine.service.shard.is_stopping:
+                return f"node {machine.nid} is about to stop"
+            if not machine.service.shard.role.serving:
+                return f"node {machine.nid} does not serve ({machine.service.shard.role})"
+        return ""

@@ -1,0 +1,114 @@
+"""Attaches the checks to the product, and shrinks its size limits so that runs reach them.
+
+The classes that the checks inspect are subclasses of the product's own. The operating system is not
+patched: each process is given a simulated one (`system`).
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+from pyraft_fast._consensus import driver, node
+from pyraft_fast._consensus.log import recovery
+from pyraft_fast._consensus.transport import large_messages, sender, snapshots
+from pyraft_fast._ipc import pipe
+from pyraft_fast._native import _wire
+from pyraft_fast._raft import log, replication
+from pyraft_fast._raft.work import RaftConfig
+from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.replica import propose, reads, requests, shard
+from pyraft_fast._server.snapshots import snapshot as serving_snapshot
+from pyraft_fast._storage import reader
+from pyraft_fast._storage import snapshot as storage_snapshot
+from pyraft_fast.errors import ClusterDown
+from tests import SHIPPED_SIZES
+from tests.sim import checks
+from tests.sim.loop import Process
+from tests.sim.shape import Shape
+
+if TYPE_CHECKING:
+    from tests.sim.run import Simulation
+
+ACTIVE: list[Simulation] = []
+
+
+def current() -> Process:
+    """The process whose code runs now."""
+    return ACTIVE[-1].world.current
+
+
+def _config(shape: Shape) -> Callable[..., RaftConfig]:
+    def config(*values: Any, **named: Any) -> RaftConfig:
+        named.update(append_bytes_max=shape.append_bytes, inflight_messages_max=shape.inflight)
+        return RaftConfig(*values, **named)
+
+    return config
+
+
+BEGIN_SUBSCRIPTION = subscriptions._begin
+
+
+def _begin_subscription(connection: Any, words: Any, caught_up: Any) -> None:
+    """Begin it as the product does, and note on its line whether a majority had answered."""
+    if connection.transport is not None:
+        connection.transport.line.was_cut_off = isinstance(caught_up, ClusterDown)
+    BEGIN_SUBSCRIPTION(connection, words, caught_up)
+
+
+def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
+    """Yield each replacement as (owner, name, value)."""
+    shape = simulation.shape
+    yield subscriptions, "_begin", _begin_subscription
+    yield node, "Raft", checks.CheckedRaft
+    yield node, "Driver", checks.CheckedDriver
+    yield node, "RaftConfig", _config(shape)
+    yield recovery, "Wal", checks.CheckedWal
+    yield shard, "Applier", checks.CheckedApplier
+    yield from (
+        (propose, "ANSWER_SECONDS", shape.answer_seconds),
+        (reads, "ANSWER_SECONDS", shape.answer_seconds),
+        (requests, "ANSWER_SECONDS", shape.answer_seconds),
+        (serving_snapshot, "RETRY_SECONDS", 0.5),
+        (snapshots, "SNAPSHOT_CHUNK_BYTES", shape.chunk_bytes),
+        (storage_snapshot, "SNAPSHOT_CHUNK_BYTES", shape.chunk_bytes),
+        (_wire, "READ_BYTES", shape.read_bytes),
+        (reader, "READ_AHEAD_BYTES", shape.read_ahead),
+        (pipe, "READ_BYTES", shape.read_bytes),
+        (propose, "PENDING_BATCHES_MAX", shape.pending_batches),
+        *(() if os.environ.get(SHIPPED_SIZES) else compiled_sizes(shape)),
+    )
+
+
+def compiled_sizes(shape: Shape) -> Iterator[tuple[object, str, Any]]:
+    """Yield the sizes that a test can patch only in uncompiled modules."""
+    yield log, "LOG_CACHE_ENTRIES_MAX", shape.cache_entries
+    yield replication, "APPEND_ENTRIES_MAX", shape.append_entries
+    yield replication, "PROBE_BYTES_MAX", shape.probe_bytes
+    yield large_messages, "LONG_BYTES_MIN", shape.long_bytes
+    yield sender, "PEER_QUEUE_BYTES_MAX", shape.queue_bytes
+    yield driver, "TAIL_ENTRIES", shape.tail_entries
+    yield driver, "TAIL_ENTRIES_MAX", 20 * shape.tail_entries + 20
+
+
+@contextmanager
+def patched(simulation: Simulation) -> Iterator[None]:
+    """Install the replacements inside the block, and remove them afterwards."""
+    found = list(replacements(simulation))
+    olds = [(where, name, vars_of(where)[name]) for where, name, _ in found]
+    ACTIVE.append(simulation)
+    for where, name, value in found:
+        setattr(where, name, value)
+    try:
+        yield
+    finally:
+        for where, name, old in olds:
+            setattr(where, name, old)
+        ACTIVE.pop()
+
+
+def vars_of(where: object) -> Mapping[str, Any]:
+    """Return the namespace of a module or class."""
+    return vars(where)

@@ -1,0 +1,53 @@
+"""Versions of a program with its own commands, for upgrading and rolling back nodes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._commands.versions import version
+from pyraft_fast.worker.base_worker import BaseWorker
+from pyraft_fast.worker.redis_worker import RedisWorker
+from pyraft_fast.worker.worker import MergedWorker
+
+
+def first(node: Any, words: Any) -> str:
+    node.data["own"] = "first " + words[1]
+    return node.data["own"]
+
+
+def changed(node: Any, words: Any) -> str:
+    """A changed `first` that does not declare a new version."""
+    node.data["own"] = "changed " + words[1] + node.data.get("own", "")[:9]
+    return node.data["own"]
+
+
+@version(2, earlier={1: first})
+def second(node: Any, words: Any) -> str:
+    """Version 2, which keeps `first` as version 1."""
+    node.data["own"] = "second " + words[1]
+    return node.data["own"]
+
+
+def draw(node: Any, words: Any) -> None:
+    """A command of every version, for `diverging`."""
+    node.data.setdefault("drawn", {})[words[1]] = str(node.random.getrandbits(48))
+
+
+HANDLERS = (
+    {"own": first},
+    {"own": second},
+    {"own": changed, "new": first},
+    {"new": changed},
+)
+COMMON_HANDLERS = {"draw": draw}
+PROGRAMS = range(len(HANDLERS))
+WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track their tables' watchers
+
+
+def worker_of(program: int) -> Any:
+    """Return the worker with the command tables of one version."""
+    if program not in WORKERS:
+        worker = WORKERS[program] = MergedWorker(None, BaseWorker(), RedisWorker())
+        for name, function in {**HANDLERS[program], **COMMON_HANDLERS}.items():
+            worker.handler[name] = [function, "we", 1, 1]
+    return WORKERS[program]

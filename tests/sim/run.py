@@ -1,0 +1,392 @@
+"""Runs one seed: inject faults, heal them, then check that the cluster has recovered."""
+
+from __future__ import annotations
+
+import gc
+import logging
+import os
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any
+
+from pyraft_fast._commands.state.codes import freeze
+from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.transport.dialer import CONNECT_SECONDS_MAX
+from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN
+from pyraft_fast._raft.membership import VOTER, Member, Membership
+from pyraft_fast._raft.work import HardState, Role
+from tests import COMPILED, SHIPPED_SIZES
+from tests.sim import checks, patches
+from tests.sim.checks import Checks
+from tests.sim.clients import Clients
+from tests.sim.consumers import Consumers
+from tests.sim.diverging import Diverging
+from tests.sim.kinds import Kinds
+from tests.sim.lines import Lines
+from tests.sim.listeners import Listeners
+from tests.sim.loop import EPOCH_MS, Clock, World
+from tests.sim.machine import Machine, SimChild
+from tests.sim.nemesis import BEHIND_SECONDS, FAULTS, Nemesis
+from tests.sim.network import Network, Way
+from tests.sim.operator import Operator
+from tests.sim.programs import WORKERS
+from tests.sim.queues import Queues
+from tests.sim.shape import Options, Shape, draw
+from tests.sim.watchers import Watchers
+from tests.unit.raft.disk import founding_entry
+from tests.unit.raft.invariants import require
+
+CLUSTER = 0xC1
+KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers)}
+SETTLE_SECONDS = 2.0  # most new clusters are serving by then
+FAULT_SECONDS_MIN = 0.5
+CALM_SECONDS = 0.3  # how long clients run without faults
+HEAL_SECONDS = 15.0  # every node must have recovered by then
+
+
+class Violation(AssertionError):
+    """A broken rule, with the seed, the step, the message and the trace that led up to it."""
+
+    def __init__(self, seed: int, step: int, text: str, trace: list[str], options: Options) -> None:
+        tail = "\n".join(trace)
+        kinds = "" if options.kinds is None else f" --kinds {','.join(options.kinds) or ','}"
+        kinds += " --diverges" if options.diverges else ""
+        super().__init__(
+            f"seed {seed}, step {step}: {text}\n{tail}\n"
+            f"replay: python -m tests.sim --replay {seed}{kinds}"
+        )
+        self.seed = seed
+        self.step = step
+        self.text = text
+        self.trace = trace
+
+
+@dataclass
+class Report:
+    """The summary of one simulation."""
+
+    seed: int
+    seconds: float = 0.0  # of virtual time
+    steps: int = 0
+    operations: int = 0
+    elections: int = 0
+    commits: int = 0
+    nodes: int = 0
+    hash: int = 0
+    faults: dict[str, int] = field(default_factory=dict)
+    results: dict[str, int] = field(default_factory=dict)
+    trace: list[str] = field(default_factory=list)
+
+
+class Simulation:
+    """Machines, network, clients and faults of one seed."""
+
+    def __init__(self, seed: int, options: Options, shape: Shape | None = None) -> None:
+        self.seed = seed
+        self.replace_after_seconds = int(seed % 4 == 2)  # 0: silent members stay
+        self.options = options
+        self.world = World(seed)
+        self.shape = shape or draw(Random(seed * 7919 + 17), options, FAULTS, KINDS)
+        self.lines: deque[tuple[float, int, str, str, tuple[Any, ...]]] = deque(
+            maxlen=None if options.trace else options.lines
+        )
+        self.faults: dict[str, int] = {}
+        self.wakeups: dict[int, SimChild] = {}
+        self.incarnations: dict[int, str] = {}
+        self.network = Network(self.world)
+        self.network.make_way = self._make_way
+        is_tiny = not (os.environ.get(COMPILED) or os.environ.get(SHIPPED_SIZES))
+        self.long_bytes = self.shape.long_bytes if is_tiny else LONG_BYTES_MIN
+        self.checks = Checks(self)
+        self.network.moved = self.checks.steps.moving.leaves
+        self.network.came = self.checks.steps.moving.arrives
+        self.machines: dict[str, Machine] = {}
+        self.clients = Clients(self)
+        self.connections = Lines(self)
+        self.kinds = Kinds(self, [KINDS[name] for name in self.shape.kinds])
+        self.operator = Operator(self)
+        self.nemesis = Nemesis(self)
+        self.diverging = Diverging(self)
+
+    # Tracing
+
+    def log_event(self, who: str, text: str, *details: Any) -> None:
+        """Add a line to the trace. It is formatted only if the trace is read."""
+        world = self.world
+        self.lines.append((world.now, world.steps, who, text, details))
+
+    def count(self, what: str) -> None:
+        """Count a fault."""
+        self.faults[what] = self.faults.get(what, 0) + 1
+
+    def trace(self) -> list[str]:
+        """Return the retained lines of the trace, formatted."""
+        return [
+            f"{time:10.6f} {step:6} {who:>4}  {text % details if details else text}"
+            for time, step, who, text, details in self.lines
+        ]
+
+    # Setup
+
+    def make_clock(self) -> Clock:
+        """Draw a clock. Half of them run at the fastest or slowest rate allowed."""
+        rng, shape = self.world.random, self.shape
+        rate = (1.0 + shape.drift) ** min(max(rng.uniform(-1.0, 1.0), -0.5), 0.5)
+        return Clock(rate, rng.randint(-shape.skew_ms, shape.skew_ms) if shape.skew_ms else 0)
+
+    def _make_way(self) -> Way:
+        rng, shape = self.world.random, self.shape
+        return Way(
+            False, shape.loss, shape.repeat, shape.overtake,
+            shape.delay * rng.uniform(0.5, 1.5), shape.jitter * rng.uniform(0.5, 1.5),
+            shape.speed and shape.speed * rng.uniform(0.7, 1.5),
+        )  # fmt: skip
+
+    def new_machine(self) -> Machine:
+        """A machine with an empty disk."""
+        number = len(self.machines) + 1
+        machine = Machine(self, str(number), number)
+        self.machines[machine.nid] = machine
+        return machine
+
+    def found(self) -> None:
+        """Create voters that have only the founding entry, or nodes without any files."""
+        rng = self.world.random
+        for _ in range(self.shape.nodes):
+            self.new_machine()
+        if self.shape.founding == "join":
+            listing = [(machine.nid, machine.addr) for machine in self.machines.values()]
+            for machine in self.machines.values():
+                machine.ensemble = listing
+                machine.start()
+            return
+        incarnations = {nid: rng.randint(1, 2**32 - 1) for nid in self.machines}
+        members = sorted(
+            Member(m.nid, m.addr, incarnations[m.nid], VOTER) for m in self.machines.values()
+        )
+        entry = founding_entry(Membership(CLUSTER, tuple(members)), EPOCH_MS)
+        for machine in self.machines.values():
+            wal, _ = Wal.open(
+                machine.folder, machine.nid, cluster=CLUSTER, disk=machine.disk,
+                incarnation=incarnations[machine.nid], segment_bytes=self.shape.segment_bytes,
+            )  # fmt: skip
+            wal.append(HardState(1, "", 0), [entry.record])
+            wal.close()
+            machine.start()
+
+    # Running
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Machines may run inside this block, with the checks on. All of them end with it."""
+        with patches.patched(self):
+            checks.NOW.append(self.checks)
+            try:
+                yield
+            finally:
+                checks.NOW.pop()
+                self.world.harness.die()
+                for machine in self.machines.values():
+                    machine.discard()
+
+    def run(self) -> Report:
+        """Run the whole simulation. Raises the error that broke it."""
+        world, shape = self.world, self.shape
+        with self.running():
+            self.found()
+            self.clients.begin(shape.clients, shape.keys, shape.think)
+            self.clients.begin_long(shape.value_bytes)
+            self.kinds.begin(is_calm=False)
+            if shape.kinds:
+                self._leave_behind()
+            self.nemesis.begin()
+            world.run(max(shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
+            self.nemesis.heal()
+            self._recover()
+            self.kinds.end()
+            if shape.planned:
+                self._plan(shape.planned)
+                self._recover()
+            elif shape.kinds:
+                self.kinds.begin(is_calm=True)
+                world.run(world.now + CALM_SECONDS)
+            self.kinds.end()
+            self._finish()
+            if (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
+                self.diverging.play()
+        return self.report()
+
+    def _leave_behind(self) -> None:
+        """Leave a node behind. This comes first: it needs a healthy cluster and blocked clients."""
+        world = self.world
+        if world.run(SETTLE_SECONDS, self.operator.is_settled):
+            world.run(world.now + CALM_SECONDS)
+            self.nemesis.leave_behind()
+            world.run(world.now + BEHIND_SECONDS + CALM_SECONDS / 2)
+
+    def report(self) -> Report:
+        faults = dict(self.faults)
+        for what, count in self.network.counts.items():
+            faults[what] = faults.get(what, 0) + count
+        operations = len(self.clients.history) + self.connections.answered
+        return Report(
+            self.seed, self.world.now, self.world.steps, operations,
+            self.checks.elections, self.checks.rules.commit, len(self.machines),
+            self.world.hash, faults, dict(self.clients.results),
+            self.trace() if self.options.trace else [],
+        )  # fmt: skip
+
+    def later_start(self, machine: Machine) -> None:
+        """Have the supervisor restart a stopped node after a delay."""
+        self.nemesis.node_ended(machine)
+
+    def leader(self) -> Machine | None:
+        """Return the leader of the newest term, if any."""
+        found = [
+            machine
+            for machine in self.machines.values()
+            if machine.raft is not None and machine.raft.role is Role.LEADER
+        ]
+        return max(found, key=lambda machine: machine.raft.term, default=None)
+
+    def members(self) -> list[Machine]:
+        """The machines that belong to the cluster, as its leader knows it."""
+        leader = self.leader()
+        if leader is None:
+            return []
+        names = {m.nid: m.incarnation for m in leader.raft.membership.members}
+        return [
+            machine
+            for machine in self.machines.values()
+            if machine.nid in names
+            and machine.raft is not None
+            and machine.raft.incarnation == names[machine.nid]
+        ]
+
+    def _recover(self) -> None:
+        """After healing every member must answer a write and a read within a bounded time."""
+        world = self.world
+        deadline = world.now + HEAL_SECONDS
+        self.log_event("", "healed")
+        require(
+            world.run(deadline, self.operator.is_settled),
+            "a leader and all members back in time after healing", self.operator.why(),
+        )  # fmt: skip
+        self.clients.asking = False
+        self.kinds.rest()  # a node that is far behind might never catch up with them
+        world.run(
+            min(deadline, world.now + self.shape.answer_seconds + 0.5),
+            lambda: not self.clients.pending,
+        )
+        keys = [key for key, _ in self.clients.keys]
+        attempt = 0
+        while world.now < deadline:
+            attempt += 1
+            asked = [
+                self.clients.call(machine, None, "get", key, None)
+                for machine in self.members()
+                for key in keys
+            ]
+            marks = [
+                self.clients.call(machine, None, "set", f"mark{machine.nid}", str(attempt))
+                for machine in self.members()
+            ]
+            done = [*asked, *marks]
+            world.run(
+                min(deadline, world.now + 3.0),
+                lambda done=done: all(each.is_over for each in done),
+            )
+            if done and all(each.is_ok for each in done) and self.operator.is_settled():
+                return
+            world.run(world.now + 0.2)
+        require(False, "every member serves in time after healing", self.operator.why())
+
+    def _plan(self, event: str) -> None:
+        """Check that a planned stop, transfer or removal leaves no client in doubt.
+
+        Skipped where the remaining voters would not be a majority.
+        """
+        world, clients = self.world, self.clients
+        members = self.members()
+        if len(members[0].raft.membership.voters) == 2:
+            return
+        world.run(world.now + CONNECT_SECONDS_MAX + 0.5)  # wait out dials begun during a cut
+        clients.go_on()
+        self.kinds.begin(is_calm=True)
+        world.run(world.now + 0.3)
+        before = clients.doubts
+        machine = world.random.choice(members)
+        self.log_event("", "planned: %s %s", event, machine.nid)
+        if event == "stop" or len(members) < 3:
+            machine.shut_down()
+        elif event == "transfer":
+            self.operator.ask(machine, "transfer", "")
+        else:
+            machine.wants_out = True
+            self.operator.ask(machine, "change", "remove", machine.nid, "")
+        world.run(world.now + 0.5)
+        clients.asking = False
+        world.run(world.now + self.shape.answer_seconds + 0.5, lambda: not clients.pending)
+        require(clients.doubts == before, "a planned event leaves no client in doubt", event)
+
+    def _finish(self) -> None:
+        """Check that all nodes hold the same data, and that the history is linearizable."""
+        self.check_same_data()
+        self.clients.judge()
+        self.kinds.judge()
+
+    def check_same_data(self) -> None:
+        """Check that all nodes apply the whole log, and then hold the same data."""
+        world = self.world
+
+        def even() -> bool:
+            members = self.members()
+            return bool(members) and len({m.service.shard.applier.index for m in members}) == 1
+
+        require(world.run(world.now + 5.0, even) or even(), "all nodes apply the whole log")
+        members = self.members()
+        first = members[0]
+        for other in members[1:]:
+            require(
+                other.service.shard.applier.index != first.service.shard.applier.index
+                or frozen(other.host.store.data) == frozen(first.host.store.data),
+                "the same data on every node", first.nid, other.nid,
+                first.host.store.data, other.host.store.data,
+            )  # fmt: skip
+
+
+def frozen(data: dict[Any, Any]) -> dict[Any, Any]:
+    """Return the data in a form that can be compared."""
+    return {key: freeze(value) for key, value in data.items()}
+
+
+RUNS: list[int] = []  # the runs since the last garbage collection, which is off during a run
+RUNS_PER_COLLECTION = 20
+
+
+def simulate(seed: int, options: Options | None = None) -> Report:
+    """Run one seed. Raises Violation."""
+    disabled = logging.root.manager.disable
+    collecting = gc.isenabled()
+    gc.disable()
+    logging.disable(logging.CRITICAL)
+    simulation = Simulation(seed, options or Options())
+    try:
+        return simulation.run()
+    except Exception as error:
+        text = f"{type(error).__name__}: {error}"
+        raise Violation(
+            seed, simulation.world.steps, text, simulation.trace(), simulation.options
+        ) from error
+    finally:
+        WORKERS.clear()  # otherwise it would keep the whole run alive
+        logging.disable(disabled)
+        if collecting:
+            gc.enable()
+        RUNS.append(seed)
+        if len(RUNS) >= RUNS_PER_COLLECTION:
+            RUNS.clear()
+            gc.collect()

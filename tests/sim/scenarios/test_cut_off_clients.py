@@ -1,0 +1,40 @@
+"""Clients that wait at a node which is cut off are sent away, but not by a mere failover."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim.cluster import Cluster
+
+SENT_AWAY_SECONDS = (11.8, 14.0)  # docs/guarantees.md: about 13 s
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_waiting_clients_leave_a_node_that_is_cut_off(cluster: Cluster, role: str) -> None:
+    node = cluster.leader() if role == "leader" else cluster.follower()
+    worker, reader, subscriber, idle = (cluster.client(node) for _ in range(4))
+    subscriber.call("subscribe", "news")
+    job = worker.send("blpop", "jobs", 0)
+    event = reader.send("xread", "block", 0, "streams", "events", "$")
+    own = node.host.request_async("blpop", "own", 0)
+    cluster.run_until(lambda: node.service.waits.count_parked() == 3)
+    cluster.cut(node)
+    earliest, latest = SENT_AWAY_SECONDS
+    cluster.run(earliest)
+    assert not (job.done() or event.done() or subscriber.is_closed)
+    waiting = (worker, reader, subscriber)
+    cluster.run_until(lambda: all(one.is_closed for one in waiting), latest - earliest)
+    assert job.error.startswith("CLUSTERDOWN") and event.error.startswith("CLUSTERDOWN")
+    assert idle.call("ping") == "PONG"
+
+    returned = cluster.client(node)  # as a client with only this address would
+    returned.call("subscribe", "news")
+    cluster.run_until(lambda: returned.is_closed, latest)
+
+    cluster.heal()
+    cluster.wait_ready()
+    client = cluster.client()
+    for key in ("jobs", "own"):
+        client.call("rpush", key, "job")
+    assert cluster.wait(own) == ["own", "job"]
+    assert client.call("llen", "jobs") == 1

@@ -1,0 +1,98 @@
+"""Rolling restarts can trust a node's readiness, and so can RAFT SHUTDOWN and a handover."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import pytest
+
+from pyraft_fast._server.replica import shard
+from pyraft_fast.node import RaftNode
+from tests.sim.cluster import Cluster, Node
+from tests.sim.scenarios.load import Load
+
+ELECTION_SECONDS_MIN, ELECTION_SECONDS_MAX = 0.3, 0.6  # the default of --election-ms
+HEARTBEAT_SECONDS = 0.05
+HANDOVER_SECONDS = 0.1
+
+
+def test_a_rolling_restart_costs_the_other_nodes_no_error_and_no_election(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        with Load(cluster, cluster.others(node)) as load:
+            cluster.wait_ready(cluster.restart(node))
+        assert load.errors == []
+        assert load.longest_gap_seconds < HANDOVER_SECONDS
+
+
+def test_a_restarted_voter_is_ready_only_once_it_may_vote(cluster: Cluster) -> None:
+    node = cluster.restart(cluster.follower())
+    started = cluster.now
+    client = cluster.client(node)
+    assert client.call("set", "key", "value") == "OK"
+    assert "votes only after an election timeout" in node.info["unready"]
+    assert client.info()["raft_ready"] == "0"
+    cluster.wait_ready(node)
+    assert ELECTION_SECONDS_MIN <= cluster.now - started < ELECTION_SECONDS_MIN + 0.1
+    assert client.info()["raft_ready"] == "1"
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_node_that_is_cut_off_is_not_ready(cluster: Cluster, role: str) -> None:
+    node = getattr(cluster, role)()
+    cluster.cut(node)
+    cluster.run_until(lambda: not node.is_ready, ELECTION_SECONDS_MAX + HEARTBEAT_SECONDS)
+    assert node.info["unready"] == "no leader is known or reachable"
+    cluster.heal()
+    cluster.wait_ready()
+
+
+@pytest.mark.parametrize("waits", [True, False], ids=["once it is ready", "at once"])
+def test_a_leader_hands_over_although_a_follower_has_just_restarted(
+    cluster: Cluster, waits: bool
+) -> None:
+    """A restarted node refuses to vote or campaign for an election timeout."""
+    leader, (_, fresh) = cluster.leader(), cluster.followers()  # the higher id wins a tie
+    cluster.client(cluster.restart(fresh)).call("set", "key", "value")
+    if waits:
+        cluster.wait_ready(fresh)
+    cluster.stop(leader)
+    assert "could not hand over" not in leader.log
+    assert cluster.client(fresh).send("set", "key", "new").seconds < HANDOVER_SECONDS
+
+
+def test_nothing_counts_on_a_node_that_replays_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shard, "TAKE_BYTES", 1)  # one entry in each turn, as if they were large
+    slow: list[Node] = []
+
+    def prepare(program: RaftNode) -> None:
+        def work(node: Any, words: Any) -> None:
+            if slow and slow[0].host is node:
+                slow[0].serving.take_time(0.1)
+
+        program.worker.handler["work"] = [work, "we", 0, 0]
+
+    with Cluster(prepare=prepare) as cluster:
+        # With equal logs the higher id wins, so only its readiness favours `fit`.
+        leader, (fit, node) = cluster.leader(), cluster.followers()
+        client = cluster.client(leader)
+        for _ in range(100):
+            client.call("work")
+        cluster.kill(node)
+        slow.append(node)
+        cluster.start(node)
+        progress = r"replaying its log: entry \d+ of 1\d\d \(\d+ %\)"
+        cluster.run(1.5)
+        assert re.search(progress, node.info["unready"])
+        assert re.match(f"LOADING .*{progress}", cluster.client(node).send("get", "key").error)
+        assert re.match(f"TRYAGAIN .*not ready: {node.nid};", client.send("raft", "shutdown").error)
+        replicas = client.call("sentinel", "replicas", "mymaster")
+        assert [node.host_ip in one for one in replicas if "s_down" in str(one)] == [True]
+        cluster.stop(leader)
+        assert cluster.leader() is fit and node.info["replaying"]
+        slow.clear()
+        cluster.start(leader)
+        cluster.wait_ready()
+        cluster.run(0.1)  # for their reports to arrive
+        assert cluster.client(fit).call("raft", "shutdown") == "OK"
+        cluster.run_until(lambda: not fit.is_up)

@@ -1,0 +1,142 @@
+"""Blocking commands, whose callers and writers use different nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.blocking import Wait, may_take, may_wait
+from pyraft_fast.node import RaftNode
+from tests.sim.cluster import Cluster
+
+
+@may_wait
+def wait_for(node: Any, words: Any) -> Any:
+    """WAIT_FOR job: until it is done."""
+    return "done" if words[1] in node.data.get("done", {}) else Wait(["done"], 5, "late")
+
+
+def finish(node: Any, words: Any) -> None:
+    node.data.setdefault("done", {})[words[1]] = 1
+
+
+@may_take(lambda words, seat: [["release", seat]])
+def reserve(node: Any, words: Any) -> Any:
+    """RESERVE: take a free seat, as soon as there is one."""
+    seats = node.data.get("seats")
+    return seats.pop() if seats else Wait(["seats"], takes=True)
+
+
+def release(node: Any, words: Any) -> None:
+    node.data.setdefault("seats", []).append(words[1])
+    node.data["released"] = str(int(node.data.get("released", 0)) + 1)
+
+
+def add_handlers(node: RaftNode) -> None:
+    node.worker.handler["wait_for"] = [wait_for, "r", 1, 1]
+    node.worker.handler["finish"] = [finish, "we", 1, 1]
+    node.worker.handler["reserve"] = [reserve, "we", 0, 0]
+    node.worker.handler["release"] = [release, "we", 1, 1]
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(prepare=add_handlers) as made:
+        yield made
+
+
+def test_an_element_goes_to_the_client_that_has_waited_longest(cluster: Cluster) -> None:
+    first, second, _ = cluster.nodes
+    replies = [cluster.client(second).block("blpop", "queue", 0) for _ in range(3)]
+    client = cluster.client(first)
+    for number, reply in enumerate(replies):
+        client.call("rpush", "queue", number)
+        assert reply.result() == ["queue", str(number)]
+    assert client.call("exists", "queue") == 0
+
+
+def test_each_element_reaches_one_client_on_any_node(cluster: Cluster) -> None:
+    words = ("brpop", "other", "queue", 20)
+    replies = [cluster.client(node).block(*words) for node in cluster.nodes * 4]
+    assert cluster.client().info("clients")["blocked_clients"] == "4"
+    cluster.client().call("rpush", "queue", *range(12))
+    assert sorted(int(reply.result()[1]) for reply in replies) == list(range(12))
+
+
+def test_a_wait_ends_on_time(cluster: Cluster) -> None:
+    popping = cluster.client(cluster.follower()).send("blpop", "nothing", 3)
+    waiting = cluster.client().send("wait_for", "job")
+    assert (popping.result(), waiting.result()) == (None, "late")
+    assert 3 <= popping.seconds < 3.01 and 5 <= waiting.seconds < 5.01
+
+
+def leave_while_served(cluster: Cluster, taking: tuple[Any, ...], giving: tuple[Any, ...]) -> None:
+    """A blocked client disconnects while its command is on its way to the log."""
+    node, writer = cluster.follower(), cluster.client()
+    gone = cluster.client(node)
+    gone.block(*taking)
+    cluster.pause(node, which="serving")
+    writer.call(*giving)
+    cluster.run(0.1)
+    cluster.resume()
+    cluster.pause(node, which="consensus")  # holds up the command that the new element wakes
+    cluster.run(0.01)
+    gone.close()
+    cluster.run(0.01)
+    cluster.resume()
+    cluster.run(0.5)
+    assert node.info["waiting_clients"] == 0
+
+
+def test_an_element_that_was_taken_for_a_departed_client_is_put_back(cluster: Cluster) -> None:
+    leave_while_served(cluster, ("blpop", "queue", 0), ("rpush", "queue", "a", "b"))
+    assert cluster.simulation.checks.effects[-1] == ["lpush", "queue", "a"]
+    assert cluster.client().call("lrange", "queue", 0, -1) == ["a", "b"]
+
+
+def test_may_take_gives_back_what_a_departed_client_took(cluster: Cluster) -> None:
+    leave_while_served(cluster, ("reserve",), ("release", "12A"))
+    client = cluster.client()
+    assert client.call("get", "released") == "2"
+    assert client.call("reserve") == "12A"
+
+
+def test_may_take_serves_one_client_for_each_element(cluster: Cluster) -> None:
+    client = cluster.client()
+    first, second = (cluster.client(cluster.follower()).block("reserve") for _ in range(2))
+    client.call("release", "12A")
+    cluster.run(0.5)
+    assert first.result() == "12A" and not second.done()
+    client.call("release", "12B")
+    assert second.result() == "12B"
+    assert client.call("get", "released") == "2", "nothing was given back"
+
+
+def test_a_handler_of_the_program_waits(cluster: Cluster) -> None:
+    replies = [cluster.client(node).block("wait_for", "job") for node in cluster.followers()]
+    cluster.client().call("finish", "another")
+    cluster.run(0.5)
+    assert not any(reply.done() for reply in replies)
+    cluster.client().call("finish", "job")
+    assert [reply.result() for reply in replies] == ["done", "done"]
+
+
+def test_a_client_keeps_waiting_through_a_failover(cluster: Cluster) -> None:
+    node, other = cluster.followers()
+    reply = cluster.client(node).block("blpop", "later", 0)
+    cluster.kill(cluster.leader())
+    cluster.client(other).call("rpush", "later", "x")
+    assert reply.result() == ["later", "x"]
+
+
+@pytest.mark.parametrize("reason", [(), ("timeout",), ("error",)])
+def test_client_unblock_ends_a_wait(cluster: Cluster, reason: tuple[str, ...]) -> None:
+    blocked, operator = cluster.client(), cluster.client()
+    number = blocked.call("client", "id")
+    reply = blocked.block("blpop", "nothing", 0)
+    (line,) = [one for one in operator.call("client", "list").splitlines() if "flags=b " in one]
+    assert line.startswith(f"id={number} ")
+    assert [operator.call("client", "unblock", number, *reason) for _ in range(2)] == [1, 0]
+    assert reply.error.startswith("UNBLOCKED") if "error" in reason else reply.result() is None

@@ -1,0 +1,49 @@
+"""All nodes hold the same keys while the leader evicts under memory pressure and faults."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.data.eviction import Policy
+from pyraft_fast._commands.state.footprint import Footprint
+from tests.sim import Options
+from tests.sim.run import Simulation
+from tests.support.samples import IS_LONG
+
+SEEDS = 60 if IS_LONG else 6
+
+
+def write(simulation: Simulation, rng: Random) -> None:
+    """Set expiring keys at random nodes while the clients are running."""
+    ups = [each for each in simulation.machines.values() if each.is_up and each.service]
+    machine = rng.choice(ups) if ups else None
+    if machine is not None and machine.serving is not None and simulation.clients.asking:
+        words = ("set", f"ends{rng.randrange(50)}", "x", "px", "5000")
+        machine.serving.soon(simulation.clients._aside, machine, words)
+    simulation.world.harness.after(0.005, write, simulation, rng)
+
+
+def test_nodes_stay_equal_while_the_leader_removes_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Memory is always short. Only expiring keys are evicted, and no client checks those."""
+    chosen = []
+    choose = Policy.choose
+
+    def count(self: Policy, *given: Any) -> list[str]:
+        keys = choose(self, *given)
+        chosen.extend(keys)
+        return keys
+
+    monkeypatch.setattr(Policy, "choose", count)
+    monkeypatch.setattr(Footprint, "used_bytes", lambda self: 980)
+    for seed in range(1, SEEDS + 1):
+        simulation = Simulation(seed, Options(nodes=3, kinds=()))
+        simulation.shape = replace(
+            simulation.shape, memory_bytes=1000, eviction="volatile-random"
+        )  # fmt: skip
+        write(simulation, Random(seed))
+        simulation.run()
+    assert len(chosen) > 20 * SEEDS

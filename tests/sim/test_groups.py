@@ -1,0 +1,156 @@
+"""Slots move between two simulated groups, and the simulation notices a broken move."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+from pyraft_fast._server.clients import transactions
+from pyraft_fast._server.sharding import chunks, edits, links
+from pyraft_fast._server.sharding.moves import Moves
+from pyraft_fast._server.sharding.router import DirtyKeys, Router
+from tests.sim.groups import Pair, simulate
+from tests.support.samples import IS_LONG
+from tests.unit.raft.invariants import Broken
+
+SETTLE = Moves.do_settle
+
+
+def never_taken(self, token: str, number: int, message: str) -> bool:
+    SETTLE(self, token, number, message)
+    return False
+
+
+BUGS = {
+    "changes are not copied": (DirtyKeys, "touch", lambda *_: None),
+    "writes to collections are not repeated": (edits, "effects_of", lambda *_: []),
+    "slots are checked only on arrival": (Router, "check", lambda *_: None),
+    "EXEC is redirected command by command": (transactions, "REDIRECTIONS", ()),
+    "sessions stay behind": (chunks, "_put_sessions", lambda *_: None),
+    "the source thaws by itself": (Moves, "do_settle", never_taken),
+}
+
+
+def test_histories_are_linearizable_while_slots_move():
+    seeds = range(100 if IS_LONG else 2)
+    counts = sum(map(simulate, seeds), Counter())
+    assert counts["moves: success"] > len(seeds)
+    assert counts["redirections"] and counts["repeated writes"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_broken_move_is_noticed(bug, monkeypatch):
+    monkeypatch.setattr(*BUGS[bug])
+    rules = r"linearizable|one owner|left behind|every move ends|as a whole|a client may see"
+    with pytest.raises(Broken, match=rules):
+        for seed in range(30):
+            simulate(seed)
+
+
+def play(monkeypatch, scene):
+    """Run a coroutine on two healthy groups. "a" is in group 1, and "b" in group 0."""
+
+    def run(pair):
+        for group in pair.groups:
+            group.found()
+        pair.wait("both groups join", pair.is_at_rest)
+        leaders = [group.leader() for group in pair.groups]
+        pair.finish("the scene ends", [pair.spawn(scene(pair, *leaders))])
+        pair.world.run(pair.world.now + 0.01)  # raises what the scene raised
+
+    monkeypatch.setattr(Pair, "play", run)
+    simulate(1)
+
+
+def test_an_element_is_put_back_where_its_slot_is_now(monkeypatch):
+    async def scene(pair, first, second):
+        first.serving.soon(first.service.waits._put_back, ["lpush", "a", "job"], 0)
+        assert await pair.send(second, ["blpop", "a", 2], ["llen", "a"]) == [["a", "job"], 0]
+
+    play(monkeypatch, scene)
+
+
+def test_messages_arrive_once_and_in_order_over_bad_links(monkeypatch):
+    async def scene(pair, first, second):
+        line, heard = second.simulation.connections.dial(second), []
+        line.heard = lambda message: heard.append(int(message[2]))
+        await line.send("subscribe", "news")
+        pair.is_stormy = True
+        for number in range(80):
+            await pair.send(first, ["publish", "news", number])
+        await asyncio.sleep(3)
+        assert heard == list(range(80))
+
+    play(monkeypatch, scene)
+
+
+def test_frozen_slots_answer_tryagain_until_the_target_is_back(monkeypatch):
+    async def scene(pair, first, second):
+        target = pair.groups[1]
+        node = target.state.directory.groups[1].members[0].id
+        move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
+        await pair.send(first, ["set", "b", "1"], move)
+        while not getattr(first.service.shard.rows.router.touched, "holds_clients", False):
+            await asyncio.sleep(0.0001)
+        paused = [process for one in target.members() for process in one.pause("both")]
+        began = pair.world.now
+        refused, other = await pair.send(first, ["get", "b"], ["get", "c"])
+        assert str(refused).startswith("TRYAGAIN") and other is None
+        assert pair.world.now - began < 2.5
+        for process in paused:
+            process.go_on()
+        await pair.call(["get", "b"])
+        assert pair.history[-1].result == "1"
+
+    play(monkeypatch, scene)
+
+
+def test_a_hung_leader_of_the_target_costs_one_election(monkeypatch):
+    async def scene(pair, first, second):
+        node = pair.groups[1].state.directory.groups[1].members[0].id
+        move = ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node]
+        await pair.send(first, ["set", "b", "1"], move)
+        while not getattr(first.service.shard.rows.router.touched, "holds_clients", False):
+            await asyncio.sleep(0.0001)
+        second.pause("both")
+        began = pair.world.now
+        while pair.groups[0].state.export and pair.groups[0].state.export.number == number:
+            await asyncio.sleep(0.01)
+        assert pair.world.now - began < 10
+
+    number = 2  # the first attempt has moved the group's share
+    monkeypatch.setitem(links.Links.call.__kwdefaults__, "seconds", 30.0)
+    play(monkeypatch, scene)
+
+
+def sees_all_nodes_up(router):
+    reports = router.topology.reports.values()
+    return [len(one.members) for one in reports if one.is_serving and not one.down] == [3, 3]
+
+
+def test_every_node_names_the_new_owner_before_the_source_lets_go(monkeypatch):
+    async def scene(pair, first, second):
+        node = pair.groups[1].state.directory.groups[1].members[0].id
+        routers = [one.service.shard.rows.router for one in pair.machines()]
+        while not all(map(sees_all_nodes_up, routers)):  # only those that are up are told
+            await asyncio.sleep(0.01)
+        await pair.send(first, ["cluster", "migrateslots", "slotsrange", 3300, 3300, "node", node])
+        while pair.groups[0].state.owned.flags[3300]:
+            await asyncio.sleep(0.0001)
+        assert [router.topology.owners[3300] for router in routers] == [1] * 6
+
+    play(monkeypatch, scene)
+
+
+def test_a_node_that_is_cut_off_from_its_group_changes_nothing_in_others(monkeypatch):
+    async def scene(pair, first, second):
+        group, version = pair.groups[1], pair.groups[0].state.directory.version
+        lonely, other = (one for one in group.members() if one is not second)
+        for peer in (second, other):
+            group.network.cut(peer.host_ip, lonely.host_ip)
+        (reply,) = await pair.send(lonely, ["function", "flush"])
+        assert str(reply).startswith("CLUSTERDOWN")
+        assert pair.groups[0].state.directory.version == version
+
+    play(monkeypatch, scene)

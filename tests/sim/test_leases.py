@@ -1,0 +1,108 @@
+"""A lease counts only the time in which the cluster can renew it; keys and tables count all."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Machine, Table, read, write
+from pyraft_fast.machines.commands import Machines
+from pyraft_fast.ready import Locks
+from pyraft_fast.testing.programs import BuiltIn
+from pyraft_fast.worker.worker import MergedWorker
+from tests.sim import machine as simulated
+from tests.sim.scene import Scene, call
+
+LEASE, OUTAGE = 3, 4
+
+
+class Carts(Machine):
+    carts: Table[str, str]
+
+    @write
+    def fill(self, id: str) -> None:
+        self.carts[id] = "pen"
+        self.carts.expire(id, LEASE)
+
+    @read
+    def has(self, id: str) -> bool:
+        return id in self.carts
+
+
+class Host(simulated.SimHost):
+    def __init__(self, machine: simulated.Machine) -> None:
+        super().__init__(machine)
+        self.worker = self.worker_map[0] = MergedWorker(None, BuiltIn())
+        self.machines = Machines(self)
+        self.machines.add(Locks, Carts)
+
+
+def ask(scene: Scene, *words: Any) -> Any:
+    answer = call(scene.leader(), *words)
+    scene.until(answer.done)
+    return answer.get()
+
+
+def wait(scene: Scene, seconds: float) -> None:
+    world = scene.simulation.world
+    world.run(world.now + seconds)
+
+
+@pytest.fixture
+def scene(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
+    monkeypatch.setattr(simulated, "SimHost", Host)
+    with Scene(3, digests="all", drift=0.0, kinds=()) as made:
+        wait(made, 1)
+        assert ask(made, "raft.upgrade") == 4
+        yield made
+
+
+def lose_majority(scene: Scene) -> None:
+    for follower in scene.followers():
+        scene.cut_off(follower)
+    wait(scene, OUTAGE)
+    scene.mend()
+
+
+def lose_power(scene: Scene, has_snapshots: bool = False) -> None:
+    machines = scene.simulation.machines.values()
+    for machine in machines if has_snapshots else ():
+        scene.simulation.nemesis._ask_snapshot(machine)
+    wait(scene, 0.2)
+    for machine in machines:
+        machine.is_held = True
+        machine.lose_power()
+    wait(scene, OUTAGE)
+    for machine in machines:
+        machine.start()
+
+
+def lose_power_after_snapshots(scene: Scene) -> None:
+    lose_power(scene, has_snapshots=True)
+
+
+@pytest.mark.parametrize("outage", [lose_majority, lose_power, lose_power_after_snapshots])
+def test_a_lease_survives_an_outage_and_then_runs_out(
+    scene: Scene, outage: Callable[[Scene], None]
+) -> None:
+    assert ask(scene, "locks.take", "backup", "ann", LEASE) == 1
+    ask(scene, "carts.fill", "a")
+    ask(scene, "set", "key", "value", "ex", LEASE)
+    outage(scene)
+    scene.until(scene.simulation.operator.is_settled)
+    wait(scene, 1)
+    assert not ask(scene, "carts.has", "a") and ask(scene, "get", "key") is None
+    assert ask(scene, "locks.take", "backup", "bob", LEASE) is None
+    wait(scene, LEASE)
+    assert ask(scene, "locks.take", "backup", "bob", LEASE) == 2
+    scene.simulation.check_same_data()
+
+
+def test_a_lease_runs_out_on_time_in_an_idle_cluster(scene: Scene) -> None:
+    ask(scene, "locks.take", "backup", "ann", LEASE)
+    wait(scene, LEASE - 0.1)
+    assert ask(scene, "locks.holder", "backup") is not None
+    wait(scene, 0.3)
+    assert ask(scene, "locks.holder", "backup") is None

@@ -1,0 +1,94 @@
+"""A machine is migrated in small steps while nodes die, roll back and catch up from snapshots."""
+
+from __future__ import annotations
+
+from collections import Counter
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast.errors import Uncertain
+from pyraft_fast.future import Future
+from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines.versions import driver, migration
+from pyraft_fast.testing.programs import BuiltIn
+from pyraft_fast.worker.worker import MergedWorker
+from tests.sim import machine as simulated
+from tests.sim.scene import Scene, call
+from tests.support.samples import sample
+from tests.unit.machines.seats import EURO, RELEASES
+
+SEATS = 60
+
+
+class Host(simulated.SimHost):
+    def __init__(self, machine: simulated.Machine) -> None:
+        super().__init__(machine)
+        self.worker = self.worker_map[0] = MergedWorker(None, BuiltIn())
+        self.machines = Machines(self)
+        self.machines.add(RELEASES[machine.program + 1])
+
+
+@pytest.fixture(autouse=True)
+def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Migrate one item per step, without the real forks and files that a simulation lacks."""
+
+    def rehearse_here(self: Any, function: Any) -> Any:
+        return SimpleNamespace(is_running=False, results=function, close=list)
+
+    monkeypatch.setattr(simulated, "SimHost", Host)
+    monkeypatch.setattr(migration, "SMALL_BYTES_MAX", 0)
+    monkeypatch.setattr(driver, "STEP_SECONDS", 0)
+    monkeypatch.setattr(driver, "FIRST_ITEMS", 1)
+    monkeypatch.setattr(driver.MigrationDriver, "_fork", rehearse_here)
+    monkeypatch.setattr(Shard, "save_copy", lambda self, saved, _: self.saving.want(saved, None))
+
+
+def entry(node: simulated.Machine) -> Any:
+    return node.host.machines.versions.lineages["seats"].entry
+
+
+@pytest.mark.parametrize("seed", sample(3, range(40)))
+def test_every_acknowledged_write_survives(seed: int) -> None:
+    rng = Random(seed)
+    with Scene(3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0) as scene:
+        nodes, world = [*scene.simulation.machines.values()], scene.simulation.world
+        scene.until(call(scene.leader(), "seats.fill", 0, SEATS).done)
+        calls: list[Future] = []
+
+        def work(count: int) -> None:
+            for _ in range(count):
+                node, version = rng.choice(nodes), rng.choice([*RELEASES])
+                if node.service is not None and node.service.shard.started.done():
+                    seat = f"s{rng.randrange(SEATS)}"
+                    calls.append(call(node, f"seats.add@{version}", seat, EURO[version]))
+                world.run(world.now + 0.02, lambda: False)
+
+        def deploy(node: simulated.Machine, version: int) -> None:
+            node.program = version - 1
+            if node.serving is not None:
+                node.kill()
+            work(rng.randrange(60))
+
+        for node in nodes:
+            deploy(node, rng.choice((2, 3)))
+        scene.until(lambda: any(one.service and entry(one).version > 1 for one in nodes), 30)
+        for _ in range(4):
+            work(rng.randrange(10))
+            deploy(rng.choice(nodes), rng.choice([*RELEASES]))
+        for node in nodes:
+            deploy(node, 3)
+        scene.until(lambda: all(one.service and entry(one).version == 3 for one in nodes), 60)
+        scene.until(scene.simulation.operator.is_settled, 30)
+        added = Counter(one.cmd[1] for one in calls if one.done() and one.value is None)
+        doubts = [one for one in calls if not one.done() or isinstance(one.value, Uncertain)]
+        unknown = Counter(one.cmd[1] for one in doubts)
+        assert added
+        for node in nodes:
+            read = call(node, "seats.cents", *(f"s{seat}" for seat in range(SEATS)))
+            scene.until(read.done)
+            for seat, cents in enumerate(read.get()):
+                assert 0 <= cents / 100 - seat - added[f"s{seat}"] <= unknown[f"s{seat}"]

@@ -1,0 +1,40 @@
+"""Locks taken with SET ... NX stay linearizable under faults while failed attempts skip the log."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyraft_fast._server.replica import reader
+from tests.sim import Options, clients
+from tests.sim.run import Simulation
+from tests.support.samples import IS_LONG
+
+SEEDS = 60 if IS_LONG else 4
+
+
+def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    call, answered, join = clients.SimCall, clients.Clients._answered, reader.Reader.join_noop
+    skipped = []
+
+    def rewrite(words: list[str], *rest: Any) -> Any:
+        return call(["set", *words[1:], "nx"] if words[0] == "setnx" else words, *rest)
+
+    def translate(self: Any, pending: Any, value: Any) -> None:
+        if pending.kind == "setnx" and (value is None or value is True):
+            value = 1 if value else 0
+        answered(self, pending, value)
+
+    def record(self: Any, origin: Any, row: Any, words: list[str], *rest: Any) -> Any:
+        if words[0] == "set":
+            skipped.append(words[-1])
+        return join(self, origin, row, words, *rest)
+
+    monkeypatch.setattr(clients, "SimCall", rewrite)
+    monkeypatch.setattr(clients.Clients, "_answered", translate)
+    monkeypatch.setattr(reader.Reader, "join_noop", record)
+    monkeypatch.setattr(reader, "NOOP_SCORE_MIN", 0)  # always try, rightly or not
+    for seed in range(1, SEEDS + 1):
+        Simulation(seed, Options(nodes=3, kinds=())).run()
+    assert set(skipped) == {"nx"}

@@ -1,0 +1,90 @@
+"""Machine calls are encoded as words, and their replies decoded as values, without any loss."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from decimal import Decimal
+from typing import Any, NamedTuple
+
+import pytest
+
+from pyraft_fast import Machine, RaftNode, write
+from pyraft_fast._native._resp import Parser, ReplyParser, encode, encode_command
+from pyraft_fast.client.typed import asking
+from pyraft_fast.errors import CommandError
+from pyraft_fast.future import Future
+from pyraft_fast.machines.calls import Waiting
+from tests.unit.machines.log_runner import Bench
+
+
+class Part(NamedTuple):
+    name: str
+    data: bytes
+
+
+@dataclass
+class File:
+    name: str
+    data: bytes
+    at: datetime
+    size: Decimal = Decimal("1.50")
+    parts: list[Part] = field(default_factory=list)
+    marks: dict[str, bytes | None] = field(default_factory=dict)
+    more: File | None = None
+
+
+class Files(Machine):
+    kept: dict[str, File]
+
+    @write
+    def keep(self, file: File) -> File:
+        self.kept[file.name] = file
+        return file
+
+    @write
+    def raw(self, data: bytes) -> bytes | None:
+        return data or None
+
+    @write
+    def few(self, size: int | None, name: str | None = None, is_new: bool = False) -> list[Any]:
+        return [size, name, is_new]
+
+    @write
+    def many(self, *pairs: tuple[str, int]) -> dict[str, int]:
+        return dict(pairs)
+
+
+@pytest.fixture
+def files(tmp_path: Any) -> Iterator[Any]:
+    bench = Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Files]))
+
+    def send(words: list[Any], kind: Any, read: Any) -> Future:
+        assert kind.is_write
+        parser, replies = Parser(), ReplyParser(text=True)
+        parser.feed(encode_command(words))
+        replies.feed(encode(bench(*parser.take()[0]), 3))
+        answer = Future(words)
+        answer.set(read(replies.take()[0]))
+        return answer
+
+    yield Waiting(lambda kind: None, asking(Files, send))[Files]
+
+
+def test_values_come_back_as_they_were(files: Any) -> None:
+    now = datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc)
+    odd = bytes(range(256))
+    inner = File("in", b"", now)
+    file = File("a", odd, now, Decimal("2.5"), [Part("p", odd)], {"x": odd, "y": None}, inner)
+    assert files.keep(file) == file
+    assert files.raw(odd) == odd
+    assert files.raw(b"") is None
+    assert files.many(("a", 1), ("b", 2)) == {"a": 1, "b": 2}
+
+
+def test_none_is_sent_where_it_can_be_told_from_a_text(files: Any) -> None:
+    assert files.few(None) == [None, None, False] == files.few(None, None)
+    assert files.few(1, "null", True) == [1, "null", True]
+    with pytest.raises(CommandError, match="None cannot be sent in place of a string"):
+        files.few(1, is_new=True)

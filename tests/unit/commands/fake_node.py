@@ -1,0 +1,126 @@
+"""A node without consensus: applies commands to handlers as serving would, in one thread."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgpack
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.table import unknown_command
+from pyraft_fast._commands.words import arity_error
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.clients import connection_commands  # noqa: F401  # known on each real node
+from pyraft_fast.errors import RaftException
+from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.worker.base_worker import BaseWorker
+from pyraft_fast.worker.redis_worker import RedisWorker
+from pyraft_fast.worker.worker import MergedWorker, Worker
+
+START_MS = 1_700_000_000_000
+
+
+class FakeNode:
+    """Each command is its own entry, `step_ms` after the one before."""
+
+    logs_reads = False  # treat reads as if a writing script had called them
+
+    def __init__(self, worker: Worker | None = None, step_ms: int = 0) -> None:
+        self.nid, self.addr, self.state = "1", "127.0.0.1:5010", "l"
+        self.store = Store()
+        self.store.data.pack(1)  # nearly all collections are stored packed
+        self.data, self.ttl = self.store.data, self.store.ttl
+        self.worker = worker or MergedWorker(None, BaseWorker(), RedisWorker())
+        self.random = SeededRandom(0)
+        self.clock_ms, self.step_ms, self.index = START_MS, step_ms, 0
+        self.settings = Settings(self.nid, self.addr)
+        self.calls: list[Any] = []
+        self.info: dict[str, Any] = {
+            "nid": "1",
+            "addr": self.addr,
+            "role": "leader",
+            "leader_nid": "1",
+            "leader_addr": self.addr,
+            "term": 3,
+            "index": 7,
+            "members": [
+                {"nid": "1", "addr": "127.0.0.1:5010", "role": "leader", "match": 7},
+                {"nid": "2", "addr": "127.0.0.1:5020", "role": "follower", "match": 6},
+                {"nid": "3", "addr": "127.0.0.1:5030", "role": "follower", "match": 5},
+            ],
+        }
+
+    def now(self) -> float:
+        return self.store.now_ms / 1000
+
+    def check_ttl(self, key: str) -> bool:
+        return self.store.check_ttl(key)
+
+    def set_ttl(self, key: str, ts: float) -> None:
+        self.store.set_ttl(key, ts)
+
+    def clear_ttl(self, key: str) -> None:
+        self.store.clear_ttl(key)
+
+    def info_fields(self) -> dict[str, Any]:
+        return self.info
+
+    def __getattr__(self, name: str) -> Any:
+        if not name.startswith(("request_", "read_log", "shutdown", "reset_")):
+            raise AttributeError(name)
+
+        def record(*args: Any) -> Any:
+            self.calls.append((name, *args))
+            return (name, *args)
+
+        return record
+
+    def run(self, *words: Any) -> Any:
+        """Run one command; errors raise."""
+        row = self.worker.table.resolve(words[0])
+        if row is None:
+            raise unknown_command(words)
+        if not row.fits(len(words) - 1):
+            raise arity_error(row.name)
+        if row.logged or self.logs_reads:
+            self.index += 1
+            self.clock_ms += self.step_ms
+            self.store.begin(self.clock_ms)
+            self.random.seed(self.index)
+        else:
+            self.store.begin_read(self.clock_ms)
+        return row.function(self, list(words))
+
+    def ask(self, *words: Any) -> Any:
+        """Run one command; an error is returned."""
+        try:
+            return self.run(*words)
+        except RaftException as error:
+            return error
+
+
+def shown(value: Any) -> Any:
+    """Convert a reply to plain values for comparison. Errors become their wire text."""
+    if isinstance(value, RaftException):
+        return f"-{value.wire()}"
+    if value is NIL_ARRAY or isinstance(value, Wait):
+        return None
+    if isinstance(value, dict):
+        return {shown(k): shown(v) for k, v in value.items()}
+    if isinstance(value, (str, bytes, int, float, type(None))):
+        return value
+    return [shown(item) for item in value]
+
+
+def reloaded(node: FakeNode) -> FakeNode:
+    """A second node that got the first one's snapshot, through msgpack as on disk."""
+    twin = FakeNode(step_ms=node.step_ms)
+    twin.clock_ms, twin.index = node.clock_ms, node.index
+    twin.random.setstate(node.random.getstate())
+    for item in node.store.dump_items():
+        packed = msgpack.packb(item, unicode_errors="surrogateescape")
+        loaded = msgpack.unpackb(packed, unicode_errors="surrogateescape", strict_map_key=False)
+        twin.store.load_item(*loaded)
+    return twin

@@ -1,0 +1,61 @@
+"""Bit operations on strings: their limits, and how the strings are stored."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyraft_fast._commands.data import bits
+from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import text
+from pyraft_fast._limits import BULK_BYTES_MAX
+from pyraft_fast.errors import CommandError
+from tests.unit.commands.fake_node import FakeNode
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["setbit", "k", str(8 * BULK_BYTES_MAX), "1"],
+        ["bitfield", "k", "SET", "u8", f"#{BULK_BYTES_MAX}", "1"],
+        ["bitfield", "k", "INCRBY", "u8", str(2**63 - 1), "1"],
+    ],
+)
+def test_a_bit_behind_the_largest_string_is_refused(node: FakeNode, command: list[str]) -> None:
+    with pytest.raises(CommandError, match="bit offset is not an integer or out of range"):
+        node.run(*command)
+    assert "k" not in node.data
+
+
+def test_a_bitmap_is_not_decoded_for_each_bit(node: FakeNode) -> None:
+    node.run("set", "k", text(b"\xff\x00"))
+    assert node.run("setbit", "k", "0", "1") == 1
+    assert node.data["k"] == b"\xff\x00"
+    assert node.run("setbit", "k", "0", "0") == 1
+    assert node.run("get", "k") == text(b"\x7f\x00")
+    assert node.run("append", "k", "!") == 3
+    assert node.run("bitcount", "k") == 9
+
+
+def test_a_change_of_bits_keeps_the_deadline_of_a_key(node: FakeNode) -> None:
+    node.run("set", "k", "text", "EX", "100")
+    node.run("setbit", "k", "99", "1")
+    node.run("bitfield", "k", "SET", "u8", "0", "1")
+    assert node.run("ttl", "k") == 100
+    node.run("bitop", "OR", "k", "k")
+    assert node.run("ttl", "k") == -1
+
+
+def test_bitmaps_go_through_snapshots(node: FakeNode) -> None:
+    node.run("setbit", "k", "9", "1")
+    store = Store()
+    for item in node.store.dump_items():
+        store.load_item(*item)
+    assert store.data["k"] == b"\x00\x40"
+
+
+def test_a_bitfield_that_only_reads_needs_no_log(node: FakeNode) -> None:
+    idle = declared(bits.do_bitfield).idle
+    assert idle is not None
+    assert idle(node, ["bitfield", "k", "GET", "u8", "0"]) == [0]
+    assert idle(node, ["bitfield", "k", "GET", "u8", "0", "SET", "u8", "0", "1"]) is NotImplemented

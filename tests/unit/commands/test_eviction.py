@@ -1,0 +1,151 @@
+"""Which keys are evicted when memory runs out, and the command that removes them."""
+
+from __future__ import annotations
+
+import platform
+import random
+import subprocess
+import sys
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.data.eviction import Policy, do_evict
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._config.settings import POLICIES
+from pyraft_fast._native._memory import Rng, UsageHandler, Uses, free_bytes, sample
+from pyraft_fast.errors import CommandError
+from tests.unit.commands.fake_node import FakeNode
+
+KEYS = 2000
+
+
+def store_of(count: int) -> Store:
+    store = Store()
+    for at in range(count):
+        store.data[f"k{at}"] = "v"
+    return store
+
+
+def used(uses: Uses, hot: range, rounds: int, seed: int) -> None:
+    """Simulate accesses over time, nine in ten of them to hot keys."""
+    rng = random.Random(seed)
+    for _ in range(rounds):
+        uses.now += 1
+        for _ in range(200):
+            at = rng.choice(hot) if rng.random() < 0.9 else rng.randrange(KEYS)
+            uses.used(f"k{at}")
+
+
+@pytest.mark.parametrize("name", ["allkeys-lru", "allkeys-lfu"])
+@pytest.mark.parametrize("seed", range(3))
+def test_hot_keys_stay(name: str, seed: int) -> None:
+    hot = range(KEYS // 10)
+    store, policy, rng = store_of(KEYS), Policy.of(name), Rng(seed)
+    uses = Uses(policy.how == "lfu", 1, seed)
+    uses.fit(KEYS)
+    used(uses, hot, 50, seed)
+    while len(store.data) > KEYS // 2:  # evict half of the keys; a tenth of all are hot
+        for key in policy.choose(store, 20, 5, uses, rng):
+            del store.data[key]
+    left = sum(f"k{at}" in store.data for at in hot)
+    assert left > 0.85 * len(hot), left
+
+
+def test_a_frequently_used_key_outranks_a_more_recent_one() -> None:
+    uses = Uses(True, 1, 5)
+    for _ in range(500):
+        uses.used("often")
+    uses.now += 2
+    uses.used("once")
+    assert uses.worth("often") > uses.worth("once") > uses.worth("never")
+    uses.now += 300
+    assert uses.worth("often") == 0, "that was long ago"
+
+
+def test_recorded_uses_survive_the_growth_of_their_table() -> None:
+    uses = Uses(False, 7, 1)
+    uses.used("a")
+    uses.fit(100_000)
+    assert (uses.places, uses.worth("a")) == (131_072, 7)
+    uses.fit(10**9)
+    assert uses.places == 1 << 24, "bounded"
+
+
+def test_keys_that_expire_soon_are_evicted_first() -> None:
+    store = store_of(100)
+    for at in range(50):
+        store.set_deadline(f"k{at}", 1_000_000 + at)
+    chosen = Policy.of("volatile-ttl").choose(store, 5, 64, None, Rng(3))
+    assert set(chosen) == {f"k{at}" for at in range(len(chosen))}
+
+
+@pytest.mark.parametrize("name", [name for name in POLICIES if name.startswith("volatile")])
+def test_keys_without_a_deadline_stay(name: str) -> None:
+    store = store_of(100)
+    policy = Policy.of(name)
+    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Rng(1)) == []
+    store.set_deadline("k7", 5)
+    assert policy.choose(store, 10, 5, Uses(False, 1, 1), Rng(1)) == ["k7"]
+
+
+def test_samples_are_of_all_keys_also_between_gaps() -> None:
+    data: dict[Any, int] = {str(at): at for at in range(10_000)}
+    for at in range(10_000):
+        if at % 1000:
+            del data[str(at)]
+    found = Counter(sample(data, 5000, Rng(9)))
+    assert found.keys() == data.keys()
+    assert max(found.values()) < 2 * min(found.values())
+    assert sample({}, 5, Rng(1)) == sample({7: 7}, 5, Rng(1)) == []
+
+
+def test_evict_removes_what_it_names(node: FakeNode) -> None:
+    store: Store = node.store
+    for key in "abc":
+        store.put(key, "v")
+    store.set_deadline("a", 10**15)
+    assert do_evict(node, ["raft.evict", "volatile", "a", "b", "x"]) == 1
+    assert list(store.data) == ["b", "c"]
+    assert do_evict(node, ["raft.evict", "allkeys", "b", "b"]) == 1
+    assert (list(store.data), store.changes.evicted) == (["c"], 2)
+    with pytest.raises(CommandError, match="syntax error"):
+        do_evict(node, ["raft.evict", "some", "c"])
+
+
+def test_uses_never_change_what_a_command_answers() -> None:
+    uses = Uses(False, 9, 1)
+
+    def answer(node: Any, words: Any) -> Any:
+        return len(words)
+
+    assert UsageHandler(answer, uses, None)(None, ["get", "a"]) == 2
+    assert uses.worth("a") == 9
+    assert UsageHandler(answer, uses, None)(None, ["get", []]) == 2
+    assert UsageHandler(answer, uses, lambda words: words[9])(None, ["get"]) == 1
+
+
+def test_memory_is_free_when_keys_have_gone_though_the_process_holds_it() -> None:
+    values = {at: "x" * 200 + str(at) for at in range(100_000)}
+    before = free_bytes()
+    for at in range(0, 100_000, 2):
+        del values[at]
+    assert 0.7 < (free_bytes() - before) / (50_000 * 256) < 1.5
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="others do not say what is free")
+def test_more_than_4_gb_may_be_free() -> None:
+    """A 32-bit count would overflow, and a large node that had evicted a lot would seem full."""
+    program = """if True:
+        import ctypes
+        from pyraft_fast._native._memory import free_bytes
+        heap = ctypes.CDLL(None)
+        heap.malloc.restype, heap.free.argtypes = ctypes.c_void_p, [ctypes.c_void_p]
+        blocks = [heap.malloc(100_000) for _ in range(45_000)]  # of each one page is touched
+        for block in blocks[:-1]:
+            heap.free(block)
+        print(free_bytes())
+    """
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert int(done.stdout) > 4_400_000_000, done.stderr

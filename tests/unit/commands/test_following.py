@@ -1,0 +1,55 @@
+"""`import --follow` keeps deadlines exactly as they are at the source."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyraft_fast._tools.data.deadlines import clock_warning
+from pyraft_fast._tools.data.rounds import Copier
+from pyraft_fast._tools.data.source import ImportSource, read_url
+from tests.unit.rdb.local import LocalTarget
+
+
+@pytest.fixture(params=["+pexpiretime", "-pexpiretime"], ids=["redis 7", "redis 6"])
+def source(redis_client: Any, request: pytest.FixtureRequest) -> Iterator[ImportSource]:
+    redis_client.flushall()
+    rules = ["on", ">a,b", "~*", "+@all", "-function", request.param]
+    redis_client.execute_command("acl", "setuser", "mover", *rules)
+    port = redis_client.connection_pool.connection_kwargs["port"]
+    with ImportSource(read_url(f"redis://mover:a,b@127.0.0.1:{port}")) as source:
+        yield source
+    redis_client.acl_deluser("mover")
+    redis_client.flushall()
+
+
+@pytest.mark.parametrize("size", [1, 10_000])
+def test_every_change_of_a_deadline_arrives(source: ImportSource, size: int) -> None:
+    target = LocalTarget()
+    copier = Copier(source, target, lambda done, total: None)
+    source.ask("set", "k", Random(1).randbytes(size), "ex", 1000)
+    end_ms = (int(source.ask("time")[0]) + 1000) * 1000
+    for step_ms in (0, 1, -2, 1000):
+        end_ms += step_ms
+        source.ask("pexpireat", "k", end_ms)
+        assert (copier.round().sent, copier.round().sent) == (1, 0)
+        assert target.run("pexpiretime", "k") == end_ms
+    assert sum(words[0] == "RESTORE" for words in target.sent) == (4 if size == 1 else 1)
+    target.node.clock_ms = end_ms  # the copy expires just before the next round
+    source.ask("pexpireat", "k", end_ms + 5)
+    copier.round()
+    assert target.run("pttl", "k") == 5
+    source.ask("persist", "k")
+    copier.round()
+    assert target.run("pttl", "k") == -1
+
+
+def test_clocks_that_disagree_are_reported(source: ImportSource) -> None:
+    ahead: Any = SimpleNamespace(command=lambda name: [int(source.ask(name)[0]) + 7200, 0])
+    same: Any = SimpleNamespace(command=source.ask)
+    assert "too early" in clock_warning(source, ahead)
+    assert not clock_warning(source, same)

@@ -1,0 +1,115 @@
+"""What is derived from a command's spec, and the page that lists the commands."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast import RaftNode
+from pyraft_fast._commands.spec import SPECS, CommandSpec, Source
+from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
+from pyraft_fast._server.clients import connection_commands  # the last module with commands
+from pyraft_fast.ready import Queue
+from tests import ROOT
+from tests.unit.commands.fake_node import FakeNode
+from tests.unit.server.rows_of import rows_of
+
+PAGE = ROOT / "docs" / "commands.md"
+ONE = Keys(1, 1, 1)
+
+
+@pytest.mark.parametrize(
+    ("syntax", "limits", "keys"),
+    [
+        ("", (0, 0), NO_KEYS),
+        ("pattern", (1, 1), NO_KEYS),
+        ("key", (1, 1), ONE),
+        ("key [count]", (1, ANY), ONE),
+        ("key member ...", (2, ANY), ONE),
+        ("key <BEFORE|AFTER> pivot element", (4, 4), ONE),
+        ("key ...", (1, ANY), Keys(1, -1, 1)),
+        ("key ... timeout", (2, ANY), Keys(1, -2, 1)),
+        ("destination key ...", (2, ANY), Keys(1, -1, 1)),
+        ("source destination", (2, 2), Keys(1, 2, 1)),
+        ("<ENCODING|HELP> [key]", (1, ANY), Keys(2, 2, 1)),
+        ("destination numkeys key ...", (3, ANY), Keys(1, 1, 1, count_at=2)),
+        ("timeout numkeys key ... <MIN|MAX> [COUNT count]", (4, ANY), Keys(count_at=2)),
+    ],
+)
+def test_a_syntax_says_how_many_words_there_are_and_which_are_keys(
+    syntax: str, limits: tuple[int, int], keys: Keys
+) -> None:
+    assert limits_of(syntax) == limits
+    assert keys_of(syntax) == keys
+
+
+def test_each_command_of_a_node_has_its_spec(node: FakeNode) -> None:
+    named = {name: node.worker.get_handler(name) for name in node.worker.names()}
+    assert {name: SPECS[name].entry for name in named} == named
+    assert set(SPECS) == set(named) | set(connection_commands.COMMANDS)
+
+
+def test_docs_describe_subcommands(node: FakeNode) -> None:
+    get = node.run("command", "docs", "config")["config"]["subcommands"]["config|get"]
+    assert get == node.run("command", "docs", "config|get")["config|get"]
+    assert (get["summary"], get["arguments"][0]["name"]) == ("Returns settings.", "parameter")
+    assert node.run("command", "info", "client|setname")[0][:2] == ["client|setname", 3]
+
+
+def test_source_does_not_depend_on_a_handlers_module(node: FakeNode) -> None:
+    def handler(node: object, words: object) -> None:
+        """Replaces GET."""
+
+    handler.__module__ = "pyraft_fast._commands.data.strings"
+    table = node.worker.table
+    node.worker.handler.update(get=[handler, "r", 1, 1], fetch=SPECS["get"].entry)
+    replaced, alias = table.resolve("get"), table.resolve("fetch")
+    assert (replaced.source, replaced.keys, replaced.summary) == (
+        Source.HANDLER,
+        ONE,
+        "Replaces GET.",
+    )
+    assert replaced.categories == SPECS["get"].categories | {"custom"}
+    assert (alias.source, alias.alias_of, alias.is_built_in) == (Source.BUILT_IN, "get", False)
+    assert table.resolve("set") is SPECS["set"]
+
+
+def test_ready_made_machine_ignores_the_selected_database(tmp_path: Path) -> None:
+    """Its writes touch database 0, so that is where its clients must wait."""
+    rows = rows_of(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Queue]))
+    waiting, length = rows.find("queue.waiting", -1), rows.find("llen", -1)
+    assert (waiting.spec.source, waiting.offset) == (Source.MACHINE, 0)
+    assert (length.spec.source, length.offset) == (Source.BUILT_IN, -1)
+
+
+def row_of(name: str, command: CommandSpec) -> str:
+    syntax = f"{name.upper()} {command.syntax}".rstrip().replace("|", "\\|")
+    kind = "" if command.local else command.kind
+    return f"| `{syntax}` | {command.summary} | {kind} |\n"
+
+
+def page_as_it_should_be() -> str:
+    """The page, with a table for each group of commands that is made from the specs."""
+    groups = defaultdict(list)
+    for name, command in sorted(SPECS.items()):
+        if command.summary.startswith("Refused") or name == "raft.shutdown":
+            continue
+        rows = groups[command.group]
+        rows.append(row_of(name, command))
+        for word, one in sorted(command.subcommands.items()):
+            if word != "help":
+                rows.append(row_of(f"{name} {word}", one))
+    head = "| command | what it does | kind |\n| --- | --- | --- |\n"
+    tables = (f"\n## {group}\n\n{head}{''.join(groups[group])}" for group in sorted(groups))
+    return PAGE.read_text().partition("\n## ")[0] + "".join(tables)
+
+
+def test_the_reference_lists_all_commands() -> None:
+    """If this fails, run `python -m tests.unit.commands.test_spec`."""
+    assert PAGE.read_text() == page_as_it_should_be()
+
+
+if __name__ == "__main__":
+    PAGE.write_text(page_as_it_should_be())

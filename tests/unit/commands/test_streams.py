@@ -1,0 +1,274 @@
+"""Random sequences of stream commands give the same replies as on redis-server."""
+
+from __future__ import annotations
+
+import socket
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._native._digest import digest
+from pyraft_fast._native._resp import ReplyParser, encode, encode_command
+from pyraft_fast.errors import ReplyError
+from tests.unit.commands.fake_node import START_MS, FakeNode, reloaded, shown
+from tests.unit.commands.random_commands import Command, Dealer
+
+KEYS = ["s", "t", "u"]
+NUMBERS = ["0", "1", "2", "5", "-1", "x", "100"]
+
+
+class Streams(Dealer):
+    """Generates stream ids, mostly valid ones close to those that exist."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.ms = 1
+
+    def stream(self) -> str:
+        return self.rng.choice([*KEYS, "s", "s", "none"])
+
+    def entry(self) -> str:
+        """An id for a new entry."""
+        self.ms += self.rng.randint(0, 2)
+        ms = self.ms - (self.rng.random() < 0.1)
+        return f"{ms}" + self.pick("", "-*", "-*", "-1", "-2")
+
+    def known(self) -> str:
+        """An id that may exist."""
+        if self.rng.random() < 0.05:
+            return self.pick("0", "-", "+", "x", "1-", "-1", "1-1-1", "", "18446744073709551616")
+        return f"{max(0, self.ms - self.rng.randint(0, 12))}" + self.pick(
+            "-0", "-1", "-1", "-2", ""
+        )
+
+    def bound(self) -> str:
+        return self.pick("", "", "(") + self.pick("-", "+", self.known(), self.known())
+
+    def threshold(self) -> Command:
+        count = self.pick("3", "10", "0", "20", "-1", "x")
+        way = self.pick("", "=", "~")
+        what = self.rng.choice([["MAXLEN"], ["maxlen"], ["MINID"]])
+        limit = self.maybe(["LIMIT", self.pick("0", "150", "-1")]) if way == "~" else []
+        value = count if what != ["MINID"] else self.known()
+        return [*what, *([way] if way else []), value, *limit]
+
+    def group(self) -> str:
+        return self.pick("g", "g", "block")
+
+    def consumer(self) -> str:
+        return self.pick("ann", "bob", "STREAMS")
+
+    def fields(self) -> Command:
+        return [self.member() for _ in range(self.rng.choice([2, 2, 2, 4, 4, 3]))]
+
+
+def entries(d: Streams) -> Command:
+    k = d.stream
+    return d.rng.choice(
+        [
+            lambda: ["xadd", k(), d.entry(), *d.fields()],
+            lambda: ["xadd", k(), d.entry(), *d.fields()],
+            lambda: ["xadd", k(), d.entry(), *d.fields()],
+            lambda: ["xadd", k(), *d.maybe(["NOMKSTREAM"]), *d.threshold(), d.entry(), "a", "b"],
+            lambda: ["xadd", k(), d.known(), "f", "v"],
+            lambda: ["xadd", k(), d.pick("LIMIT", "0-0", "0-*"), d.pick("0", "1"), "9", "f", "v"],
+            lambda: ["xlen", k()],
+            lambda: ["xrange", k(), d.bound(), d.bound(), *d.maybe(["COUNT", d.count()], ["x"])],
+            lambda: ["xrevrange", k(), d.bound(), d.bound(), *d.maybe(["COUNT", d.count()])],
+            lambda: ["xrange", k(), "-", "+"],
+            lambda: ["xdel", k(), *d.some(d.known)],
+            lambda: ["xtrim", k(), *d.threshold()],
+            lambda: ["xtrim", k(), d.pick("x", "LIMIT"), "1"],
+            lambda: [
+                "xsetid", k(), d.known(),
+                *d.maybe(["ENTRIESADDED", d.count()], ["MAXDELETEDID", d.known()], ["x"]),
+            ],
+            lambda: [d.pick("type", "exists", "object", "copy"), k(), "v", "REPLACE"][:2],
+            lambda: ["copy", k(), k(), "REPLACE"],
+            lambda: ["del", k()] if d.rng.random() < 0.1 else ["set", "none", "x"],
+        ]
+    )()  # fmt: skip
+
+
+def groups(d: Streams) -> Command:
+    k, g, c, count = d.stream, d.group, d.consumer, d.maybe(["COUNT", d.count()])
+    last, read = d.pick("$", "0", d.known()), d.maybe(["ENTRIESREAD", d.count()])
+    idle = d.pick("0", "0", "100000", "x")
+    claim = d.maybe(
+        ["IDLE", d.pick("0", "5000")], ["TIME", "0"], ["RETRYCOUNT", d.count()], ["FORCE"],
+        ["FORCE"], ["JUSTID"], ["LASTID", d.known()], ["y"],
+    )  # fmt: skip
+    return d.rng.choice(
+        [
+            lambda: ["xgroup", "create", k(), g(), last, *d.maybe(["MKSTREAM"]), *read],
+            lambda: ["xgroup", "setid", k(), g(), last, *read],
+            lambda: ["xgroup", d.pick("destroy", "x", "create"), k(), g()],
+            lambda: ["xgroup", d.pick("createconsumer", "delconsumer", "setid"), k(), g(), c()],
+            lambda: ["xack", k(), g(), *d.some(d.known)],
+            lambda: ["xack", k(), g(), *d.some(d.known, 9)],
+            lambda: ["xpending", k(), g()],
+            lambda: [
+                "xpending", k(), g(), *d.maybe(["IDLE", d.pick("0", "100000")]),
+                d.bound(), d.bound(), d.pick("9", "9", d.count()), *d.maybe([c()]),
+            ],
+            lambda: ["xclaim", k(), g(), c(), idle, *d.some(d.known), *claim],
+            lambda: ["xautoclaim", k(), g(), c(), idle, d.bound(), *count, *d.maybe(["JUSTID"])],
+            lambda: ["xinfo", d.pick("stream", "groups", "groups", "x"), k()],
+            lambda: ["xinfo", d.pick("consumers", "stream"), k(), d.pick("g", "block", "full")],
+            lambda: ["xinfo", "stream", k(), "FULL", "COUNT", d.pick("0", "2", "-1", "x")],
+            lambda: ["xinfo", "stream", k(), "FULL"],
+        ]
+    )()  # fmt: skip
+
+
+def reads(d: Streams) -> Command:
+    k, keys, count = d.stream, d.some(d.stream, 2), d.maybe(["COUNT", d.count()])
+    options = [*count, *d.maybe(["BLOCK", d.pick("1", "1", "-1", "x")])]
+    group = ["GROUP", d.group(), d.consumer()]
+    odd = d.maybe(group, ["NOACK"], ["x"])
+    return d.rng.choice(
+        [
+            lambda: ["xreadgroup", *group, *options, "STREAMS", *keys, *[">"] * len(keys)],
+            lambda: ["xreadgroup", *group, *options, "STREAMS", *keys, *[">"] * len(keys)],
+            lambda: ["xreadgroup", *group, "COUNT", "1", *d.maybe(["NOACK"]), "STREAMS", k(), ">"],
+            lambda: ["xreadgroup", *group, *count, "STREAMS", k(), d.pick("0", "$", d.known())],
+            lambda: ["xreadgroup", *odd, "STREAMS", k(), "t", "5", *d.maybe([">"])],
+            lambda: ["xread", *options, "STREAMS", *keys, *[d.known() for _ in keys]],
+            lambda: ["xread", *odd, "STREAMS", k(), d.pick("0", ">", "$")],
+            lambda: ["xread", "STREAMS", "s", *d.maybe(["t"]), "0", *d.maybe(["0"])],
+        ]
+    )()
+
+
+class Wire:
+    """Wire-level replies from redis-server and from our encoder, in one protocol version."""
+
+    def __init__(self, client: Any, protocol: int) -> None:
+        client.flushall()
+        port = client.connection_pool.connection_kwargs["port"]
+        self.socket = socket.create_connection(("127.0.0.1", port))
+        self.protocol = protocol
+        self.theirs(["hello", str(protocol)])
+
+    def theirs(self, command: Command) -> Any:
+        self.socket.sendall(encode_command(command))
+        parser = ReplyParser(text=True)
+        while not (found := parser.take()):
+            parser.feed(self.socket.recv(1 << 20))
+        return found[0]
+
+    def ours(self, node: FakeNode, command: Command) -> Any:
+        parser = ReplyParser(text=True)
+        reply = node.ask(*command)
+        parser.feed(encode(reply.otherwise if isinstance(reply, Wait) else reply, self.protocol))
+        return parser.take()[0]
+
+
+CLOCKS = ("idle", "seen-time")  # their values differ between the two sides
+
+
+def timeless(reply: Any, name: str) -> Any:
+    """A reply without the parts that depend on the clock or on the tree's layout."""
+    if isinstance(reply, ReplyError):
+        return str(reply)
+    if isinstance(reply, dict):
+        reply = [part for pair in reply.items() for part in pair]
+    if not isinstance(reply, list):
+        return "a date" if isinstance(reply, int) and reply > 10**12 else reply
+    if name == "xpending" and len(reply) == 4 and isinstance(reply[2], int):
+        return [*reply[:2], reply[3]]
+    hidden = {at + 1 for at, part in enumerate(reply) if part in (*CLOCKS, "radix-tree-nodes")}
+    return [timeless(part, name) for at, part in enumerate(reply) if at not in hidden]
+
+
+def hold(
+    node: FakeNode, client: Any, dealer: Streams, deals: list[Any], turns: int, protocol: int = 2
+) -> None:
+    """Assert that both sides give the same reply to each of `turns` random commands."""
+    wire, history = Wire(client, protocol), list[Command]()
+    for turn in range(turns):
+        command = dealer.rng.choice(deals)(dealer)
+        history.append(command)
+        theirs = timeless(wire.theirs(command), command[0])
+        mine = timeless(wire.ours(node, command), command[0])
+        assert mine == theirs, f"turn {turn}: {command}\nbefore: {history[-12:-1]}"
+    wire.socket.close()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_entries_come_and_go_as_in_redis(redis_client: Any, seed: int) -> None:
+    hold(FakeNode(), redis_client, Streams(seed), [entries], 1500)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_groups_share_entries_out_as_in_redis(redis_client: Any, seed: int) -> None:
+    node = FakeNode()
+    node.clock_ms = redis_client.time()[0] * 1000
+    hold(node, redis_client, Streams(seed), [entries, groups, reads], 1500, 2 + seed % 2)
+
+
+def crowds(d: Streams) -> Command:
+    """Commands that build streams of several blocks, and trim whole blocks."""
+    k, rough = d.pick("s", "t"), d.pick("MAXLEN", "maxlen")
+    many = d.pick("130", "250", "99", "0")
+    limit = d.maybe(["LIMIT", d.pick("0", "99", "100", "250")])
+    return d.rng.choice(
+        [
+            *[lambda: ["xadd", k, d.entry(), "f", "v"]] * 30,
+            lambda: ["xadd", k, rough, "~", many, *limit, d.entry(), "f", "v"],
+            lambda: ["xtrim", k, rough, "~", many, *limit],
+            lambda: ["xtrim", k, "MINID", "~", str(d.ms - d.rng.randint(0, 300)), *limit],
+            lambda: ["xtrim", k, "MINID", str(d.ms - d.rng.randint(200, 400))],
+            lambda: ["xdel", k, *d.some(d.known)],
+            lambda: ["xlen", k],
+        ]
+    )()
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_whole_blocks_are_trimmed_where_redis_trims_them(redis_client: Any, seed: int) -> None:
+    hold(FakeNode(), redis_client, Streams(seed), [crowds], 2000)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_a_snapshot_brings_back_all_that_decides_replies(seed: int) -> None:
+    """That includes block boundaries. The node that loads it also has the same digest."""
+    dealer, node = Streams(seed), FakeNode()
+    twin = FakeNode()
+    for turn in range(3000):
+        command = dealer.rng.choice([entries, crowds, groups, reads])(dealer)
+        assert shown(twin.ask(*command)) == shown(node.ask(*command)), (turn, command)
+        if turn % 500 == 0:
+            twin = reloaded(node)
+        if turn % 50 == 0:
+            assert {key: digest(value) for key, value in twin.data.items()} == {
+                key: digest(value) for key, value in node.data.items()
+            }
+
+
+def test_ids_come_from_the_time_of_the_entry_and_never_go_back(node: FakeNode) -> None:
+    assert node.run("xadd", "s", "*", "f", "v") == f"{START_MS}-0"
+    assert node.run("xadd", "s", "*", "f", "v") == f"{START_MS}-1"
+    node.clock_ms += 5
+    assert node.run("xadd", "s", "*", "f", "v") == f"{START_MS + 5}-0"
+    node.store.shift_ms = -1000  # the members have found that their clocks were ahead
+    assert node.run("xadd", "s", "*", "f", "v") == f"{START_MS + 5}-1"
+    node.store.shift_ms = 1000
+    assert node.run("xadd", "s", "*", "f", "v") == f"{START_MS + 1005}-0"
+    assert node.run("xadd", "s", "*", "n", 5) == f"{START_MS + 1005}-1"
+    assert shown(node.run("xrevrange", "s", "+", "-", "COUNT", 1))[0][1] == ["n", "5"]
+
+
+def test_each_change_of_a_stream_gives_it_another_digest(node: FakeNode) -> None:
+    for _ in range(1000):
+        node.run("xadd", "s", "*", "f", "v")
+    seen = {digest(node.data["s"])}
+    changes = (
+        ["xadd", "s", "*", "f", "v"], ["xdel", "s", f"{START_MS}-500"],
+        ["xtrim", "s", "MAXLEN", "900"], ["xsetid", "s", f"{START_MS}-5000"],
+    )  # fmt: skip
+    for number, change in enumerate(changes, 2):
+        node.run(*change)
+        seen.add(digest(node.data["s"]))
+        assert len(seen) == number, change

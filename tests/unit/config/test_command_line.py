@@ -1,0 +1,110 @@
+"""What the command line says to a mistake, and what `status` makes of INFO."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast import cli, raft
+from pyraft_fast._tools.console import status
+from pyraft_fast.errors import StartError
+from pyraft_fast.node import RaftNode
+
+
+def said(words: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str]:
+    try:
+        code: object = cli.main(words.split())
+    except SystemExit as ended:
+        code = ended.code
+    return code, "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("stauts", "did you mean status?"),
+        ("start", "did you mean dev?"),
+        ("orders.py", "pyraft-fast dev orders.py"),
+        ("redis.conf", "cannot read redis.conf: No such file"),
+        ("redis://:sesame@host", "pyraft-fast status ADDRESS"),
+        ("-a redis://:sesame", "not HOST:PORT"),
+        ("--bind 127.0.0.1 -::1 host:1", "the port belongs in -a"),
+        ("--dir /data redis.conf", "cannot read redis.conf: No such file"),
+        ("--fsnyc never", "did you mean --fsync?"),
+        ("--port 6379", "give the address with -a"),
+        ("--appendfsync=no", "use --fsync"),
+        ("--replicaof host 6379", "join a cluster with -e"),
+        ("--masterauth sesame", "--cluster-secret-file"),
+        ("--tls-cluster yes", "--tls-cluster takes no value"),
+        ("-e 127.0.0.1:5020", "give the node an address"),
+        ("status --jsno", "did you mean --json?"),
+        ("status host:1 sesame", "unexpected argument"),
+        ("status host:1 -sesame", "unexpected argument"),
+        ("dev --nodes 0", "--nodes must be 1 to 9"),
+    ],
+)
+def test_a_mistake_gets_one_line_with_advice(
+    words: str, advice: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code, text = said(words, capsys)
+    assert code == 2 and advice in text and text.count("\n") == 1
+    assert "sesame" not in text
+
+
+def test_help_lists_every_command_before_the_flags(capsys: pytest.CaptureFixture[str]) -> None:
+    commands, flags = said("--help", capsys)[1].split("--help  ")
+    assert all(f"\n  {name} " in commands for name in cli.COMMANDS)
+    assert flags.index("security:") < flags.index("  --tls-port") < flags.index("several groups:")
+
+
+def test_a_bare_command_takes_port_5010_and_tells_of_the_next_port(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def run(node: RaftNode) -> int:
+        raise StartError(f"port 5011 (for other nodes) on {node.settings.addr} is in use")
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(RaftNode, "run", run)
+    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    for name in ("freeze", "set_threshold"):
+        monkeypatch.setattr(cli.gc, name, lambda *_: None)
+    text = said("", capsys)[1]
+    assert "127.0.0.1:5010" in text and "port + 1" in text
+
+
+def test_listed_nodes_on_neighbouring_ports_are_warned_of(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+    raft.make_default_node(argv=["-a", "127.0.0.1:5010", "-e", "127.0.0.2:5011"])
+    assert not caplog.text
+    raft.make_default_node(argv=["-a", "127.0.0.1:5010", "-e", "127.0.0.1:5011"])
+    assert "also uses its port + 1" in caplog.text
+
+
+WELL = "up=True,contact_ms=20,ready=True,lag=0"
+
+
+@pytest.mark.parametrize(
+    ("second", "third", "groups", "health"),
+    [
+        (WELL, WELL, [], "healthy"),
+        (WELL, "up=True,contact_ms=20,ready=False,lag=9000", [], "degraded"),
+        (WELL, "up=True,contact_ms=9000,ready=True", [], "degraded"),  # frozen, with its link open
+        ("up=False,contact_ms=20", "up=False,contact_ms=-1", [], "unavailable"),
+        (WELL, WELL, [{"slots": 9, "leader": "a:1", "down": ["b:1"]}], "degraded"),
+        (WELL, WELL, [{"slots": 9, "leader": None, "down": []}], "unavailable"),
+    ],
+)
+def test_health_follows_from_members_and_groups(
+    second: str, third: str, groups: list[dict[str, Any]], health: str
+) -> None:
+    info = {
+        "raft_node_id": "1", "raft_role": "leader", "raft_leader_id": "1", "raft_ready": "1",
+        "raft_term": "2", "raft_voters": "1,2,3",
+        "raft_peer0": f"nid=2,addr=b:1,role=voter,{second}",
+        "raft_peer1": f"nid=3,addr=c:1,role=voter,{third}",
+    }  # fmt: skip
+    assert status.summarize(info, "a:1", groups)["health"] == health

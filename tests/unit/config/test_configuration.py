@@ -1,0 +1,213 @@
+"""Configuration files: the syntax of Redis, a directive for each flag, and unsafe directives."""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast import raft
+from pyraft_fast._config.files.directives import OWN, SHORT_FLAGS
+from pyraft_fast._config.files.syntax import read_directives
+from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.settings import SETTINGS, Settings
+from pyraft_fast._server.sharding.launcher import flags_of
+from pyraft_fast.errors import ConfigError
+from tests.support.setting_values import GOOD, SWITCHES
+
+Load = Callable[..., Settings]
+DEBIAN = Path("/etc/redis/redis.conf")
+TLS = "tls-cert-file a\ntls-key-file b\ntls-ca-cert-file c\n"
+HASH = hashlib.sha256(b"sesame").hexdigest()
+
+
+@pytest.fixture
+def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Load:
+    """Return the settings that a file and some flags give. No node is started."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(raft, "configure_logging", lambda *_: None)
+
+    def read(text: str | bytes, *flags: str, parser: Any = None) -> Settings:
+        Path("node.conf").write_bytes(text.encode() if isinstance(text, str) else text)
+        args = raft.parse_default_args(parser or FlagParser(), ["--config", "node.conf", *flags])
+        return Settings(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("typed", "password"),
+    [
+        ('"a long password"', "a long password"),
+        (r'"a\"b\\c\x41\xc3\xa9\td"', 'a"b\\cAé\td'),
+        (r"'it\'s \n'", "it's \\n"),
+        ("#hash", "#hash"),
+        ('""', None),
+    ],
+)
+def test_quotes_mean_what_they_mean_in_redis(load: Load, typed: str, password: str) -> None:
+    assert load(f"bind 127.0.0.1\n  RequirePass\t{typed}  ").password == password
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_files_from_other_editors_mean_the_same(load: Load, encoding: str, end: str) -> None:
+    text = end.join(["bind 127.0.0.1", "# café's", "", "port 7000", "maxmemory 100MB"])
+    settings = load(text.encode(encoding))
+    assert (settings.addr, settings.memory_bytes_max) == ("127.0.0.1:7000", 100 << 20)
+
+
+def test_every_flag_has_a_directive(load: Load) -> None:
+    parser = argparse.ArgumentParser(add_help=False)
+    raft.add_default_flags(parser)
+    flags = {action.option_strings[0] for action in parser._actions} - {"--config", "--version"}
+    assert {SHORT_FLAGS.get(flag, flag[2:]) for flag in flags} <= OWN.keys()
+    start = f"address 127.0.0.1:5010\nprotected-mode no\n{TLS}"
+    for directive, name in OWN.items():
+        cases = [("yes", True)] if name in SWITCHES else GOOD.get(name, [])
+        for text, value in cases:
+            assert getattr(load(f'{start}{directive} "{text}"'), name) == value, directive
+    assert SETTINGS.keys() <= set(OWN.values())
+
+
+def test_flags_override_later_lines_which_override_earlier_ones(load: Load) -> None:
+    Path("password").write_text("from a file")
+    text = "bind 127.0.0.1\ntimeout 1\ntimeout 2\ndatabases 4\nrequirepass word\nport 7000"
+    flags = "--databases", "16", "--requirepass-file", "password", "-a", "127.0.0.1:7010"
+    settings = load(text, *flags)
+    assert (settings.idle_seconds_max, settings.databases, settings.port) == (2, 16, 7010)
+    assert settings.password == "from a file"
+
+
+def test_a_directive_holds_where_a_program_has_taken_its_flag(load: Load) -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--timeout")
+    assert load("timeout 9", "--timeout", "x", parser=parser).idle_seconds_max == 9
+
+
+def test_a_program_keeps_its_own_config_flag(load: Load) -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--config")
+    assert not load("[shop]", "-a", "127.0.0.1:5010", parser=parser).protected
+
+
+def test_included_files_are_read_in_place(tmp_path: Path) -> None:
+    (tmp_path / "conf.d").mkdir()
+    for name, text in {
+        "main.conf": "hz 1\ninclude conf.d/*.conf\ninclude none/*.conf\nhz 4",
+        "conf.d/b.conf": "hz 3",
+        "conf.d/a.conf": "hz 2",
+    }.items():
+        (tmp_path / name).write_text(text)
+    main = str(tmp_path / "main.conf")
+    assert [one.value() for one in read_directives(main)] == ["1", "2", "3", "4"]
+    (tmp_path / "conf.d" / "b.conf").write_text(f"include {main}")
+    with pytest.raises(ConfigError, match=r"b.conf, line 1: .* includes itself"):
+        read_directives(main)
+
+
+@pytest.mark.parametrize(
+    ("text", "address", "bind"),
+    [
+        ("bind 127.0.0.1 -::1", "127.0.0.1:6379", "127.0.0.1 -::1"),
+        ("bind 127.0.0.1 10.0.0.1\nport 7000", "10.0.0.1:7000", "127.0.0.1 10.0.0.1"),
+        ("bind ::1", "[::1]:6379", "::1"),
+        ("", "10.0.0.9:6379", "0.0.0.0 -::"),
+        ("address node-1:5010", "node-1:5010", None),
+        (f"{TLS}bind 127.0.0.1\nport 0\ntls-port 6380", "127.0.0.1:6380", "127.0.0.1"),
+    ],
+)
+def test_the_address_follows_from_bind_and_port(
+    load: Load, monkeypatch: pytest.MonkeyPatch, text: str, address: str, bind: str
+) -> None:
+    monkeypatch.setattr("pyraft_fast._config.address.own_host", lambda: "10.0.0.9")
+    settings = load(text)
+    assert (settings.addr, settings.bind, settings.protected) == (address, bind, True)
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("requirpass sesame", "line 1: unknown directive; did you mean `requirepass VALUE`?"),
+        ("requirepass=sesame", "did you mean `requirepass VALUE`?"),
+        ("cluster-secret-fil a", "did you mean `cluster-secret-file VALUE`?"),
+        ("\nsesame", "line 2: this is not a directive"),
+        ("requirepass open sesame", "put quotes around"),
+        ('requirepass "sesame', "a quote is not closed"),
+        ("requirepass \u201csesame\u201d", "typographic quotes"),
+        ("port 6379 # the usual one", "comments on lines of their own"),
+        ("maxmemory lots", "line 1: maxmemory: argument must be a memory value"),
+        ("include missing.conf", "line 1: cannot read missing.conf"),
+        ("address 127.0.0.1:5010\nport 6379", "line 2: the address has another port"),
+        ("REDIS0011\0\0", "pyraft-fast import"),
+        # Skipping any of these would leave the node less protected than the file asks.
+        ('rename-command FLUSHALL ""', "ACL SETUSER default -flushall"),
+        ("aclfile users.acl", "not safe to ignore"),
+        ("user default off", "not safe to ignore"),
+        ("user default on >sesame ~* &* +@all", "not safe to ignore"),
+        ("user default on ~* &* +@all", "not safe to ignore"),
+        ("user default on nopass ~* &* +@all -flushall", "not safe to ignore"),
+        ("user shop on >sesame ~* &* +@all", "not safe to ignore"),
+        ("tls-protocols TLSv1.3", "not safe to ignore"),
+        ("replicaof 10.0.0.1 6379", "not safe to ignore"),
+        ("port 0\nunixsocket redis.sock", "port 0 needs a tls-port"),
+        (f"{TLS}port 0\ntls-port 6390\naddress 127.0.0.1:5010", "allows only TLS"),
+        ("bind 127.0.0.1\nrequirepass sesame\nmembers 127.0.0.1:5020", "cluster-secret-file"),
+        ("bind 10.0.0.1\nmembers 10.0.0.2:6379", "through port 6380"),
+    ],
+)
+def test_a_bad_line_is_named_without_its_password(
+    load: Load, capsys: pytest.CaptureFixture[str], text: str, reason: str
+) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        load(text)
+    said = capsys.readouterr().err
+    assert reason in said and "sesame" not in said and said.count("\n") == 1
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "user default on nopass sanitize-payload ~* &* +@all",
+        f"requirepass sesame\nuser default on #{HASH} ~* &* +@all",
+        'tls-protocols "TLSv1.2 TLSv1.3"\naclfile ""\nreplicaof no one',
+    ],
+)
+def test_lines_that_restrict_nothing_are_accepted(load: Load, text: str) -> None:
+    assert load(f"bind 127.0.0.1\n{text}").port == 6379
+
+
+def test_a_password_also_closes_the_port_for_nodes(load: Load) -> None:
+    assert not load("bind 127.0.0.1").has_peer_auth
+    assert load("bind 127.0.0.1\nrequirepass sesame").has_peer_auth
+    assert load(f"{TLS}bind 127.0.0.1\ntls-replication yes\ntls-cluster no").tls_cluster
+
+
+def test_ignored_directives_are_named_once(load: Load, caplog: pytest.LogCaptureFixture) -> None:
+    Path("dump.rdb").touch()
+    text = "bind 127.0.0.1\nsave 1 1\nsave 2 2\ndaemonize yes\nappendonly no\nappendfsync everysec"
+    assert load(text).fsync == "always"
+    foreground, ignored, data = caplog.messages
+    assert "daemonize is ignored: a node stays in the foreground" in foreground
+    assert ignored.endswith("do not apply to a node: appendfsync, appendonly, save")
+    assert "pyraft-fast import" in data
+    assert load(text + "\nappendonly yes").fsync == "everysec"
+
+
+def test_each_group_listens_where_the_file_says(load: Load) -> None:
+    load("groups 2\nprotected-mode no\nport 7000")
+    args = raft.parse_default_args(FlagParser(), ["--config", "node.conf"])
+    settings = load(Path("node.conf").read_text(), *flags_of(args, 1))
+    assert (settings.bind, settings.port, settings.group_number) == ("0.0.0.0 -::", 7002, 1)
+
+
+def test_the_file_of_debian_is_accepted(load: Load) -> None:
+    try:
+        text = DEBIAN.read_text()
+    except OSError:
+        pytest.skip(f"{DEBIAN} cannot be read")
+    assert load(text).protected

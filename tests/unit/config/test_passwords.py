@@ -1,0 +1,82 @@
+"""A password or secret means the same however it was saved and however it reaches the node."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast import raft
+from pyraft_fast._config.passwords import read_password_file, read_password_variable
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._security.files import check_files
+from pyraft_fast._security.secrets import read_secret
+from pyraft_fast.errors import ConfigError
+from tests.unit.server.fake import running
+
+WORD = "correct horse, battery"
+ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]
+
+
+def settings(*flags: str) -> Settings:
+    args = raft.parse_default_args(argparse.ArgumentParser(), ["-a", "127.0.0.1:5010", *flags])
+    return Settings(args.nid, args.addr, **raft.settings_of(args))
+
+
+@pytest.mark.parametrize("encoding", ENCODINGS)
+@pytest.mark.parametrize("end", ["", "\n", "\r\n", " \t\n\n"])
+def test_every_way_of_saving_gives_the_same_password(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, encoding: str, end: str
+) -> None:
+    file, data = tmp_path / "password", (WORD + end).encode(encoding)
+    file.write_bytes(data)
+    monkeypatch.setenv("WORD", os.fsdecode(data.replace(b"\0", b"")))  # as "$(cat password)"
+    assert read_password_file(str(file)) == read_password_variable("WORD") == WORD
+    assert read_secret(None, str(file)).offered[0] == WORD.encode()
+    assert read_secret(os.environ["WORD"], None).offered[0] == WORD.encode()
+
+
+@pytest.mark.parametrize(
+    ("data", "said"),
+    [(b" \n", "holds no password"), (b"x" * 20_000, "larger than"), (b"\xff\xfex", "UTF-16")],
+    ids=["blank", "large", "cut"],
+)
+def test_a_file_without_a_password_is_named(tmp_path: Path, data: bytes, said: str) -> None:
+    (tmp_path / "word").write_bytes(data)
+    with pytest.raises(ConfigError, match=f"/word .*{said}"):
+        read_password_file(str(tmp_path / "word"))
+
+
+@pytest.mark.parametrize("variable", raft.VARIABLES)
+def test_a_secret_may_come_from_a_variable(monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
+    monkeypatch.setenv(variable, WORD)
+    assert getattr(settings(), raft.VARIABLES[variable][0]) == WORD
+    monkeypatch.setenv(variable, "\n")
+    with pytest.raises(SystemExit):
+        settings()
+
+
+def test_a_file_may_be_a_pipe_and_overrides_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYRAFT_FAST_REQUIREPASS", "another")
+    reader, writer = os.pipe()
+    with open(reader), open(writer, "w") as pipe:
+        pipe.write(WORD + "\n")
+        pipe.close()
+        assert settings("--requirepass-file", f"/dev/fd/{reader}").password == WORD
+
+
+def test_consensus_gets_the_password_of_the_key_from_its_file(tmp_path: Path) -> None:
+    (tmp_path / "word").write_text(WORD)
+    given = Settings("1", "127.0.0.1:5010", tls_key_pass_file=str(tmp_path / "word"))
+    assert Settings.from_serving(given.for_consensus()).tls_key_file_pass == WORD
+
+
+def test_clients_log_in_with_or_without_the_line_end(tmp_path: Path) -> None:
+    with running(tmp_path, password="word\n") as node, node.client() as client:
+        assert client.ask("AUTH word") == "OK"
+        assert client.ask('AUTH "word\\n"') == "OK"
+        assert client.ask('AUTH "word "').startswith("-WRONGPASS")
+    (warning,) = check_files(settings("--requirepass", "word\n"))
+    assert "line end" in warning

@@ -1,0 +1,164 @@
+"""A node reacts to low disk space, and gives up if the disk stays full."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyraft_fast._consensus import disk_space
+from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._limits import MIB
+from pyraft_fast.errors import StorageError, TryAgain
+from tests.sim.loop import JOB_SECONDS, HandLoop
+
+FOLDER = "/d"
+FULL = StorageError("cannot make a file", errno.ENOSPC)
+
+
+class World:
+    """A disk, a log and a driver, reduced to numbers: the MiB free, in the log and in snapshots."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, free: int, log: int, newest: int) -> None:
+        self.free, self.log, self.newest, self.written = free, log, newest, 0
+        self.left: tuple[int, ...] = ()
+        self.asked = self.dropped = self.handed_over = 0
+        self.lines: list[str] = []
+        self.last = 100
+        self.loop = HandLoop()
+        monkeypatch.setattr(asyncio, "get_running_loop", lambda: self.loop)
+        wal: Any = SimpleNamespace(bytes_from=lambda index: self.log * MIB, leave=self._leave)
+        self.wal = wal
+        wal.size_bytes, wal.last = log * MIB, self.last
+        driver: Any = SimpleNamespace(
+            snapshot=SimpleNamespace(path="newest", index=50) if newest else None,
+            drop_old_files=self._drop, want_snapshot=self._ask, is_published=True, wake=lambda: 0,
+            log=lambda level, text: self.lines.append(text), raft=self,
+        )  # fmt: skip
+        self.keeper = DiskSpace(driver, wal, FOLDER, "1", self)
+
+    def _leave(self, space_bytes: int, index: int = 0) -> None:
+        self.left = (space_bytes // MIB, index)
+
+    def _drop(self) -> None:
+        self.dropped += 1
+
+    def _ask(self) -> None:
+        self.asked += 1
+
+    def transfer(self, nid: str | None) -> None:
+        self.handed_over += 1
+        raise TryAgain("nobody else could lead")
+
+    def check(self) -> None:
+        self.keeper.check()
+        self._measure()
+
+    def full(self) -> StorageError | None:
+        ending = self.keeper.full(FULL)
+        self._measure()
+        return ending
+
+    def _measure(self) -> None:
+        self.loop.pass_time(JOB_SECONDS)
+        self.loop.turn()
+
+    # The disk
+
+    def free_bytes(self, folder: str) -> int:
+        assert folder == FOLDER
+        return self.free * MIB
+
+    def listdir(self, folder: str) -> list[str]:
+        return ["raft_1_1700_60.dat.tmp"] if self.written else []
+
+    def open(self, path: str) -> int:
+        return self.written if path.endswith(".tmp") else self.newest
+
+    def size(self, fd: int) -> int:
+        return fd * MIB
+
+    def close(self, fd: int) -> None: ...
+
+
+Make = Callable[[int, int, int], World]
+
+
+@pytest.fixture
+def make(monkeypatch: pytest.MonkeyPatch) -> Make:
+    def new(free: int, log: int, newest: int) -> World:
+        return World(monkeypatch, free, log, newest)
+
+    return new
+
+
+@pytest.mark.parametrize(
+    ("free", "log", "newest", "asked"),
+    [
+        (100_000, 900, 100, 0),
+        (400, 100, 1, 0),
+        (190, 180, 1, 1),
+        (190, 10, 180, 0),  # too little log for another snapshot
+        (50, 300, 1, 1),  # it may still fit
+    ],
+)
+def test_a_snapshot_is_asked_for_before_there_is_no_room_for_it(
+    make: Make, free: int, log: int, newest: int, asked: int
+) -> None:
+    world = make(free, log, newest)
+    world.check()
+    assert (world.asked, len(world.lines)) == (asked, asked)
+    world.check()
+    assert len(world.lines) == asked, "once in a while"
+
+
+def test_little_room_means_short_tails_and_one_snapshot(make: Make) -> None:
+    world = make(100_000, 900, 100)
+    world.check()
+    assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (64 * MIB, 1024 * MIB)
+    assert (world.keeper.snapshots_kept, world.dropped) == (2, 0)
+    world.free, world.wal.size_bytes = 100, 100 * MIB
+    world.wal.last += 1
+    world.check()
+    assert (world.keeper.tail_bytes, world.keeper.tail_bytes_max) == (25 * MIB, 50 * MIB)
+    assert (world.keeper.snapshots_kept, world.dropped) == (1, 1)
+
+
+def test_the_log_leaves_what_the_next_snapshot_needs(make: Make) -> None:
+    world = make(300, 100, 40)
+    world.check()
+    assert world.left == (40, 51), "as much as the newest, and as the log from there on"
+    world.free = 120
+    world.wal.last += 1
+    world.check()
+    assert world.left == (120, 0), "all, until it has been tried"
+    world.loop.now += disk_space.TRY_SECONDS
+    world.check()
+    assert world.left == (0, 0)
+    world.written = 30
+    world.check()
+    assert world.left == (110, 0)
+
+
+def test_a_log_without_room_waits_while_a_snapshot_is_written_and_not_for_ever(make: Make) -> None:
+    world = make(1, 200, 1)
+    for _ in range(3):
+        assert world.full() is None
+    assert (world.handed_over, world.asked) == (1, 3)
+    world.loop.now += disk_space.WAIT_SECONDS
+    world.written = 1
+    world.check()  # the driver does this every second
+    assert world.full() is None, "it is being written"
+    world.written = 0
+    world.wal.last += 1
+    world.check()
+    assert world.full() is None, "the log has got further"
+    world.loop.now += disk_space.WAIT_SECONDS
+    ending = world.full()
+    assert isinstance(ending, StorageError)
+    assert "1 MB are free in /d" in str(ending)
+    assert "Make room, or give the folder a larger disk, and start the node again" in str(ending)

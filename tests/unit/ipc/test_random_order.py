@@ -1,0 +1,36 @@
+"""Records, batches, snapshots and wake-ups between the two processes, in random orders.
+
+For more seeds: PYRAFT_FAST_LINK_SEEDS=20000 python -m pytest tests/unit/ipc -n 2
+"""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from pyraft_fast._server.replica import shard
+from tests.unit.ipc.world import World
+
+SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100"))
+FIRST = int(os.environ.get("PYRAFT_FAST_LINK_FIRST", "1"))
+PER_TEST = max(SEEDS // 20, 1)
+
+
+@pytest.fixture(autouse=True)
+def kept(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Restore the names that a run replaces."""
+    for module, name in (
+        (shard, "SLICE_SECONDS"), (shard, "TAKE_BYTES"),
+    ):  # fmt: skip
+        monkeypatch.setattr(module, name, getattr(module, name))
+
+
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, PER_TEST))
+def test_nothing_is_lost_between_the_two_processes(first: int) -> None:
+    for seed in range(first, first + PER_TEST):
+        try:
+            World(seed).run()
+        except BaseException as error:
+            error.args = (f"seed {seed}: {error}",)
+            raise

@@ -1,0 +1,56 @@
+"""A node that never starts, on which a test runs functions as commands."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast import Machine, RaftNode, read
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast.testing.programs import BuiltIn
+from pyraft_fast.worker.worker import MergedWorker
+
+
+class Base(Machine):
+    @read
+    def ping(self) -> None: ...
+
+
+def machine(fields: dict[str, Any], body: Any = (), **options: Any) -> Any:
+    """A machine called "m" with these fields."""
+    return type("M", (Base,), {"__annotations__": fields, **dict(body)}, name="m", **options)
+
+
+class Bench:
+    """With `before`, it starts with that bench's data, as after a restart."""
+
+    def __init__(self, *kinds: Any, before: Bench | None = None, level: int = LEVEL) -> None:
+        worker = MergedWorker(None, BuiltIn())
+        self.node = RaftNode("1", "127.0.0.1:5010", worker=worker, machines=kinds)
+        self.store = self.node.store
+        self.store.agree(Agreement(level))
+        self.versions = self.node.machines.versions
+        self.lineage = self.versions.lineages[kinds[0].machine_name]
+        for store in before.store.databases.others() if before else ():
+            for item in store.dump_items():
+                self.store.databases.enter(store.number).load_item(*item)
+
+    def __call__(self, function: Callable[[Any], Any]) -> Any:
+        """Run a function on the machine as one write."""
+        work, release = self.lineage.work, self.lineage.releases[self.lineage.active]
+        work.begin("test", True, False)
+        try:
+            found = function(release.machine)
+            if work.settle():
+                work.commit()
+            return found
+        finally:
+            work.end()
+
+    def command(self, *words: Any) -> Any:
+        return self.node.worker.table.resolve(words[0]).function(self.node, [*words])
+
+    def migrate(self) -> Bench:
+        for words in self.versions.entries_at_once(self.lineage):
+            self.versions.apply(self.node, words)
+        return self

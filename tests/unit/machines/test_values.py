@@ -1,0 +1,202 @@
+"""What is stored comes back as it was."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any, Generic, TypeVar
+
+import attrs
+import pytest
+
+from pyraft_fast import Machine, Table, read, write
+from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench, machine
+
+T = TypeVar("T")
+NOON = datetime(2026, 6, 1, 12, tzinfo=timezone(timedelta(hours=2)))
+
+
+@dataclass
+class Animal:
+    weight: float
+
+
+@dataclass
+class Dog(Animal):
+    tricks: int = 0
+
+
+@dataclass
+class Quota:
+    total: int
+    left: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        if self.total < 0:
+            raise ValueError("negative")
+        self.left = self.total
+        self.label = f"{self.total} in all"
+
+
+@attrs.define
+class Point:
+    x: int
+    tags: list[str] = attrs.Factory(list)
+
+
+class Shelf(Machine, Generic[T]):
+    items: dict[str, T]
+
+    @write
+    def put(self, key: str, value: T) -> None:
+        self.items[key] = value
+
+    @read
+    def get(self, key: str) -> T:
+        return self.items[key]
+
+    @write
+    def fail(self) -> None:
+        raise RaftException("sold out")
+
+    @read
+    def count(self) -> int:
+        return None
+
+
+def shelf(kind: Any) -> Any:
+    class Filled(Shelf[kind], name="m"): ...
+
+    return Filled
+
+
+def test_post_init_runs_once_and_still_checks_arguments() -> None:
+    run = Bench(shelf(Quota))
+    run.command("m.put", "a", '{"total": 3, "left": 0}')
+    run(lambda m: setattr(m.items["a"], "left", m.items["a"].left - 1))
+    assert run(lambda m: vars(m.items["a"])) == {"total": 3, "left": 2, "label": "3 in all"}
+    for name in ("m.put", "m.put@1"):
+        with pytest.raises(CommandError, match="negative"):
+            run.command(name, "a", '{"total": -1, "left": 0}')
+
+
+def test_an_int_in_a_float_field_is_no_change() -> None:
+    run = Bench(shelf(Animal))
+    run(lambda m: m.items.update(a=Animal(5)))
+    assert [run.command("m.get", "a") for _ in range(32)] == [{"weight": 5}] * 32
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "message"),
+    [
+        (Animal, Dog(1), r"Dog would come back as Animal: declare `Animal \| Dog`"),
+        (list[Animal | None], [Dog(1)], "Dog would come back as Animal"),
+        (Dog | Quota, Animal(1), "Animal is not a member"),
+        (Decimal, Decimal("NaN"), "NaN"),
+        (list[Decimal], [Decimal("sNaN")], "NaN"),
+        (Point, Point(None), r"m.items\['a'\] as Point: expected int, got None in .x"),
+    ],
+)
+def test_a_value_that_would_not_survive_storage_is_refused(
+    kind: Any, value: Any, message: str
+) -> None:
+    run = Bench(shelf(kind))
+    with pytest.raises(CommandError, match=message):
+        run(lambda m: m.items.update(a=value))
+    assert run(lambda m: len(m.items)) == 0
+
+
+def test_a_redis_client_names_the_class_in_a_union() -> None:
+    run = Bench(shelf(Animal | Dog))
+    run.command("m.put", "a", '{"@type": "Dog", "weight": 2}')
+    assert run.command("m.get", "a") == {"@type": "Dog", "weight": 2, "tricks": 0}
+    with pytest.raises(CommandError, match='"@type":"Animal" or "@type":"Dog"'):
+        run.command("m.put", "a", '{"weight": 2}')
+    with pytest.raises(ConfigError, match="look alike"):
+        Bench(shelf(list[int] | set[int]))
+
+
+@pytest.mark.parametrize("level", [2, 3])
+@pytest.mark.parametrize("kind", [int, Decimal])
+def test_a_generic_base_class_has_the_type_of_its_subclass(kind: Any, level: int) -> None:
+    old = Bench(shelf(kind), level=level)
+    old.command("m.put", "a", "3")
+    assert old(lambda m: m.items["a"]) == ("3" if level == 2 else 3)
+    assert type(Bench(shelf(kind), before=old)(lambda m: m.items["a"])) is kind
+
+
+@pytest.mark.parametrize(
+    ("kind", "one", "other"),
+    [
+        (Decimal, Decimal("10.50"), Decimal("10.5")),
+        (Decimal, Decimal("100"), 100),
+        (float, -0.0, 0.0),
+        (datetime, NOON, NOON.astimezone(timezone.utc)),
+        (tuple[str, Decimal], ("a", Decimal("1.0")), ("a", Decimal("1.00"))),
+    ],
+)
+def test_equal_keys_are_one_key(kind: Any, one: Any, other: Any) -> None:
+    made = machine({"t": dict[kind, int]})
+    old = Bench(made, level=2)
+    old(lambda m: m.t.update({one: 1}))
+    later, at_once = Bench(made, before=old), Bench(made)
+    later(lambda m: m.t.update({other: 2}))
+    at_once(lambda m: (m.t.update({one: 1}), m.t.update({other: 2})))
+    for run in (later, at_once):
+        assert run(lambda m: repr(m.t)) == repr({one: 2})
+
+
+def test_counting_keeps_an_expiry_and_replacing_removes_it() -> None:
+    def count(m: Any) -> None:
+        m.hits["a"] += 1
+        m.hits["b"] = m.hits.get("b", 0) + 1
+        m.hits["c"] = 2
+
+    for level, left in ((3, [9, 9, None]), (2, [None] * 3)):
+        run = Bench(machine({"hits": Table[str, int]}), level=level)
+        run(lambda m: [(m.hits.update({key: 1}), m.hits.expire(key, 9)) for key in "abc"])
+        run(count)
+        assert run(lambda m: [*map(m.hits.seconds_left, "abc")]) == left
+
+
+@pytest.mark.parametrize("kind", [int, Animal])
+def test_a_table_behaves_like_a_dict(kind: Any) -> None:
+    rng, model, run = random.Random(1), {}, Bench(machine({"t": dict[int, kind]}))
+
+    def command(m: Any) -> None:
+        for _ in range(rng.randrange(9)):
+            key, value = rng.randrange(6), kind(rng.randrange(99))
+            calls = [("__setitem__", key, value), ("setdefault", key, value), ("pop", key, None)]
+            name, *given = rng.choice(calls * 4 + [("popitem",), ("clear",)] * bool(model))
+            assert getattr(m.t, name)(*given) == getattr(model, name)(*given)
+            assert ([*m.t], [*reversed(m.t)], len(m.t)) == ([*model], [*model][::-1], len(model))
+
+    for _ in range(500):
+        run(command)
+        assert run(lambda m: m.t.items()) == [*model.items()]
+
+
+def test_only_items_that_are_used_are_decoded() -> None:
+    run = Bench(machine({"t": dict[int, Animal]}))
+    run(lambda m: m.t.update({key: Animal(1.0) for key in range(2000)}))
+    used = run(lambda m: (5 in m.t, m.t.popitem()[0], len(m.t), next(iter(m.t)), len(m.t.held)))
+    assert used == (True, 1999, 1999, 0, 0)
+    run(lambda m: setattr(m.t.values()[7], "weight", 2.0))
+    assert run(lambda m: m.t[7]) == Animal(2)
+
+
+def test_callers_hear_of_their_mistakes(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Cluster(Shelf, nodes=1)
+    for calls in (cluster.node[Shelf], cluster.node.sync[Shelf], cluster[Shelf]):
+        assert dir(calls) == ["count", "fail", "get", "put"]
+    with pytest.raises(RaftException, match="count ran, but it returned None and is declared to"):
+        cluster[Shelf].count()
+    with pytest.raises(RaftException):
+        cluster[Shelf].fail()
+    assert not caplog.text
+    cluster.node[Shelf].fail()
+    assert "shelf.fail failed, and nobody awaited its answer: sold out" in caplog.text

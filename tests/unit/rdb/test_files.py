@@ -1,0 +1,46 @@
+"""What Redis and Valkey files contain besides keys, and how damaged files are handled."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyraft_fast._rdb.files import Key, RdbLibrary
+from pyraft_fast.errors import BadPayload
+from tests.unit.rdb.files import entries, named
+
+
+def test_metadata_between_keys_is_read_or_skipped() -> None:
+    body = (
+        b"\xfa\x09redis-ver\x057.2.4" + b"\xfa\x05ctime\xc2\x00\x00\x00\x01"
+        + b"\xf7\x81" + b"m" * 8 + b"\x02\x02\x05\x03abc\x00"  # of a module
+        + b"\xf5\x04code" + b"\xfe\x00\xfb\x03\x01" + b"\xf4\x01\x02\x03"
+        + b"\xfc" + (5000).to_bytes(8, "little") + b"\xf9\x07" + named("a")
+        + b"\xfd" + (9).to_bytes(4, "little") + b"\xf8\x05" + named("b")
+        + named("x", b"\x07\x81" + b"m" * 8 + b"\x02\x01\x00") + b"\xfe\x03" + named("c")
+        + b"\xff" + bytes(8)
+    )  # fmt: skip
+    value = ("string", "v")
+    expected = [
+        RdbLibrary("code"), Key(0, "a", 5000, value, ""), Key(0, "b", 9000, value, ""),
+        Key(0, "x", None, ("string", ""), "it has a module's data type"),
+        Key(3, "c", None, value, ""),
+    ]  # fmt: skip
+    assert entries(body) == expected
+    assert entries(body, b"VALKEY080") == expected
+    assert entries(body, piece=1) == expected
+
+
+@pytest.mark.parametrize(
+    ("head", "body", "said"),
+    [
+        (b"REDIS0099", b"\xff", "RDB version 99 is not supported"),
+        (b"REDIS00x1", b"\xff", "does not begin like"),
+        (b"something", b"\xff", "does not begin like"),
+        (b"REDIS0011", named("a"), "it ends early"),
+        (b"REDIS0011", b"\xf6\x01a", "unknown opcode 246"),
+        (b"REDIS0011", named("a", b"\x63\x01a"), "unknown type 99"),
+    ],
+)
+def test_a_damaged_file_is_refused_with_the_reason(head: bytes, body: bytes, said: str) -> None:
+    with pytest.raises(BadPayload, match=said):
+        entries(body, head)

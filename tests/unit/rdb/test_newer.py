@@ -1,0 +1,75 @@
+"""The types of RDB versions 13 to 15."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.words import raw, text
+from pyraft_fast._native._rdb import encode_elements
+from pyraft_fast._rdb.payload import restore_value
+from pyraft_fast.errors import CommandError
+from tests.support.twins.rdb_twin import encode_listpack
+from tests.unit.commands.dumps import sealed
+from tests.unit.rdb.files import entries, named
+from tests.unit.rdb.local import LocalTarget
+
+# Replies of Redis 8.8.0 to DUMP, after XNACK, XADD IDMP and ARSET.
+NACKED = bytes.fromhex(
+    "1b01100000000000000001000000000000000128280000000f000201000101018166020001020100010001817602"
+    "04010201010100018177020401ff0202010101000002010167020102020000000000000001000000000000000100"
+    "000000000000000100000000000000020000000000000001ae660caba2010000010103616e6eae660caba2010000"
+    "ae660caba20100000100000000000000020000000000000001010000000000000001000000000000000140644064"
+    "0000000e0026bc5750d4cf6550"
+)
+IDEMPOTENT = bytes.fromhex(
+    "1b0110000001a2ab0c66af00000000000000001d1d0000000a0001010001010181660200010201000100018176"
+    "020401ff0181000001a2ab0c66af0081000001a2ab0c66af00000001004064406401017001036f6e6581000001"
+    "a2ab0c66af0001000e0069040c682c9a63d3"
+)
+ARRAY = bytes.fromhex(
+    "1c040100000301780101010000000000000002020000000000000c40030017617665727976657279766572796c"
+    "6f6e67737472696e670e00b6ca03872fd1a81d"
+)
+FIELDS, VALUES = b"\x02\x01a\x01b", b"\x01x\x01y"
+HASH = ("hash", {"a": "x", "b": "y"})
+
+
+def packed(*parts: object) -> bytes:
+    return encode_elements([text(encode_listpack(list(parts)))])
+
+
+def test_import_converts_new_streams_and_reports_arrays() -> None:
+    target = LocalTarget()
+    for key, payload in {"s": NACKED, "i": IDEMPOTENT, "a": ARRAY}.items():
+        target.put_payload(0, key, 0, payload)
+    target.flush()
+    assert target.run("xrange", "i", "-", "+") == [["1798166046383-0", ("f", "v")]]
+    assert target.run("xpending", "s", "g")[3] == [["", "1"], ["ann", "1"]]
+    assert target.run("xautoclaim", "s", "g", "bob", "60000", "0", "justid")[1] == ["1-1"]
+    assert "array" in target.refusals[0, "a"]
+
+
+@pytest.mark.parametrize(
+    ("payload", "error"),
+    [(text(IDEMPOTENT), "version or checksum"), (sealed(b"\x1a" + IDEMPOTENT[1:-10], 13), "Bad")],
+    ids=["14", "13"],
+)
+def test_restore_accepts_them_only_once_all_nodes_do(payload: str, error: str) -> None:
+    node = LocalTarget().node
+    with pytest.raises(CommandError, match=error):
+        node.run("restore", "s", "0", payload)
+    node.store.agree(Agreement(level=3))
+    node.run("restore", "s", "0", payload)
+    assert node.run("xlen", "s") == 1
+
+
+def test_template_hashes_become_plain_hashes() -> None:
+    for body in (
+        b"\x1d\x00" + packed("a", "b") + packed(0, "x", "y"),
+        b"\x1f\x01" + FIELDS + VALUES,
+    ):
+        assert restore_value(raw(sealed(body, 15))) == HASH
+    body = b"\xf2\x07" + FIELDS + named("skipped", ARRAY[:-10]) + b"\xf3\x01META\x02\x09\x00"
+    body += named("p", b"\x1e" + packed(7, "x", "y")) + named("q", b"\x20\x07" + VALUES)
+    assert [key.value for key in entries(body + b"\xff", b"REDIS0015")[1:]] == [HASH, HASH]

@@ -1,0 +1,112 @@
+"""How much history can be recovered from a node's files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._native._entry import header
+from pyraft_fast._storage.segments import StoredHardState
+from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
+from pyraft_fast._tools.replay.history import NodeHistory
+from pyraft_fast.errors import ConfigError
+from tests.unit.storage.model import CLUSTER, INCARNATION, NID, SEGMENT_BYTES, record
+
+
+def log_in(folder: Path) -> Wal:
+    wal, _ = Wal.open(
+        str(folder), NID, cluster=CLUSTER, incarnation=INCARNATION, segment_bytes=SEGMENT_BYTES
+    )
+    return wal
+
+
+def append(wal: Wal, first: int, last: int, term: int = 1, commit: int = 0) -> None:
+    for index in range(first, last + 1):
+        wal.append(StoredHardState(term, "", commit), [record(index, term, b"x" * 100)])
+    wal.sync()
+
+
+def snapshot(folder: Path, index: int, cluster: int = CLUSTER) -> None:
+    meta = Meta(cluster, index, 1, 1000 + index, b"", {}, 0)
+    write_snapshot(snapshot_path(str(folder), NID, 1000 + index, index), meta, [])
+
+
+def entries(past: NodeHistory, behind: int = 0) -> list[tuple[int, int]]:
+    return [(header(one).index, header(one).term) for one in past.entries(behind)]
+
+
+def test_entries_come_once_in_the_order_of_the_log(tmp_path: Path) -> None:
+    wal = log_in(tmp_path)
+    append(wal, 1, 90)
+    append(wal, 70, 120, term=2, commit=69)  # a new leader replaces uncommitted entries
+    wal.close()
+    past = NodeHistory([str(tmp_path)])
+    wanted = [(index, 1 if index < 70 else 2) for index in range(1, 121)]
+    assert entries(past) == wanted
+    assert entries(past, 100) == wanted[100:]
+    assert past.ended == ""
+
+
+def test_the_log_goes_on_from_those_snapshots_that_it_reaches(tmp_path: Path) -> None:
+    wal = log_in(tmp_path)
+    append(wal, 1, 300, commit=290)
+    for index in (20, 200, 250):
+        snapshot(tmp_path, index)
+    snapshot(tmp_path, 260, cluster=5)
+    assert [place.index for place in NodeHistory([str(tmp_path)]).places()] == [0, 20, 200, 250]
+    wal.compact(201)
+    wal.delete_old()
+    wal.close()
+    past = NodeHistory([str(tmp_path)])
+    assert [place.index for place in past.places()] == [200, 250]
+    assert [index for index, _ in entries(past, 250)] == list(range(251, 301))
+
+
+def test_entries_from_before_a_reset_of_the_log_are_ignored(tmp_path: Path) -> None:
+    wal = log_in(tmp_path)
+    append(wal, 1, 30, commit=10)
+    kept = {path: path.read_bytes() for path in tmp_path.glob("*.log")}
+    wal.reset(500, 2, StoredHardState(2, "", 500))
+    append(wal, 501, 510, term=2, commit=505)
+    wal.close()
+    for path, data in kept.items():  # a crash came before these were deleted
+        path.write_bytes(data)
+    assert [index for index, _ in entries(NodeHistory([str(tmp_path)]), 10)] == list(
+        range(501, 511)
+    )
+
+
+def test_a_torn_end_is_told_and_what_is_before_it_is_there(tmp_path: Path) -> None:
+    wal = log_in(tmp_path)
+    append(wal, 1, 10)
+    wal.close()
+    (path,) = tmp_path.glob("*.log")
+    data = bytearray(path.read_bytes())
+    at = data.rindex(b"x" * 100)
+    data[at:] = bytes(len(data) - at)
+    path.write_bytes(data)
+    past = NodeHistory([str(path)])
+    assert [index for index, _ in entries(past)] == list(range(1, 10))
+    assert "is incomplete" in past.ended
+
+
+def test_files_that_go_meanwhile_can_still_be_read(tmp_path: Path) -> None:
+    wal = log_in(tmp_path)
+    append(wal, 1, 200)
+    past = NodeHistory([str(tmp_path)])
+    append(wal, 201, 210)  # entries that a running node adds later are not awaited
+    wal.close()
+    for path in tmp_path.iterdir():
+        path.unlink()
+    assert [index for index, _ in entries(past)] == list(range(1, 201))
+
+
+def test_files_that_are_none_of_one_node_are_refused(tmp_path: Path) -> None:
+    for names in ([str(tmp_path / "nothing")], [str(tmp_path)]):
+        with pytest.raises(ConfigError):
+            NodeHistory(names)
+    log_in(tmp_path).close()
+    with pytest.raises(ConfigError, match="node other"):
+        NodeHistory([str(tmp_path)], "other")

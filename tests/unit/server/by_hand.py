@@ -1,0 +1,131 @@
+"""Snapshot children and time slices for a serving process on a `HandLoop`.
+
+Nothing happens by itself. A test decides when a forked child finishes its file and when a slice
+ends, so one seed determines the order of all events.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import signal
+from collections.abc import Callable, Iterable
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pyraft_fast._server.replica import apply, shard
+from pyraft_fast._server.snapshots import snapshot
+from pyraft_fast._storage.disk import OS_DISK
+from pyraft_fast._storage.snapshot import Meta, write_snapshot
+
+PIDS = itertools.count(1 << 30)  # for fake children; above any real pid
+
+
+class Child:
+    """A fake child that was forked to write a snapshot: the data that it saw, and how it exits."""
+
+    def __init__(self, pid: int, writer: int, meta: Meta, path: str, items: list[Any]) -> None:
+        self.pid = pid
+        self.writer = writer
+        self.meta = meta
+        self.path = path
+        self.items = items
+        self.status = 0
+        self.is_slow_to_end = False  # its pipe closes before it exits
+
+    def end(self, result: bytes, status: int) -> None:
+        """Exit with `status`, after writing `result` and closing the pipe."""
+        if self.writer >= 0:
+            os.write(self.writer, result)
+            os.close(self.writer)
+            self.writer = -1
+            self.status = status
+
+
+class Children:
+    """Fakes the forks, pipes and signals of `_server.snapshots.snapshot`. The files are real."""
+
+    def __init__(self, patch: pytest.MonkeyPatch, may_fork: Callable[[], bool]) -> None:
+        self.alive: list[Child] = []
+        self._all: dict[int, Child] = {}
+        self._pipe = -1
+        self._seen: tuple[Meta, list[Any]] | None = None
+        children = self
+        start = snapshot.SnapshotWriter.start
+
+        def watched(
+            writer: snapshot.SnapshotWriter, meta: Meta, items: Callable[[], Iterable[Any]]
+        ) -> None:
+            assert may_fork()
+            was_busy = writer.busy
+            children._seen = meta, list(items())
+            start(writer, meta, items)
+            if not was_busy:
+                children._born(writer)
+
+        patch.setattr(snapshot.SnapshotWriter, "start", watched)
+        patch.setattr(snapshot, "fork", lambda: next(PIDS))
+        replaced = {"pipe2": self._pipe2, "kill": self._kill, "waitpid": self._waitpid}
+        patch.setattr(snapshot, "os", SimpleNamespace(**{**vars(os), **replaced}))
+        for sync in ("fdatasync", "fsync_dir"):  # these tests have no power cuts
+            patch.setattr(type(OS_DISK), sync, lambda *_: None)
+
+    def _pipe2(self, flags: int) -> tuple[int, int]:
+        reader, writer = os.pipe2(flags)
+        self._pipe = os.dup(writer)
+        return reader, writer
+
+    def _born(self, writer: snapshot.SnapshotWriter) -> None:
+        assert self._seen is not None
+        child = Child(writer._pid, self._pipe, self._seen[0], writer._path, self._seen[1])
+        self.alive.append(child)
+        self._all[child.pid] = child
+
+    def _kill(self, pid: int, number: int) -> None:
+        assert number == signal.SIGKILL
+        child = self._all[pid]
+        if child in self.alive:
+            child.end(b"", number)
+            self.alive.remove(child)
+
+    def _waitpid(self, pid: int, _: int) -> tuple[int, int]:
+        child = self._all[pid]
+        assert child.writer < 0, "nobody waits for a child that still writes"
+        if child.is_slow_to_end:
+            child.is_slow_to_end = False
+            return 0, 0
+        return pid, child.status
+
+    def work(self, rng: Random, may_fail: bool = True) -> None:
+        """Let the oldest child exit, usually after it has written its file."""
+        if not self.alive:
+            return
+        child = self.alive.pop(0)
+        child.is_slow_to_end = rng.random() < 0.3
+        fate = rng.random() if may_fail else 1.0
+        if fate < 0.1:
+            child.end(b"", signal.SIGKILL)
+        elif fate < 0.2:
+            child.end(b"no space left", 1 << 8)
+        else:
+            write_snapshot(child.path, child.meta, child.items)
+            child.end(snapshot.DONE, 0)
+
+
+def small_slices(patch: pytest.MonkeyPatch, rng: Random) -> Callable[[], float]:
+    """Make loads and drains take many turns of random length. Returns the clock for them."""
+    now = 0.0
+    longest = rng.choice([0.0, 0.004, 0.02, 0.02])  # the most that the clock advances per call
+
+    def monotonic() -> float:
+        nonlocal now
+        now += rng.random() * longest
+        return now
+
+    patch.setattr(shard, "SLICE_SECONDS", rng.choice([0.0, 0.01]))
+    patch.setattr(shard, "TAKE_BYTES", rng.choice([1, 300, 1 << 20]))
+    patch.setattr(apply, "ITEMS_PER_SLICE", rng.choice([1, 1, 3, 1000]))
+    return monotonic

@@ -1,0 +1,16 @@
+"""Tells a fake node that it was removed from its cluster."""
+
+from __future__ import annotations
+
+from pyraft_fast._ipc.pipe import RoleStatus
+from tests.unit.server.fake import FakeNode
+
+OUT = RoleStatus("removed", 3, "", "", False)
+REFUSED = (
+    "-CLUSTERDOWN this node was removed from the cluster; the command was not executed, ask "
+    "another node"
+)
+
+
+def leave(node: FakeNode) -> None:
+    node.in_loop(lambda: node.consensus().events.role(OUT))

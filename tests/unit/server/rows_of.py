@@ -1,0 +1,14 @@
+"""Dispatch table rows for a host that has no running node."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._server.clients.connection_commands import COMMANDS
+from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
+from tests.sim.loop import HandLoop
+
+
+def rows_of(host: Any) -> Rows:
+    return Rows(host, Versions(host, HandLoop(), VersionOwner(), ""), COMMANDS)

@@ -1,0 +1,92 @@
+"""The pure rules for what nodes agree on."""
+
+from __future__ import annotations
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from pyraft_fast._commands.state.agreement import Agreement, Meaning, read_agreement
+from pyraft_fast._server.upgrades.agreement import Program, agree, can, common, decode, encode
+from tests.support.samples import examples
+
+OLD, NEW = Meaning(1, 7, False), Meaning(1, 8, False)
+FIRST, SECOND = Meaning(1, 7, True), Meaning(2, 9, True)
+
+
+def programs(**offers: dict[str, tuple[Meaning, ...]]) -> dict[str, Program]:
+    return {nid: Program(2, offer) for nid, offer in offers.items()}
+
+
+def test_a_rolling_upgrade_of_changed_code_refuses_it_until_all_have_it() -> None:
+    now = {"price": OLD}
+    stages = [
+        (programs(a={"price": (OLD,)}, b={"price": (OLD,)}, c={"price": (OLD,)}), OLD),
+        (programs(a={"price": (NEW,)}, b={"price": (OLD,)}, c={"price": (OLD,)}), ("a",)),
+        (programs(a={"price": (NEW,)}, b={"price": (NEW,)}, c={"price": (OLD,)}), ("c",)),
+        (programs(a={"price": (NEW,)}, b={"price": (NEW,)}, c={"price": (NEW,)}), NEW),
+    ]
+    for known, wanted in stages:
+        now = agree(now, known, (), "b")
+        assert now == {"price": wanted}
+
+
+def test_with_the_earlier_version_kept_nothing_is_refused() -> None:
+    old, both = {"price": (FIRST,)}, {"price": (SECOND, FIRST)}
+    now = {"price": FIRST}
+    for known in (programs(a=both, b=old, c=old), programs(a=both, b=both, c=old)):
+        now = agree(now, known, (), "a")
+        assert now == {"price": FIRST}
+    assert agree(now, programs(a=both, b=both, c=both), (), "a") == {"price": SECOND}
+
+
+def test_new_and_removed_commands_are_tracked_until_all_nodes_agree() -> None:
+    old, new = {"leave": (OLD,)}, {"offer": (OLD,)}
+    now = agree({"leave": OLD}, programs(a=new, b=old, c=old), (), "b")
+    assert now == {"leave": ("a",), "offer": ("b", "c")}
+    assert agree(now, programs(a=new, b=new, c=new), (), "b") == {"offer": OLD}
+
+
+def test_nothing_new_is_possible_before_everybody_spoke() -> None:
+    known = programs(a={"price": (NEW,), "offer": (OLD,)}, b={"price": (NEW,), "offer": (OLD,)})
+    assert agree({"price": OLD, "gone": OLD}, known, ("c",), "a") == {"price": ("c",), "gone": OLD}
+    same = programs(a={"price": (OLD,)}, b={"price": (OLD,)})
+    assert agree({"price": OLD}, same, ("c",), "a") == {"price": OLD}
+
+
+MEANINGS = st.builds(
+    Meaning, st.integers(1, 3), st.integers(0, 3), st.booleans(), st.integers(0, 2)
+)
+OFFERS = st.dictionaries(
+    st.sampled_from("xy"), st.lists(MEANINGS, min_size=1, max_size=3).map(tuple)
+)
+KNOWN = st.dictionaries(st.sampled_from("abc"), OFFERS, min_size=1)
+
+
+@settings(max_examples=examples(300))
+@given(KNOWN, st.sampled_from("abc"))
+def test_an_agreement_is_stable_and_every_node_can_run_it(
+    offers: dict[str, dict[str, tuple[Meaning, ...]]], me: str
+) -> None:
+    known = programs(**offers)
+    now = agree({}, known, (), me)
+    for name, said in now.items():
+        if isinstance(said, Meaning):
+            assert all(can(program.offers.get(name, ()), said) for program in known.values())
+        else:
+            assert said and set(said) <= known.keys()
+    assert agree(now, known, (), me) == now
+
+
+def test_common_prefers_the_newest_version() -> None:
+    assert common({"a": (SECOND, FIRST), "b": (FIRST, SECOND)}, "b") == SECOND
+
+
+@given(KNOWN, st.none() | st.integers(-(2**60), 2**60))
+def test_notes_come_back_as_they_were(
+    offers: dict[str, dict[str, tuple[Meaning, ...]]], shift_ms: int | None
+) -> None:
+    for program in programs(**offers).values():
+        program = program._replace(shift_ms=shift_ms)
+        assert decode(encode(program)) == program
+        agreement = Agreement(2, agree({}, {"a": program}, (), "a"), -5, 77)
+        assert read_agreement(agreement.encode()) == agreement

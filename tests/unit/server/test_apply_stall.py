@@ -1,0 +1,60 @@
+"""A node that cannot run what the log asks for: what it does, and when."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.programs import lacking
+from tests.sim.loop import HandLoop
+
+
+class Scene:
+    """An apply stall, with a clock that is advanced by hand."""
+
+    def __init__(self, has_others: bool) -> None:
+        self.loop = HandLoop()
+        self.said: list[str] = []
+        self.done: list[Any] = []
+        self.versions: Any = SimpleNamespace(
+            refresh=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
+        )
+        host: Any = SimpleNamespace(
+            log_warn=self.said.append, log_error=self.said.append, store=SimpleNamespace(level=2)
+        )
+        owner: Any = SimpleNamespace(
+            go_on=lambda: self.done.append("on"),
+            fetch=self.done.append,
+            fail=lambda text, _: self.said.append(text),
+        )
+        self.stall = ApplyStall(host, self.loop, self.versions, owner)
+        self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
+
+
+def test_a_stalled_node_resumes_when_the_program_has_the_handler() -> None:
+    scene = Scene(has_others=True)
+    scene.loop.pass_time(0.2)
+    scene.versions.foreign.clear()
+    scene.loop.pass_time(0.1)
+    assert (scene.done, scene.said) == (["on"], [])
+
+
+def test_a_stalled_single_node_stops_and_names_the_remedy() -> None:
+    scene = Scene(has_others=False)
+    scene.loop.pass_time(10)
+    assert scene.done == []
+    (text,) = scene.said
+    assert "entry 50 of the log needs handler 'price'" in text
+    assert "--accept-changes" in text
+
+
+def test_a_stalled_node_keeps_asking_its_peers_and_warns_once() -> None:
+    scene = Scene(has_others=True)
+    scene.loop.pass_time(60)
+    assert set(scene.done) == {50}
+    assert 10 <= len(scene.done) <= 12
+    asking, helpless = scene.said
+    assert "getting the data from the other nodes" in asking
+    assert "no other node has sent its data either" in helpless

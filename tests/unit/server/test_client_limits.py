@@ -1,0 +1,132 @@
+"""What a node does about clients that are too many, or too slow to read."""
+
+from __future__ import annotations
+
+import contextlib
+import resource
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast._commands.state.footprint import Footprint
+from pyraft_fast._limits import FILES_KEPT, MIB
+from pyraft_fast._server.clients import acceptor
+from pyraft_fast._server.clients.client_memory import unsent_bytes
+from pyraft_fast._server.process import standalone
+from tests.unit.server.fake import Client, FakeNode, eventually, running, service
+
+VALUE_BYTES = 24 * MIB  # far more than the kernel buffers
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[FakeNode]:
+    with running(tmp_path) as made:
+        made.engine.submit(["SET", "large", "x" * VALUE_BYTES]).get()
+        yield made
+
+
+def stall(node: FakeNode, client: Client) -> None:
+    """Ask for the large value, and wait until the node has produced the reply."""
+    client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+    connection = service(node).front.clients[client.ask("CLIENT ID")]
+    client.send("GET large")
+    eventually(lambda: connection.sent_bytes > VALUE_BYTES)
+
+
+def gets_all(client: Client) -> bool:
+    with contextlib.suppress(ConnectionError, AssertionError):
+        return len(client.reply()) == VALUE_BYTES
+    return False
+
+
+def test_clients_are_evicted_when_together_they_exceed_the_limit(node: FakeNode) -> None:
+    with node.client() as admin, node.client() as first, node.client() as second:
+        assert admin.ask("CONFIG SET maxmemory-clients 30mb", "CLIENT NO-EVICT ON") == ["OK"] * 2
+        for client in (admin, first, second):
+            stall(node, client)
+        eventually(lambda: service(node).front.stats.evicted)
+        assert sorted(map(gets_all, (first, second))) == [False, True]
+        assert gets_all(admin)
+        assert "evicted_clients:1\r\n" in admin.ask("INFO stats")
+
+
+def test_unfinished_commands_count_too(node: FakeNode) -> None:
+    with node.client() as client:
+        assert client.ask("CONFIG SET maxmemory 10gb maxmemory-clients 0%") == "OK"
+        client.socket.sendall(b"*2\r\n$3\r\nGET\r\n$9999999\r\n" + bytes(2 * MIB))
+        assert node.engine.submit(["CONFIG", "SET", "maxmemory-clients", "1mb"]).get()
+        with contextlib.suppress(ConnectionError):
+            assert client.ended()
+    assert service(node).front.stats.evicted == 1
+
+
+def test_clients_are_evicted_before_keys(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    front = service(node).front
+    with node.client() as slow, node.client() as admin:
+        stall(node, slow)
+        (held,) = (one.id for one in front.clients.values() if unsent_bytes(one))
+        # As with a real transport, the memory is free only once the connection is gone.
+        monkeypatch.setattr(Footprint, "used_bytes", lambda _: 99 * MIB * (held in front.clients))
+        limits = "maxmemory 64mb maxmemory-policy allkeys-random maxmemory-clients 10%"
+        assert admin.ask(f"CONFIG SET {limits}") == "OK"
+        assert not gets_all(slow)
+        assert admin.ask("SET tick 1", "EXISTS large") == ["OK", 1]
+
+
+def test_the_timeout_closes_a_client_only_if_it_reads_nothing(node: FakeNode) -> None:
+    front = service(node).front
+
+    def wait_a_minute() -> None:
+        for one in front.clients.values():
+            one.seen -= 60
+            one.read_at -= 60
+        front.second_passed(50)
+
+    with node.client() as stuck, node.client() as slow:
+        for client in (stuck, slow):
+            stall(node, client)
+        first, second = front.clients.values()
+        node.in_loop(lambda: front.second_passed(50))
+        while first.transport is not None:  # the kernel may still take a little for it
+            unsent = unsent_bytes(second)
+            while unsent_bytes(second) == unsent:
+                assert slow.file.read(65536)
+            node.in_loop(wait_a_minute)
+        assert not second.closing
+
+
+def test_the_command_raises_its_limit_and_config_shows_the_true_one(tmp_path: Path) -> None:
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with running(tmp_path) as node, node.client() as client:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (512, before[1]))
+            assert client.ask("CONFIG GET maxclients") == ["maxclients", str(512 - FILES_KEPT)]
+            standalone.raise_file_limit()
+            soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+            assert soft == min(hard, standalone.FILES_MAX)
+        finally:
+            resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+def test_refused_clients_do_not_keep_descriptors_of_the_reserve(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with running(tmp_path) as node, contextlib.ExitStack() as stack:
+        (port,) = service(node).ports._ports
+
+        def crowd() -> tuple[list[Client], bool]:
+            clients = [stack.enter_context(node.client()) for _ in range(20)]
+            with socket.socket() as probe:
+                lowest = probe.fileno()
+            with monkeypatch.context() as patch:
+                patch.setattr(acceptor.resource, "getrlimit", lambda _: (lowest + 1, 0))
+                port._accept()
+            with socket.socket() as probe:
+                return clients, probe.fileno() == lowest
+
+        clients, is_free = node.in_loop(crowd)
+        assert is_free
+        assert {one.reply() for one in clients} == {"-ERR max number of clients reached"}
+        assert service(node).front.stats.rejected == 20

@@ -1,0 +1,105 @@
+"""Errors that a handler causes name that handler."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.noop import idle
+from pyraft_fast._limits import NESTING_MAX, REPLY_BYTES_MAX
+from pyraft_fast.future import Future
+from tests.unit.server.fake import running
+
+
+class Thing:
+    """A value that RESP cannot represent."""
+
+
+def nested() -> Any:
+    value: list[Any] = []
+    for _ in range(NESTING_MAX + 1):
+        value = [value]
+    return value
+
+
+DEEP = f"reply is nested deeper than {NESTING_MAX}"
+ANSWERS: dict[str, tuple[Callable[[], Any], Any]] = {
+    "thing": (Thing, "-ERR handler 'thing' returned a Thing, which has no RESP form"),
+    "class": (lambda: Thing, "-ERR handler 'class' returned a type, which has no RESP form"),
+    "list": (lambda: [1, Thing()], [1, "-ERR handler 'list' returned a Thing, which has no RESP "
+                                    "form"]),
+    "map": (lambda: {"a": Thing()}, ["a", "-ERR handler 'map' returned a Thing, which has no RESP "
+                                          "form"]),
+    "deep": (nested, f"-ERR handler 'deep' returned a list that cannot be sent: {DEEP}"),
+    "lone": (lambda: "\ud800", "-ERR handler 'lone' returned a str that cannot be sent: "
+                               "UnicodeEncodeError"),
+    "long": (lambda: ["x" * (REPLY_BYTES_MAX // 4)] * 5,
+             f"-ERR a reply has at most {REPLY_BYTES_MAX} bytes, and that of 'long' is longer"),
+    "last": (lambda: {"quit_after_send": Thing()},
+             "-ERR handler 'last' returned a Thing, which has no RESP form"),
+    "wrong": (lambda: 1 / 0, "-ERR handler 'wrong' failed: ZeroDivisionError: division by zero"),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("flags", ["we", "r", "a"])
+@pytest.mark.parametrize("name", ANSWERS)
+def test_an_answer_without_form_names_its_handler(tmp_path: Path, name: str, flags: str) -> None:
+    make, want = ANSWERS[name]
+    with running(tmp_path, digests="all") as node, node.client() as client:
+        node.worker.handler[name] = [lambda node, words: make(), flags, 0, 0]
+        assert client.ask(name) == want
+        if name != "last":
+            assert client.ask("HELLO 3", name.upper(), "PING")[1:] == [want, "PONG"]
+
+
+def test_a_read_between_writes_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        node.worker.handler["look"] = [lambda node, words: Thing(), "r", 0, 0]
+        node.worker.handler["put"] = [lambda node, words: Thing(), "we", 0, 0]
+        told = client.ask("SET k 1", "LOOK", "PUT", "GET k")
+        assert [line.split("'")[1] for line in told[1:3]] == ["look", "put"]
+        assert (told[0], told[3]) == ("OK", "1")
+
+
+def test_a_no_op_write_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:
+    @idle(lambda node, words: Thing())
+    def do_take(node: Any, words: Any) -> Any:
+        raise AssertionError("it goes through the log")
+
+    with running(tmp_path) as node, node.client() as client:
+        node.worker.handler["take"] = [do_take, "we", 0, 0]
+        client.ask("TAKE")  # so that its row is cached
+        node.in_loop(lambda: setattr(rows(node)["TAKE"], "noop_score", 40))
+        assert client.ask("TAKE") == "-ERR handler 'take' returned a Thing, which has no RESP form"
+
+
+def rows(node: Any) -> Any:
+    return node.engine._service.front.rows.known
+
+
+def test_a_deferred_reply_names_its_handler_in_an_encoding_error(tmp_path: Path) -> None:
+    futures: list[Future] = []
+
+    def do_later(node: Any, words: Any) -> Future:
+        futures.append(Future())
+        return futures[-1]
+
+    def do_now(node: Any, words: Any) -> Future:
+        done = Future()
+        done.set(Thing())
+        return done
+
+    with running(tmp_path) as node, node.client() as client:
+        node.worker.handler["later"] = [do_later, "a", 0, 0]
+        node.worker.handler["now"] = [do_now, "a", 0, 0]
+        client.send("LATER", "NOW", "PING")
+        node.in_loop(lambda: None)
+        while not futures:
+            node.in_loop(lambda: None)
+        futures[0].set(Thing())
+        told = [client.reply() for _ in range(3)]
+        assert [line.split("'")[1] for line in told[:2]] == ["later", "now"]
+        assert told[2] == "PONG"

@@ -1,0 +1,31 @@
+"""Losing the majority is a warning, and an ordinary election is not."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.process.outage import Outage
+
+
+def test_only_a_long_time_without_a_leader_is_reported() -> None:
+    host = Mock()
+    outage = Outage(host, Settings("1", "127.0.0.1:5010"), Mock())
+    for is_serving, now in (
+        (False, 0),
+        (False, 50),
+        (True, 51),
+        (False, 60),
+        (False, 61),
+        (True, 62),
+    ):
+        outage.check(is_serving, now)
+    assert not host.mock_calls
+    for now in range(100, 170):
+        outage.check(False, now)
+    outage.check(True, 170)
+    assert [(name, text.partition(":")[0]) for name, (text,), _ in host.mock_calls] == [
+        ("log_warn", "no leader for 2 s"),
+        ("log_warn", "no leader for 62 s"),
+        ("log_info", "the majority is back after 70 s"),
+    ]

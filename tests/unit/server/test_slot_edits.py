@@ -1,0 +1,211 @@
+"""Large and busy keys move as edits, and arrive as the source has them."""
+
+from random import Random
+
+import pytest
+
+from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state.agreement import Agreement
+from pyraft_fast._commands.state.codes import STREAM, freeze
+from pyraft_fast._commands.state.stream_codes import shift_times
+from pyraft_fast._server.sharding import chunks, edits
+from pyraft_fast._server.sharding.codec import encode
+from pyraft_fast._server.sharding.router import DirtyKeys
+from pyraft_fast._server.sharding.state import KEY, STORE
+from pyraft_fast.errors import CommandError, RaftException
+from tests.e2e.sharding.moves import moving as moving
+
+AHEAD_MS = 499_000  # the target's clock
+# A capital letter is a key of that type, @ a member, and # a small number.
+EDITED = """
+append T @|setrange T # @|setbit T # 1|bitfield T incrby u8 # #|pfadd P @
+hset H @ @|hmset H @ #|hsetnx H @ #|hdel H @|hincrby H @ #|hincrbyfloat H @ 0.1
+lpush L @ @|rpush L @ @|lpushx L @|rpushx L @|lpop L|rpop L 2|lset L # @|lrem L 1 @|ltrim L 1 -1
+linsert L before @ @|lmove L L left right|lmove L L RIGHT left|rpoplpush L L|blpop {a}none L 0
+brpop L L 0|blmove L L left left 0|brpoplpush L L 0|lmpop 2 L L right count 2|blmpop 0 1 L left
+sadd S @ @|srem S @|spop S|spop S 2|spop S 0|smove S S @|sinterstore {a}out S S
+zadd Z # @ # @|zincrby Z # @|zrem Z @|zpopmin Z|zpopmax Z 2|bzpopmin Z Z 0|bzpopmax Z 0
+zmpop 1 Z min count 2|bzmpop 0 2 Z Z max|zremrangebyrank Z # 2|zremrangebyscore Z (# 1
+zremrangebylex Z [m1 [m1|geoadd Z # # @|zunionstore {a}out 2 Z Z|sort L alpha store {a}out
+xadd X * f @|xadd X maxlen 90 * f @|xtrim X maxlen ~ 50|xdel X 1-#|xack X g 1-#|xsetid X 9999-#
+xreadgroup group g @ count 2 streams X X > >|xreadgroup group g @ streams X 0|xclaim X g @ 20 1-#
+xautoclaim X g @ 10 0 count 2|xgroup createconsumer X g @|xgroup setid X g 1-#
+pexpire H 9000|persist H|pexpire L 9000|hset L @ @|blpop {a}none 0
+eval return(redis.call('rpoplpush',KEYS[1],KEYS[2])) 2 L L|eval redis.call('spop',KEYS[1]) 1 S
+""".replace("\n", "|").strip("|").split("|")  # fmt: skip
+COPIED = ["del H", "rename L L", "pexpire S 3", "sunionstore S S S", "copy Z Z replace", "move H 1"]
+
+
+@pytest.fixture
+def groups(moving, monkeypatch):
+    for group in moving:
+        group.store.agree(Agreement(edits.LEVEL))
+    moving[0].router.touched = edits.EditRecorder()
+    moving[0].store.data.pack(-1)  # these values stand for large ones, which are never packed
+    monkeypatch.setattr(chunks, "WHOLE_ITEMS_MAX", 50)
+    monkeypatch.setattr(chunks, "SMALL_BYTES", 0)
+    monkeypatch.setattr(edits, "PIECE_ITEMS", 30)
+    return moving
+
+
+def send(source, target, is_frozen=False):
+    """Send one chunk, and return its size, or 0 once there is nothing left."""
+    editor, chunk = source.router.touched, source.changes()
+    is_last = not (editor or editor.has_edits)
+    target.log("put", "g0", 1, target.state.incoming.chunks, chunk, is_frozen and is_last)
+    return 0 if is_last else len(encode(chunk))
+
+
+def finish(source, target):
+    source.log("freeze", 1)
+    source.router.touched.freeze(list(source.store.databases.selectable()))
+    while send(source, target, is_frozen=True):
+        pass
+
+
+def contents(group, ahead_ms=0):
+    found = {}
+    for store in group.store.databases.selectable():
+        for key in filter(lambda key: key.startswith("{a}"), store.live_keys()):
+            code, plain = freeze(store.find(key))
+            if code == STREAM:
+                shift_times(plain, ahead_ms)
+            found[store.number, key] = (
+                code,
+                plain,
+                edits.shifted(store.deadlines.get(key), ahead_ms),
+            )
+    return found
+
+
+def fill(source):
+    for number in range(2):
+        source.run(f"xgroup create {{a}}X{number} g 0 mkstream")
+        for at in range(120):
+            for line in ("append T @", "pfadd P @", "hset H @ 1", "rpush L @", "sadd S @",
+                         f"zadd Z {at} @", f"xadd X 1-{at} f @"):  # fmt: skip
+                name, key, rest = line.replace("@", f"m{at}").split(" ", 2)
+                source.run(f"{name} {{a}}{key}{number} {rest}")
+
+
+def write(source, rng, lines):
+    def filled(word):
+        if len(word) == 1 and word.isupper():
+            return f"{{a}}{word}{rng.randrange(2)}"
+        return word.replace("@", f"m{rng.randrange(150)}").replace("#", str(rng.randrange(9)))
+
+    source.store.begin(source.store.now_ms + rng.randrange(3))
+    try:
+        source.run(" ".join(map(filled, rng.choice(lines).split())))
+    except RaftException as error:
+        assert "arguments" not in str(error) and "syntax" not in str(error)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_keys_arrive_as_they_are_whatever_is_written_meanwhile(groups, monkeypatch, seed):
+    (source, target), rng = groups, Random(seed)
+    monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
+    monkeypatch.setattr(edits, "PIECE_BYTES", (100, 10_000)[seed // 2])
+    fill(source)
+    source.router.touched.meets_busy_keys = True
+    for _ in range(800):
+        write(source, rng, COPIED if rng.random() < 0.01 else EDITED)
+        if rng.random() < 0.4:
+            send(source, target)
+    finish(source, target)
+    assert contents(target) == contents(source, AHEAD_MS)
+
+
+def test_a_key_is_copied_once_however_it_is_edited(groups):
+    (source, target), rng = groups, Random(1)
+    assert {line.split()[0] for line in EDITED} >= {
+        name for name, one in SPECS.items() if one.repeatable
+    }
+    fill(source)
+    source.router.touched.meets_busy_keys = True
+    while send(source, target):
+        pass
+    for line in EDITED:
+        write(source, rng, [line])
+        assert set(source.router.touched.keys) <= {"{a}none", "{a}out"}, line
+    finish(source, target)
+    assert contents(target) == contents(source, AHEAD_MS)
+
+
+def test_a_copy_outlives_its_deadline_while_the_extension_is_on_its_way(groups):
+    source, target = groups
+    fill(source)
+    source.run("pexpire {a}H0 10")
+    while send(source, target):
+        pass
+    source.run("pexpire {a}H0 5000")
+    target.store.begin(target.store.now_ms + 1000)
+    finish(source, target)
+    assert (target.run("hlen {a}H0"), target.run("pttl {a}H0")) == (120, 4000)
+
+
+def test_a_field_outlives_its_deadline_while_the_extension_is_on_its_way(groups):
+    source, target = groups
+    fill(source)
+    source.run("hset {a}H0 kept 1 dated 2")
+    source.run("hpexpire {a}H0 10 fields 1 kept")
+    source.run("hpexpireat {a}H0 4000000000000 fields 1 dated")
+    while send(source, target):
+        pass
+    source.run("hincrby {a}H0 kept 1")
+    source.run("hpexpire {a}H0 5000 fields 1 kept")
+    target.store.begin(target.store.now_ms + 1000)
+    finish(source, target)
+    assert (target.run("hget {a}H0 kept"), target.run("hpttl {a}H0 fields 1 kept")) == ("2", [4000])
+    assert target.run("hpexpiretime {a}H0 fields 1 dated") == [4000000000000]
+    target.store.begin(target.store.now_ms + 4000)
+    assert "kept" not in target.store.data["{a}H0"]
+
+
+def test_fields_that_expire_do_not_move_to_an_older_group(groups):
+    source = groups[0]
+    source.router.touched = DirtyKeys()
+    source.run("hsetex {a}h ex 100 fields 1 f v")
+    with pytest.raises(CommandError, match=r"send RAFT\.UPGRADE"):
+        source.changes()
+
+
+def test_a_key_that_expires_during_the_freeze_does_not_live_on(groups):
+    source, target = groups
+    fill(source)
+    source.run("pexpire {a}H0 10")
+    while send(source, target):
+        pass
+    source.log("freeze", 1)
+    source.store.begin(source.store.now_ms + 20)
+    source.router.touched.freeze([source.store])
+    send(source, target, is_frozen=True)
+    assert target.run("exists {a}H0 {a}H1") == 1
+
+
+def test_a_value_that_fits_into_no_entry_moves_in_parts(groups, monkeypatch):
+    source, target = groups
+    monkeypatch.setattr(chunks, "MOVED_KEY_BYTES_MAX", 600_000)
+    for line in ("set {a}text ", "rpush {a}list x "):
+        source.run(line + "y" * 2_000_000)
+    assert max(iter(lambda: send(source, target), 0)) < 600_000
+    finish(source, target)
+    assert contents(target) == contents(source)
+    assert list(target.store.databases.enter(STORE).data) == [KEY]
+
+
+def test_a_failed_attempt_leaves_no_parts(groups):
+    source, target = groups
+    source.run("set {a}text " + "y" * 2_000_000)
+    send(source, target)
+    assert len(target.store.databases.enter(STORE).data) > 1
+    target.log("settle", "g0", 1, "")
+    assert list(target.store.databases.enter(STORE).data) == [KEY]
+
+
+def test_groups_below_the_level_get_whole_keys(groups):
+    source, _ = groups
+    source.router.touched = DirtyKeys()
+    fill(source)
+    chunk = source.changes()
+    assert len(chunk.keys) == 14 and not chunk.edits

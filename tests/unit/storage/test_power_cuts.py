@@ -1,0 +1,145 @@
+"""Snapshots and `recover` survive the worst power cut after each step, so every sync is needed.
+
+`FakeDisk` loses a random part of what was not synced, and may miss a missing sync by luck.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable, Iterator
+from itertools import count
+
+from pyraft_fast._consensus.log import rescue
+from pyraft_fast._limits import MIB
+from pyraft_fast._storage import snapshot
+from tests.sim.disk import AFTER, FakeDisk, File, Trap
+from tests.sim.loop import PowerLoss
+from tests.unit.consensus.survivor import ME, NEW, NID, OLD, SEGMENT, write_log
+from tests.unit.storage.model import meta
+
+FOLDER = "/f"
+PATH = snapshot.snapshot_path(FOLDER, NID, 100, 40)
+ITEMS = [("key", 1, "value", None)]
+
+
+class StrictDisk(FakeDisk):
+    """Also loses new folders, and a move between two folders until both of them are synced."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.half_synced: dict[tuple[str, str, File], set[str]] = {}
+
+    def arm(self, operation: str, count: int, trap: Trap) -> None:
+        super().arm(operation, count, trap._replace(phase=AFTER))
+
+    def make_folder(self, path: str) -> None:
+        if path not in self.files:
+            self.close(self.create(path))
+
+    def fsync_dir(self, folder: str) -> None:
+        trap = self._begin("sync folder", folder)
+        for change in [*self.changes]:
+            folders = {os.path.dirname(path) for path in change[:2] if path}
+            waiting = self.half_synced.setdefault(change, folders)
+            waiting.discard(folder)
+            if not waiting:
+                self._persist(change)
+        if trap is not None:
+            raise PowerLoss
+
+    def cut_power(self, keeps_newest: bool) -> None:
+        """Lose all that is not synced, except perhaps the newest change to a folder."""
+        if keeps_newest and self.changes:
+            self._persist(self.changes[-1])
+        self.changes.clear()
+        self.half_synced.clear()
+        for file in self.files.values():
+            file.pending.clear()
+        for path in [*self.durable_names]:
+            if os.path.dirname(path) not in (FOLDER, *self.durable_names):
+                del self.durable_names[path]
+        self.lose_power()
+
+    def _persist(self, change: tuple[str, str, File]) -> None:
+        removed, added, file = change
+        self.changes.remove(change)
+        self.half_synced.pop(change, None)
+        self.durable_names.pop(removed, None)
+        if added:
+            self.durable_names[added] = file
+
+
+def power_cuts(
+    work: Callable[[StrictDisk], object], files: dict[str, bytes]
+) -> Iterator[tuple[StrictDisk, bool]]:
+    """Yield the disk after a cut at each step of `work`, and whether `work` had returned."""
+    for step in count(1):
+        for keeps_newest in (False, True):
+            disk, is_done = StrictDisk(), False
+            disk.put_back(files)
+            disk.crash_at = step
+            with contextlib.suppress(PowerLoss):
+                work(disk)
+                is_done = True
+            disk.cut_power(keeps_newest)
+            yield disk, is_done
+        if is_done:
+            return
+
+
+def check_snapshot(work: Callable[[StrictDisk], object]) -> None:
+    for disk, is_done in power_cuts(work, {}):
+        found, complaints = snapshot.newest_valid(FOLDER, NID, disk)
+        assert not complaints
+        assert found is not None or not is_done
+
+
+def test_a_written_snapshot_is_whole_under_its_name_and_stays() -> None:
+    check_snapshot(lambda disk: snapshot.write_snapshot(PATH, meta(40, 1), ITEMS, disk))
+
+
+def test_a_received_snapshot_is_whole_under_its_name_and_stays() -> None:
+    sender = FakeDisk()
+    snapshot.write_snapshot(PATH, meta(40, 1), ITEMS, sender)
+    data = sender.copy()[PATH]
+
+    def receive(disk: StrictDisk) -> None:
+        partial = snapshot.PartialSnapshot(FOLDER, NID, 40, meta().term, len(data), disk)
+        partial.write(0, data)
+        partial.finish()
+
+    check_snapshot(receive)
+
+
+def test_a_large_snapshot_is_synced_as_it_grows() -> None:
+    """One large sync at the end would delay the syncs of the log."""
+    disk, unsynced = FakeDisk(), []
+
+    def measure() -> None:
+        unsynced.extend(len(file.live) - len(file.durable) for file in disk.files.values())
+
+    items = [(str(number), 1, bytes(MIB // 4), None) for number in range(16)]
+    snapshot.write_snapshot(PATH, meta(40, 16), items, disk, measure)
+    assert len(unsynced) > 3 and max(unsynced) < MIB
+
+
+def test_recovery_keeps_the_old_files_and_ends_with_the_new_ones() -> None:
+    def recover(disk: StrictDisk) -> None:
+        survivor = rescue.examine(FOLDER, NID, disk)
+        rescue.rescue(survivor, NEW, ME.addr, disk, disk.make_folder, SEGMENT)
+
+    whole = StrictDisk()
+    write_log(FOLDER, whole)
+    old_files, old = whole.copy(), rescue.examine(FOLDER, NID, whole)
+    recover(whole)
+    new = rescue.examine(FOLDER, NID, whole)
+    assert (old.identity.cluster, new.identity.cluster) == (OLD, NEW)
+    for disk, is_done in power_cuts(recover, old_files):
+        if rescue.is_unfinished(FOLDER, NID, disk):
+            assert not is_done
+            assert rescue.finish(FOLDER, NID, disk) in disk.files
+        elif not is_done and rescue.examine(FOLDER, NID, disk) == old:
+            continue
+        assert rescue.examine(FOLDER, NID, disk) == new
+        assert {*old_files.values()} <= {*disk.copy().values()}

@@ -1,0 +1,143 @@
+"""Hypothesis generates sequences of commands. A failing one is shrunk and printed as a test."""
+
+from __future__ import annotations
+
+import datetime as dt
+import subprocess
+import sys
+from decimal import Decimal
+from typing import Any, Literal, NamedTuple
+from uuid import UUID
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.testing import Cluster, Fails, commands, fuzz
+from pyraft_fast.testing.steps import Step, code_of
+from pyraft_fast.testing.values import values_of
+from tests.unit.machines.library import Library
+from tests.unit.testing.impure import Open
+from tests.unit.testing.mistakes import Mistakes
+from tests.unit.testing.shop import Broken, Kind, Leaking, Line, Queue, Shop
+
+
+def test_a_program_that_is_right_passes() -> None:
+    fuzz(Shop, invariant=lambda cluster: cluster[Shop].count() >= 0)
+
+
+def test_an_exception_is_shrunk_to_the_shortest_sequence() -> None:
+    with pytest.raises(Fails) as failed:
+        fuzz(Broken)
+    assert str(failed.value) == (
+        "ZeroDivisionError: division by zero\n\n"
+        "def test_again(cluster):\n"
+        "    cluster[Broken].put('a', Line(kind=Kind.PEN, amount=1))\n"
+        "    cluster[Broken].put('a', Line(kind=Kind.PEN, amount=1))\n"
+        "    cluster[Broken].average('a')"
+    )
+    assert isinstance(failed.value.__cause__, ZeroDivisionError)
+
+
+def test_callers_that_wait_are_part_of_the_sequence() -> None:
+    with pytest.raises(Fails) as failed:
+        fuzz(Queue)
+    text = str(failed.value).partition("(cluster):\n")[2]
+    assert text in (
+        "    cluster[Queue].put('a')\n    cluster[Queue].take(0)",
+        "    cluster.later[Queue].take(0)\n    cluster[Queue].put('a')",
+    )
+    with pytest.raises(Fails) as failed:
+        fuzz(Queue, invariant=lambda cluster: cluster[Queue].count() == 0, values={int: st.just(1)})
+    assert str(failed.value).count("\n") == 4
+
+
+def test_an_impure_machine_is_refused_before_any_sequence_runs() -> None:
+    with pytest.raises(ConfigError, match=r"open.note uses time.time\(\)"):
+        fuzz(Open)
+
+
+def test_an_invariant_is_checked_after_each_step() -> None:
+    def is_sound(cluster: Cluster) -> bool:
+        return cluster[Leaking].count() >= 0
+
+    with pytest.raises(Fails) as failed:
+        fuzz(Leaking, invariant=is_sound)
+    text = "the invariant does not hold\n\ndef test_again(cluster):\n    cluster[Leaking].refund(1)"
+    assert str(failed.value) == text
+
+
+def test_nodes_that_differ_are_found() -> None:
+    with pytest.raises(Fails, match=r"(?s)different data.*cluster\[Mistakes\]\.\w+\("):
+        fuzz(Mistakes)
+
+
+def test_arguments_may_be_chosen() -> None:
+    seen: set[int] = set()
+
+    def look(cluster: Cluster) -> None:
+        seen.add(cluster[Leaking].count())
+
+    own = {"amount": st.just(5), Line: st.just(Line(Kind.PEN, 5)), "owner": st.just("x")}
+    fuzz(Leaking, invariant=look, values=own, examples=20)
+    assert {one % 5 for one in seen} == {0}
+    assert len(seen) > 2
+
+
+@given(commands(Shop))
+def test_sequences_can_be_used_in_tests_of_hypothesis(steps: list[Step]) -> None:
+    with Cluster(Shop) as cluster:
+        for step in steps:
+            try:
+                step.run(cluster)
+            except Exception as error:
+                assert "KeyError" in str(error)
+
+
+class Point(msgspec.Struct):
+    x: int
+    y: int = 0
+
+
+class Pair(NamedTuple):
+    left: int
+    right: str
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        str, int, float, bool, bytes, Any, None, dt.datetime, dt.date, dt.time, dt.timedelta,
+        Decimal, UUID, Kind, Line, Point, Pair, list[int], set[str], frozenset[int],
+        dict[str, Line], tuple[int, str], tuple[int, ...], int | None, Literal["a", "b"],
+        list, dict,
+    ],
+)  # fmt: skip
+def test_every_type_of_arguments_has_values(kind: Any) -> None:
+    @given(values_of(kind))
+    def look(value: Any) -> None:
+        plain = msgspec.to_builtins(value, builtin_types=(bytes,))
+        assert msgspec.convert(plain, kind, strict=False) == value
+
+    look()
+
+
+def test_values_are_shown_as_code() -> None:
+    value = {"a": [Line(Kind.INK), (1,), {2}], "b": Point(1), "c": set()}
+    wanted = "{'a': [Line(kind=Kind.INK, amount=1), (1,), {2}], 'b': Point(x=1, y=0), 'c': set()}"
+    assert code_of(value) == wanted
+
+
+def test_a_missing_hypothesis_is_reported_with_the_install_command() -> None:
+    code = "import sys; sys.modules['hypothesis'] = None\nfrom pyraft_fast.testing import fuzz"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1
+    assert "ImportError: fuzz generates commands with hypothesis" in done.stderr
+    assert "pip install hypothesis" in done.stderr
+
+
+def test_keyword_only_parameters_are_passed_by_name() -> None:
+    with pytest.raises(Fails, match=r"cluster\[Library\].add\('a', 'a', line=0\)"):
+        fuzz(Library, invariant=lambda cluster: not cluster[Library].summary()[0])

@@ -1,0 +1,36 @@
+"""The examples in docs/testing-programs.md print what the page says they do."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyraft_fast.testing import Cluster, fuzz
+from tests.support.manual import blocks
+
+pytest_plugins = ["pytester"]
+assert Cluster and fuzz  # import them once, not in each nested pytest run
+
+
+(ORDERS, *_) = blocks("machines.md", "python")
+FIRST, BILLING, BILL, FAULTS, WEB, SEQUENCES = blocks("testing-programs.md", "python")
+DIFFERS, SHORTEST, REPLAYED = blocks("testing-programs.md", "text")
+
+
+@pytest.mark.parametrize(
+    ("text", "printed"),
+    [(FIRST, ""), (BILL, DIFFERS), (FAULTS, ""), (WEB, ""), (SEQUENCES, SHORTEST)],
+    ids=["first", "bill", "faults", "web", "sequences"],
+)
+def test_an_example_does_what_the_page_says(
+    pytester: pytest.Pytester, text: str, printed: str
+) -> None:
+    if text is WEB:
+        pytest.importorskip("httpx2")  # for the test client
+        pytest.importorskip("fastapi.testclient")  # once, not in the nested run
+    pytester.makeconftest("from pyraft_fast.testing.plugin import cluster")
+    pytester.makepyfile(orders=ORDERS, billing=BILLING, test_page=text)
+    pytester.syspathinsert()
+    result = pytester.runpytest_inprocess("-p", "no:cacheprovider")
+    result.assert_outcomes(failed=bool(printed), passed=not printed)
+    for line in filter(None, printed.splitlines()):
+        assert line in result.stdout.str()
