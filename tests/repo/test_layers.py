@@ -90,7 +90,7 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
         "they work on the whole connection, so a protocol would repeat all its fields",
     ),
     "_commands.state.store": (
-        {"_commands.state.databases"}, "it returns whole stores, and each store can reach the others",
+        {"_commands.state.databases"}, "it returns whole stores, which can reach each other",
     ),
 }  # fmt: skip
 
