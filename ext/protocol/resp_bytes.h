@@ -105,7 +105,7 @@ static int resp_strict_number(const char *p, Py_ssize_t size, long long *number)
     return 1;
 }
 
-/* An empty list with capacity for `room` items, so that it is valid while being filled. */
+/* An empty list with space for `capacity` items, so that it is valid while being filled. */
 static inline PyObject *resp_new_list(Py_ssize_t capacity) {
     PyObject *list = PyList_New(capacity);
     if (list != NULL) Py_SET_SIZE(list, 0);

@@ -1,6 +1,6 @@
 """The lifecycle of a node: starting, stopping, exit status and logging.
 
-`embedding` builds the context managers on top of `start` and `shutdown`.
+`context_manager` builds the `with` blocks on top of `start` and `shutdown`.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The control worker: commands about the node itself, and pyraft's control commands.
 
-Connection commands such as HELLO, AUTH and CLIENT are in `serving`.
+Connection commands such as HELLO, AUTH and CLIENT are in `_server`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Workers own handler tables. Their names and attributes are those of pyraft.
 
-The node's main worker is served on the node's port by `serving`. An additional worker listens on
+The node's main worker is served on the node's port by `_server`. An additional worker listens on
 its own address, using threads. It speaks RESP, or any protocol whose object has `open_io(sock)`
-(see listener.py).
+(see _listener.py).
 """
 
 from __future__ import annotations

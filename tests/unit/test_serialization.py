@@ -1,4 +1,4 @@
-"""The msgpack package behind `serialization` takes and gives exactly what the log's codec does."""
+"""The msgpack package behind `_serialization` takes and gives exactly what the log's codec does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DUMP and RESTORE, in Redis' own format (`rdb`), so that its tools can move keys both ways.
+"""DUMP and RESTORE, in Redis' own format (`_rdb`), so that its tools can move keys both ways.
 
 RESTORE puts the payload in the log, and every node decodes it to the same value.
 """
@@ -50,7 +50,7 @@ NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read R
 
 
 def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
-    """Convert the result of `codes.freeze` to an `rdb` value. Raises CommandError."""
+    """Convert the result of `codes.freeze` to an RDB value. Raises CommandError."""
     try:
         if code == codes.HASH:
             return HASH, {shown(field): shown(text) for field, text in plain.items()}

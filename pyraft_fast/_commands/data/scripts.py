@@ -297,7 +297,7 @@ def run(
 ) -> Any:
     """Run a script or library function. `count` is the command's number of keys.
 
-    Its calls are checked against the rules of `user`, if there is one (`acl.acting`).
+    Its calls are checked against the rules of `user`, if there is one (`acl.run_as`).
     """
     if count > len(words) - 3:
         raise CommandError("Number of keys can't be greater than number of args")

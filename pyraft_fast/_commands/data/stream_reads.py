@@ -222,7 +222,7 @@ def _nothing_new(context: Context, words: Words) -> Any:
 def _estimate(context: Context, words: Words) -> int:
     """Estimate the size of the reply in bytes, from the next few entries.
 
-    A request for only a few entries counts as 0, like those for single elements (`weights`).
+    A request for only a few entries counts as 0, like those for single elements (`reply_size`).
     """
     if len(words) > 6 and option(words[4]) == "COUNT" and len(str(words[5])) == 1:
         return 0

@@ -1,7 +1,7 @@
 """The types of frames between nodes, and the layouts of their headers.
 
 `_wire` does the framing itself. Headers come from another machine, so a receiver passes each one
-through `serialization.convert`. A field that a later release adds needs a default.
+through `_serialization.convert`. A field that a later release adds needs a default.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 An example: a node acknowledges `bank.pay a` at entry 50 and is killed. It starts again with another
 `FEE` in its environment, so entry 50 stores 80 instead of 99. The node notices that before it
-answers anybody, and stalls (`upgrades.standstill`): it fetches the data from another node, or
+answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from another node, or
 exits if there is none.
 
 A single node only warns if a plain handler may be the cause. Programs written for pyraft call

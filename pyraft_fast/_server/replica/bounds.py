@@ -1,4 +1,4 @@
-"""The `limits` that the command path checks, in an object so that tests can lower them."""
+"""The limits that the command path checks, in an object so that tests can lower them."""
 
 from __future__ import annotations
 

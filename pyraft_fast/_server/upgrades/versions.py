@@ -88,7 +88,7 @@ class VersionOwner:
     def peer_memory_changed(self) -> None: ...
     def update_serving(self) -> None: ...
     def save_copy(self, saved: Future, path: str) -> bool:
-        """See `upgrading.MigrationHost.save`."""
+        """See `upgrades.MigrationHost.save`."""
         return False
 
     def describe(self, program: Program) -> Program:
@@ -486,7 +486,7 @@ class Versions:
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
         self._owner.write_ahead([AGREE, agreement.index, changed.encode()])
 
-    # For migrations; see `upgrading.MigrationHost`
+    # For migrations; see `upgrades.MigrationHost`
 
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         counted, silent = self._counted()
