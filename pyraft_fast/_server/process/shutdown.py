@@ -50,6 +50,7 @@ class ShutdownHost(Protocol):
     waits: Waits
     grouping: GroupReplica
     all_stop: bool
+    stopped: Future
 
 
 class ShutdownSequence:
