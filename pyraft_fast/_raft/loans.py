@@ -80,7 +80,7 @@ class Lender:
         """Move up the index that a peer must have to count as keeping up."""
         self._due, self._due_next = self._due_next, raft.log.last
 
-    def get_for_update(self, raft: BaseState, until_ms: int, clock_ms: int) -> None:
+    def lend(self, raft: BaseState, until_ms: int, clock_ms: int) -> None:
         """Answer the requests, given the end of the lease and the cluster time for reads.
 
         `raft.steady_ms` must have been read after the requests arrived.

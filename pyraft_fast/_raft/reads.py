@@ -115,12 +115,12 @@ class Reads:
         following = log.read(log.commit + 1, log.commit + 2, 1)
         return min(clock_ms, following[0].time_ms) if following else clock_ms
 
-    def get_for_update(self, raft: BaseState) -> None:
+    def lend(self, raft: BaseState) -> None:
         """Answer requests for loans, with a time that no later read on any node is behind."""
         until_ms = self._lease.until_ms(raft)
         if until_ms:
             self.clock_ms = max(self.clock_ms, self._cap(raft, self._lease.clock_ms(raft)))
-        self._lender.get_for_update(raft, until_ms, self.clock_ms)
+        self._lender.lend(raft, until_ms, self.clock_ms)
 
     def answer_by_lease(self, raft: BaseState) -> None:
         """Answer lease reads at once, or queue them for a round if there is no valid lease."""

@@ -58,7 +58,7 @@ def replicate(raft: RaftState) -> None:
         return  # after a restart, we could reuse this term for different entries
     reads = raft.reads
     if raft.lender.requests:
-        reads.get_for_update(raft)
+        reads.lend(raft)
     if raft.lender.loans:
         raft.lender.recall(raft)
     if reads.by_lease:

@@ -29,22 +29,28 @@ from tests.support.sources import nodes_of
 SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
 SOURCES: Final = sorted(tests.BY_MYPYC)
 TYPED: Final = sorted((ROOT / "pyraft_fast").glob("**/[!_]*.pxd"))  # one per Cython module
-REPLACED: Final = (  # tests that lower limits or replace parts
-    "tests/unit/raft/test_uncommitted.py::test_the_number_of_entries_is_bounded_too",
-    "tests/sim/scenarios/test_laggards.py::test_a_damaged_snapshot_is_replaced_before_a_node_gets_it",
-    "tests/sim/scenarios/test_laggards.py::test_a_dead_node_catches_up_from_the_tail",
-    "tests/sim/scenarios/test_laggards.py::test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
-    "tests/unit/commands/test_commands.py::test_values_past_the_bulk_limit_are_refused",
-    "tests/unit/commands/test_older_levels.py::test_script_ends_at_the_same_step",
-    "tests/unit/commands/test_patterns.py::test_a_search_that_would_not_end_is_ended",
-    "tests/unit/commands/test_script_limits.py",
-    "tests/unit/commands/test_scripts.py::test_a_script_that_does_not_end_is_ended",
-    "tests/unit/commands/test_scripts.py::test_memory_ends_a_script_alike_whatever_ran_before",
-    "tests/unit/commands/test_scripts.py::test_a_text_is_compiled_alike_whatever_ran_before",
-    "tests/unit/commands/test_scripts.py::test_the_oldest_scripts_make_room",
-    "tests/unit/commands/test_store.py::test_a_program_finds_no_due_keys_that_came_from_another_database",
-    "tests/unit/commands/test_store.py::test_keys_that_expire_together_are_removed_a_few_at_a_time",
-)
+REPLACED: Final = {  # tests that lower limits or replace parts, by the start of their names
+    "tests/unit/raft/test_uncommitted.py": ["test_the_number_of_entries_is_bounded_too"],
+    "tests/sim/scenarios/test_laggards.py": [
+        "test_a_damaged_snapshot_is_replaced_before_a_node_gets_it",
+        "test_a_dead_node_catches_up_from_the_tail",
+        "test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
+    ],
+    "tests/unit/commands/test_commands.py": ["test_values_past_the_bulk_limit_are_refused"],
+    "tests/unit/commands/test_older_levels.py": ["test_script_ends_at_the_same_step"],
+    "tests/unit/commands/test_patterns.py": ["test_a_search_that_would_not_end_is_ended"],
+    "tests/unit/commands/test_script_limits.py": ["test_"],
+    "tests/unit/commands/test_scripts.py": [
+        "test_a_script_that_does_not_end_is_ended",
+        "test_memory_ends_a_script_alike_whatever_ran_before",
+        "test_a_text_is_compiled_alike_whatever_ran_before",
+        "test_the_oldest_scripts_make_room",
+    ],
+    "tests/unit/commands/test_store.py": [
+        "test_a_program_finds_no_due_keys_that_came_from_another_database",
+        "test_keys_that_expire_together_are_removed_a_few_at_a_time",
+    ],
+}
 REPEATED: Final = {  # tests that start nodes as processes already run them compiled
     "core": ["tests/unit/raft"],
     "storage": [f"tests/unit/storage/test_{name}.py" for name in ("wal", "wal_crash")],
@@ -55,7 +61,14 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
         "tests/unit/server/test_turn.py",
         *(
             f"tests/unit/server/test_{name}.py"
-            for name in ("idle", "order", "propose", "read_levels", "serving", "transactions")
+            for name in (
+                "noop_writes",
+                "order",
+                "propose",
+                "read_levels",
+                "serving",
+                "transactions",
+            )
         ),
     ],
 }
@@ -158,7 +171,7 @@ def test_sources_get_packed_values_as_compiled_handlers_do() -> None:
 @pytest.mark.timeout(1300)
 @pytest.mark.parametrize("part", PARTS)
 def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
-    choice = [f"--deselect={test}" for test in REPLACED]
+    choice = [f"--deselect={path}::{name}" for path in REPLACED for name in REPLACED[path]]
     choice += [] if IS_LONG else ["--first-cases", "--every", "3"]
     done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *PARTS[part], *choice)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]

@@ -427,9 +427,9 @@ LOANS: Final[list[Bug]] = [
         "loan-outlasts-lease",
         "a loan runs on after the lease that it is part of",
         (
-            f"{_READS}get_for_update",
-            "get_for_update(raft, until_ms,",
-            "get_for_update(raft, until_ms + raft.config.lease_ms,",
+            f"{_READS}lend",
+            "lend(raft, until_ms,",
+            "lend(raft, until_ms + raft.config.lease_ms,",
         ),
         seeds=40,
     ),

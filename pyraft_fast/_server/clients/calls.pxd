@@ -12,11 +12,11 @@ cdef class CallQueue:
     cdef object _rows
     cdef object _retry_later
     cdef Caller _program
-    cdef Caller _borrower
+    cdef Caller _thread_caller
     cdef Caller _resuming
 
     @cython.locals(row=Row, gate=Gate, is_sent=bint)
-    cpdef bint send_lent(self, call, double now) except -1
+    cpdef bint send_direct(self, call, double now) except -1
     cdef bint _try(self, call) except -1
     cdef _queue(self, call, Row row)
     cdef _write(self, call, offset)

@@ -76,7 +76,7 @@ class Call(Origin):
 
 
 class CallQueue:
-    """Takes calls through the gate, in their order. Loop thread only, except for `send_lent`."""
+    """Takes calls through the gate, in their order. Loop thread only, except for `send_direct`."""
 
     def __init__(self, rows: Rows, reader: Reader, retry_later: Callable[[], None]) -> None:
         self.reader = reader
@@ -85,7 +85,7 @@ class CallQueue:
         self._rows = rows
         self._retry_later = retry_later
         self._program = Caller(LEADERLESS_SECONDS_MAX)
-        self._borrower = Caller()
+        self._thread_caller = Caller()
         self._resuming = Caller()
         self._resuming.is_resuming = True
 
@@ -103,8 +103,8 @@ class CallQueue:
             self.held.append(call)
             self._retry_later()
 
-    def send_lent(self, call: Call, now: float) -> bool:
-        """Propose a plain write from the thread that calls it; see `Proposer.get_for_update`.
+    def send_direct(self, call: Call, now: float) -> bool:
+        """Propose a plain write from the thread that calls it; see `Proposer.delegate`.
 
         On any obstacle it returns False, and `submit` has to decide. That includes all cases in
         which the gate would look at the data or run the program's validators.
@@ -116,12 +116,12 @@ class CallQueue:
         gate = reader.gate
         if row.noop_score >= NOOP_SCORE_MIN or gate.router is not None or gate.is_full:
             return False
-        if gate.admit(self._borrower, row, words) is not None:
+        if gate.admit(self._thread_caller, row, words) is not None:
             return False
         call.calls, is_sent = self, False  # the answer may come before this thread goes on
         self.count += 1
         try:
-            is_sent = reader.proposer.send_lent(call, words, now)
+            is_sent = reader.proposer.send_direct(call, words, now)
             row.stats.calls += is_sent
         except CommandError:
             pass
@@ -132,12 +132,12 @@ class CallQueue:
         return is_sent
 
     def lets_go(self, call: Call, value: Any) -> bool:
-        """Whether a call may have its answer now. If it is the last one, lend the proposer."""
+        """Whether a call may have its answer now. If it is the last one, delegate sending."""
         reader = self.reader
         if reader.holder is not None and reader.holder.hold(call, value):
             return False
         if self.count == 1 and not self.held and reader.gate.closed is None:
-            reader.proposer.get_for_update()
+            reader.proposer.delegate()
         return True
 
     def retry(self) -> None:

@@ -379,7 +379,7 @@ class Connection(Origin):
 
     def _may_write(self, row: Row, words: list[str]) -> bool:
         """Whether a write, and the reads queued before it, can join the open batch."""
-        if self.read_count and self.read_count > self.front.proposer.piggybacks_left(self):
+        if self.queued_count and self.queued_count > self.front.proposer.piggybacks_left(self):
             return False
         return (
             row.estimate_reply is None
@@ -413,7 +413,7 @@ class Connection(Origin):
                 reply_bytes += self._reply_bytes(row, words)
         if not writes:
             return True
-        if self.read_count + len(commands) - writes > self.front.proposer.piggybacks_left(self):
+        if self.queued_count + len(commands) - writes > self.front.proposer.piggybacks_left(self):
             return False
         if self.waiting:
             reply_bytes += self.due_bytes

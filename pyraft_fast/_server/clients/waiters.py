@@ -70,7 +70,7 @@ class Waiter(ParkedReply):
     def abandon(self) -> None:
         """Cancel the wait. Safe to call from any thread."""
         with contextlib.suppress(RuntimeError):  # a closed loop has no waiters
-            self.waits.loop.call_soon_threadsafe(self.leave, None)
+            self.waits.post(self.leave, None)
 
     def done(self) -> bool:
         """Whether it has its answer. Asking does not resume it: only its caller can do that."""
@@ -79,7 +79,7 @@ class Waiter(ParkedReply):
     def _pause_changed(self) -> None:
         waits = self.waits
         try:
-            waits.loop.call_soon_threadsafe(waits.pause if self.is_paused else waits.resume, self)
+            waits.post(waits.pause if self.is_paused else waits.resume, self)
         except RuntimeError:
             self.set(TryAgain("the node is not running; the command was not executed"))
 
@@ -87,7 +87,7 @@ class Waiter(ParkedReply):
         if not self.can_give_back(self.value):
             return False
         try:
-            self.waits.loop.call_soon_threadsafe(self.waits.give_back, self, self.value)
+            self.waits.post(self.waits.give_back, self, self.value)
         except RuntimeError:
             return False
         return True
@@ -115,7 +115,7 @@ class WaiterCall(Call):
 
 
 class Waits:
-    """All blocked callers of this node. Loop thread only."""
+    """All blocked callers of this node. Loop thread only, except for `post`."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, front: Front) -> None:
         self.loop = loop
@@ -127,6 +127,22 @@ class Waits:
         self._paused: WeakSet[Waiter] = WeakSet()  # only their callers' futures keep them
         self._new: deque[Waiter] = deque()  # their first attempt is yet to start
         self._starts = 0  # in this turn
+        self.posted: deque[None] = deque()  # one item per call that the loop has yet to run
+
+    def post(self, function: Callable[..., object], *given: Any) -> None:
+        """Run a call in the loop, before any later write of this thread. Raises RuntimeError.
+
+        Otherwise a job that is added just after a `take` was cancelled could still go to it.
+        """
+
+        def run() -> None:
+            try:
+                function(*given)
+            finally:
+                self.posted.pop()
+
+        self.posted.append(None)
+        self.loop.call_soon_threadsafe(run)
 
     def count_parked(self) -> int:
         """Count the waiters whose first attempt has found nothing."""

@@ -464,9 +464,11 @@ class Engine:
                 return future
         if service is not None and level is not None:
             call.read_mode = service.shard.read_queue.level(level)
-        is_lent = service is not None and self._loop is not None and service.shard.proposer.is_lent
+        is_delegated = (
+            service is not None and self._loop is not None and service.shard.proposer.is_delegated
+        )
         # A write does not overtake calls that the serving thread has yet to see.
-        if service and is_lent and not (offset or self._calls) and service.send_lent(call):
+        if service and is_delegated and not (offset or self._calls) and service.send_direct(call):
             return future
         if len(self._calls) >= CALLS_MAX:
             call.finish(too_many_calls())

@@ -216,9 +216,9 @@ class NodeService:
             self.front.stats.commands += 1
             self.front.calls.submit(call)
 
-    def send_lent(self, call: Call) -> bool:
+    def send_direct(self, call: Call) -> bool:
         """Try to propose a write without the serving thread. Any thread may call this."""
-        if not self.front.calls.send_lent(call, self.system.monotonic()):
+        if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
         self.front.stats.commands += 1
         self.shard.arm_from_outside()

@@ -8,7 +8,7 @@ cdef object _append, _popleft
 cdef class Origin:
     cdef readonly Py_ssize_t waiting
     cdef readonly object reads
-    cdef readonly Py_ssize_t read_count
+    cdef readonly Py_ssize_t queued_count
     cdef readonly Py_ssize_t noop_writes
     cdef readonly long long batch_serial
     cdef readonly Py_ssize_t piggybacks

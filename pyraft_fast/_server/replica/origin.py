@@ -28,7 +28,7 @@ class Origin:
     def __init__(self) -> None:
         self.waiting = 0  # commands without an answer
         self.reads: Reads = NO_READS  # the newest of them, which wait for a round
-        self.read_count = 0  # the commands that `reads` stand for
+        self.queued_count = 0  # the commands that `reads` stand for
         self.noop_writes = 0  # among `reads`
         self.batch_serial = -1  # of the batch that has its newest write
         self.piggybacks = 0  # its reads in that batch
@@ -63,7 +63,7 @@ class Origin:
         if self.reads is NO_READS:
             self.reads = deque()
         _append(self.reads, (group, row, words))
-        self.read_count += row.read_count
+        self.queued_count += row.read_count
         self.noop_writes += row.write
         self.waiting += 1
 
@@ -74,14 +74,14 @@ class Origin:
     def pop_read(self, row: Row) -> None:
         """The oldest queued read runs now, and `take` follows."""
         _popleft(self.reads)
-        self.read_count -= row.read_count
+        self.queued_count -= row.read_count
         self.noop_writes -= row.write
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
         reads, self.reads = self.reads, NO_READS
         self.waiting -= len(reads)
-        self.read_count = self.noop_writes = 0
+        self.queued_count = self.noop_writes = 0
         return reads
 
     def take(self, value: Any, source: Any) -> None:

@@ -41,8 +41,8 @@ cdef class Proposer:
     cdef public object _resent_after
     cdef object _shortcut
     cdef bint _was_lone
-    cdef readonly bint is_lent
-    cdef object _lent_lock
+    cdef readonly bint is_delegated
+    cdef object _direct_lock
 
     @cython.locals(nbytes=Py_ssize_t)
     cpdef write(self, Origin origin, words, offset)
@@ -70,9 +70,9 @@ cdef class Proposer:
     @cython.locals(count=Py_ssize_t, payload=bytes)
     cdef _send(self, OpenBatch batch)
     cdef _keep(self, SentBatch sent)
-    cpdef get_for_update(self)
+    cpdef delegate(self)
     cpdef reclaim(self)
     @cython.locals(sent=SentBatch, payload=bytes)
-    cpdef bint send_lent(self, Origin origin, words, double now) except -1
+    cpdef bint send_direct(self, Origin origin, words, double now) except -1
     cpdef list applied(self, unsigned long long number)
     cdef SentBatch _next_sent(self)

@@ -6,8 +6,8 @@ A client's error depends on whether its batch got a number. If not, the write su
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
 the log accepts a session only without gaps.
 
-While the program sends one write at a time, the idle proposer is *lent* to its threads. One of them
-may then send the next batch itself, which saves waking the serving thread. The loop takes the
+While the program sends one write at a time, the idle proposer is *delegated* to its threads. One of
+them may then send the next batch itself, which saves waking the serving thread. The loop takes the
 proposer back before it touches the session.
 """
 
@@ -68,7 +68,7 @@ class ProposalSink(Protocol):
 class Shortcut(NamedTuple):
     """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
 
-    Neither runs Python code, so no signal handler can interrupt the compiled `send_lent` half way.
+    Neither runs Python code, so no signal handler can interrupt the compiled `send_direct`.
     """
 
     put: Callable[[int, int, int, bytes], int]
@@ -76,7 +76,7 @@ class Shortcut(NamedTuple):
 
 
 class Proposer:
-    """Open, unsent and sent batches of this node. Loop thread only, except for `send_lent`."""
+    """Open, unsent and sent batches of this node. Loop thread only, except for `send_direct`."""
 
     def __init__(
         self,
@@ -113,8 +113,8 @@ class Proposer:
         self._resent_after = -1  # last applied number when everything was re-sent for a gap
         self._shortcut: Shortcut | None = None
         self._was_lone = False  # the batch that was applied last had a single command
-        self.is_lent = False
-        self._lent_lock = threading.Lock()  # held to send while it is lent, and to take it back
+        self.is_delegated = False
+        self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
 
     # Adding commands
 
@@ -219,7 +219,7 @@ class Proposer:
         while reads:
             group, row, words = reads[0]
             if row.write:
-                if origin.read_count > self.piggybacks_left(origin):
+                if origin.queued_count > self.piggybacks_left(origin):
                     break  # retried once the client has read the earlier answers
                 batch = self.open
                 try:
@@ -414,25 +414,25 @@ class Proposer:
         if serving:
             self._schedule()
 
-    # Lending
+    # Writes from other threads
 
-    def get_for_update(self) -> None:
+    def delegate(self) -> None:
         """Let another thread send the next batch, if nothing is pending and the last was lone.
 
         Concurrent writes are better off in the serving thread, where they share a batch and a sync.
         """
         is_ready = self.serving and self._shortcut is not None and not self._turn_scheduled
-        if is_ready and self._was_lone and not self.is_lent and self.idle:
-            self.is_lent = True
+        if is_ready and self._was_lone and not self.is_delegated and self.idle:
+            self.is_delegated = True
 
     def reclaim(self) -> None:
-        """End the loan. A thread that is sending finishes first."""
-        if self.is_lent:
-            with self._lent_lock:
-                self.is_lent = False
+        """End the delegation. A thread that is sending finishes first."""
+        if self.is_delegated:
+            with self._direct_lock:
+                self.is_delegated = False
 
-    def send_lent(self, origin: Origin, words: Sequence[Any], now: float) -> bool:
-        """Send a write from any thread, and end the loan. False: it was not sent.
+    def send_direct(self, origin: Origin, words: Sequence[Any], now: float) -> bool:
+        """Send a write from any thread, and end the delegation. False: it was not sent.
 
         `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
         """
@@ -441,10 +441,10 @@ class Proposer:
         payload = commands.take()
         sent.add(1, payload, [origin])
         # Create no containers under the lock: a garbage collection could run the program's code.
-        if not self._lent_lock.acquire(False):
+        if not self._direct_lock.acquire(False):
             return False
         try:
-            if not self.is_lent or self._shortcut is None:
+            if not self.is_delegated or self._shortcut is None:
                 return False
             sent.number = self._next_number
             added = self._shortcut.put(self.start, sent.number, 1, payload)
@@ -454,10 +454,10 @@ class Proposer:
             self._keep(sent)
             if added == ADDED_WAKE:
                 self._shortcut.wake()
-            self.is_lent = False  # last, because the loop then goes on without the lock
+            self.is_delegated = False  # last, because the loop then goes on without the lock
             return True
         finally:
-            self._lent_lock.release()
+            self._direct_lock.release()
 
     # Answers
 
@@ -537,7 +537,7 @@ class Proposer:
 
         A later batch can be due first if it inherited a deadline (`_counts_from`).
         """
-        if self.is_lent:
+        if self.is_delegated:
             return
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS

@@ -96,7 +96,7 @@ REFUSED = {
     "deque": (deque(), "a value of type deque"),
     "defaultdict": (defaultdict(list), "a value of type defaultdict"),
     "ordered": ({"a": OrderedDict()}, "a value of type OrderedDict"),
-    "reply": (SetReply(["a"]), "a value of type Members"),
+    "reply": (SetReply(["a"]), "a value of type SetReply"),
     "set of objects": (RedisSet([DAY]), "a date as a key"),
     "odd score": (SortedSet([("a", Decimal(1))]), "a value of type Decimal"),
 }

@@ -31,6 +31,7 @@ from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import FrameReader
+from pyraft_fast._raft.loans import Borrower
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.work import RaftWork, ReadState, SoftState
 from tests.sim.loop import HandLoop
@@ -84,6 +85,7 @@ class Rules:
         self.answered: set[int] = set()
         self.work = RaftWork(0)
         self.unreachable = idle
+        self.borrower = Borrower(1)  # it never gets a loan
 
     @property
     def is_leader(self) -> bool:

@@ -86,7 +86,7 @@ class Proposals:
             self.resent_after = applied
             self.resend()
 
-    def new_session(self, start: int, sink: Any) -> None:
+    def new_session(self, start: int, sink: Any, shortcut: Any) -> None:
         assert not self.sent
         assert start > 0
         self.start, self.sink, self.next_number, self.resent_after = start, sink, 1, -1

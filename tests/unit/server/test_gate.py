@@ -113,7 +113,7 @@ def test_queued_and_waiting_commands_pass_the_gate_again(node, taboo):
 
 
 def test_only_the_origin_changes_the_order_of_its_commands():
-    fields = {"waiting", "reads", "read_count", "noop_writes", "batch_serial", "rides"}
+    fields = {"waiting", "reads", "queued_count", "noop_writes", "batch_serial", "piggybacks"}
     changers = {
         path.name
         for folder in ("clients", "process", "replica")

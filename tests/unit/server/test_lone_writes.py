@@ -20,7 +20,7 @@ from pyraft_fast.future import Future
 from tests.unit.server.fake import FakeConsensus, FakeNode, eventually, running, service
 
 
-class Slot:
+class FakeMailbox:
     """The shortcut of a fake consensus. `numbers` lists the batches that took it."""
 
     node: FakeNode
@@ -51,11 +51,11 @@ class Slot:
     def submit(self, *words: Any) -> Future:
         return self.node.engine.submit(words)
 
-    def get_for_update(self) -> None:
-        """Write until the proposer is lent. The node's own first writes may get in between."""
+    def delegate(self) -> None:
+        """Write until the proposer is delegated. The node's own first writes may get in between."""
         proposer = service(self.node).shard.proposer
         write = partial(self.submit, "append", "warm", "x")
-        eventually(lambda: write().get(60) and self.numbers and proposer.is_lent)
+        eventually(lambda: write().get(60) and self.numbers and proposer.is_delegated)
         self.numbers.clear()
 
 
@@ -63,92 +63,114 @@ PROPOSE = FakeConsensus.propose
 
 
 @pytest.fixture
-def slot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Slot]:
-    slot = Slot()
+def mailbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeMailbox]:
+    mailbox = FakeMailbox()
 
-    def propose_after_slot(consensus: FakeConsensus, *batch: Any) -> bool:
-        slot.take(consensus)
+    def propose_after_mailbox(consensus: FakeConsensus, *batch: Any) -> bool:
+        mailbox.take(consensus)
         return PROPOSE(consensus, *batch)
 
-    monkeypatch.setattr(FakeConsensus, "shortcut", Shortcut(slot.put, slot.wake))
-    monkeypatch.setattr(FakeConsensus, "propose", propose_after_slot)
-    with running(tmp_path) as slot.node:
-        slot.get_for_update()
-        yield slot
+    monkeypatch.setattr(FakeConsensus, "shortcut", Shortcut(mailbox.put, mailbox.wake))
+    monkeypatch.setattr(FakeConsensus, "propose", propose_after_mailbox)
+    with running(tmp_path) as mailbox.node:
+        mailbox.delegate()
+        yield mailbox
 
 
-def test_lone_writes_take_the_shortcut_and_are_counted(slot: Slot) -> None:
-    assert slot.submit("incr", "k").get(60) == 1  # the serving thread looks up a new name
-    stats = service(slot.node).front.stats
+def test_lone_writes_take_the_shortcut_and_are_counted(mailbox: FakeMailbox) -> None:
+    assert mailbox.submit("incr", "k").get(60) == 1  # the serving thread looks up a new name
+    stats = service(mailbox.node).front.stats
     before = stats.commands
-    assert [slot.submit("incr", "k").get(60) for _ in range(3)] == [2, 3, 4]
-    assert len(slot.numbers) == 3
+    assert [mailbox.submit("incr", "k").get(60) for _ in range(3)] == [2, 3, 4]
+    assert len(mailbox.numbers) == 3
     assert stats.commands == before + 3
-    assert service(slot.node).shard.rows.command_stats["incr"].calls == 4
-    assert service(slot.node).front.calls.count == 0
+    assert service(mailbox.node).shard.rows.command_stats["incr"].calls == 4
+    assert service(mailbox.node).front.calls.count == 0
 
 
-def test_concurrent_writes_keep_their_order_and_share_batches(slot: Slot) -> None:
+def test_concurrent_writes_keep_their_order_and_share_batches(mailbox: FakeMailbox) -> None:
     def burst() -> list[Future]:
-        return [slot.submit("append", "k", str(number)) for number in range(5)]
+        return [mailbox.submit("append", "k", str(number)) for number in range(5)]
 
     for rounds in (1, 2):
-        assert all(future.get(60) for future in slot.node.in_loop(burst))
-        assert slot.submit("get", "k").get(60) == "01234" * rounds
-    assert len(slot.numbers) == 1  # only the first write of the first burst
+        assert all(future.get(60) for future in mailbox.node.in_loop(burst))
+        assert mailbox.submit("get", "k").get(60) == "01234" * rounds
+    assert len(mailbox.numbers) == 1  # only the first write of the first burst
 
 
-def test_a_write_does_not_overtake_a_queued_call(slot: Slot) -> None:
-    futures = slot.node.in_loop(lambda: [slot.submit("incr", "k"), slot.submit("append", "k", "2")])
+def test_a_write_does_not_overtake_a_queued_call(mailbox: FakeMailbox) -> None:
+    futures = mailbox.node.in_loop(
+        lambda: [mailbox.submit("incr", "k"), mailbox.submit("append", "k", "2")]
+    )
     assert all(future.get(60) for future in futures)  # the first has a new name, so it was queued
-    assert slot.submit("get", "k").get(60) == "12"
+    assert mailbox.submit("get", "k").get(60) == "12"
 
 
-def test_a_write_that_finds_the_slot_full_goes_through_the_serving_thread(slot: Slot) -> None:
-    slot.is_full = True
-    assert slot.submit("append", "k", "1").get(60)
-    assert slot.submit("get", "k").get(60) == "1"
-    assert service(slot.node).front.calls.count == 0
+def test_a_write_does_not_overtake_the_end_of_a_wait(mailbox: FakeMailbox) -> None:
+    running = service(mailbox.node)
+    waiting = mailbox.submit("blpop", "jobs", "0")
+    eventually(lambda: running.waits.count_parked() == 1)
+    assert mailbox.submit("rpush", "other", "job").get(60) == 1  # the name is looked up
+    mailbox.delegate()
+    (waiter,) = running.waits.waiters
+
+    def give_up_and_push() -> Future:
+        waiter.abandon()
+        return mailbox.submit("rpush", "jobs", "job")
+
+    assert mailbox.node.in_loop(give_up_and_push).get(60) == 1
+    assert (mailbox.numbers, waiting.get(60)) == ([], None)
+
+
+def test_a_write_that_finds_the_mailbox_full_goes_through_the_serving_thread(
+    mailbox: FakeMailbox,
+) -> None:
+    mailbox.is_full = True
+    assert mailbox.submit("append", "k", "1").get(60)
+    assert mailbox.submit("get", "k").get(60) == "1"
+    assert service(mailbox.node).front.calls.count == 0
 
 
 @pytest.mark.parametrize("words", [("append", "k"), ("append", "k", object()), ([], "k"), ()])
-def test_a_malformed_write_gets_its_usual_error(slot: Slot, words: tuple[Any, ...]) -> None:
+def test_a_malformed_write_gets_its_usual_error(
+    mailbox: FakeMailbox, words: tuple[Any, ...]
+) -> None:
     with pytest.raises(CommandError):
-        slot.submit(*words).get(60)
-    assert (slot.numbers, service(slot.node).front.calls.count) == ([], 0)
+        mailbox.submit(*words).get(60)
+    assert (mailbox.numbers, service(mailbox.node).front.calls.count) == ([], 0)
 
 
 def test_a_write_times_out_although_no_sweep_was_scheduled(
-    slot: Slot, monkeypatch: pytest.MonkeyPatch
+    mailbox: FakeMailbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.1)
-    eventually(lambda: service(slot.node).shard._sweeping is None)
-    slot.node.log.commit = False
+    eventually(lambda: service(mailbox.node).shard._sweeping is None)
+    mailbox.node.log.commit = False
     with pytest.raises(Uncertain):
-        slot.submit("append", "k", "1").get(60)
-    assert len(slot.numbers) == 1
+        mailbox.submit("append", "k", "1").get(60)
+    assert len(mailbox.numbers) == 1
 
 
 def test_a_write_without_a_leader_is_certainly_not_executed(
-    slot: Slot, monkeypatch: pytest.MonkeyPatch
+    mailbox: FakeMailbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.1)
     no_leader = RoleStatus("candidate", 2, "", "", False)
-    slot.node.in_loop(partial(slot.node.consensus().events.role, no_leader))
+    mailbox.node.in_loop(partial(mailbox.node.consensus().events.role, no_leader))
     with pytest.raises(ClusterDown):
-        slot.submit("append", "k", "1").get(60)
-    assert not slot.numbers
+        mailbox.submit("append", "k", "1").get(60)
+    assert not mailbox.numbers
 
 
-def test_a_stopped_node_sends_nothing(slot: Slot) -> None:
-    slot.node.engine.stop()
+def test_a_stopped_node_sends_nothing(mailbox: FakeMailbox) -> None:
+    mailbox.node.engine.stop()
     with pytest.raises(TryAgain):
-        slot.submit("append", "k", "1").get(60)
-    assert not slot.numbers
+        mailbox.submit("append", "k", "1").get(60)
+    assert not mailbox.numbers
 
 
-def test_consensus_is_not_closed_while_a_thread_is_sending(slot: Slot) -> None:
-    consensus, is_ending, closed = slot.node.consensus(), threading.Event(), []
+def test_consensus_is_not_closed_while_a_thread_is_sending(mailbox: FakeMailbox) -> None:
+    consensus, is_ending, closed = mailbox.node.consensus(), threading.Event(), []
 
     def end() -> None:
         is_ending.set()
@@ -156,24 +178,24 @@ def test_consensus_is_not_closed_while_a_thread_is_sending(slot: Slot) -> None:
 
     def end_meanwhile() -> None:
         consensus.loop.call_soon_threadsafe(end)
-        eventually(lambda: is_ending.is_set() and service(slot.node).shard.consensus is None)
+        eventually(lambda: is_ending.is_set() and service(mailbox.node).shard.consensus is None)
         closed.append(consensus.closed)
 
-    slot.on_put = end_meanwhile
+    mailbox.on_put = end_meanwhile
     with pytest.raises(Uncertain):
-        slot.submit("append", "k", "1").get(60)
+        mailbox.submit("append", "k", "1").get(60)
     assert closed == [False]
 
 
-def test_threads_and_a_client_count_each_write_once(slot: Slot) -> None:
+def test_threads_and_a_client_count_each_write_once(mailbox: FakeMailbox) -> None:
     """The fake consensus also checks that the batches are numbered without a gap."""
     counts: list[int] = []
 
     def call() -> None:
-        counts.extend([slot.submit("incr", "k").get(60) for _ in range(150)])
+        counts.extend([mailbox.submit("incr", "k").get(60) for _ in range(150)])
 
     def send() -> None:
-        with slot.node.client() as client:
+        with mailbox.node.client() as client:
             counts.extend([client.ask("INCR k") for _ in range(100)])
 
     threads = [threading.Thread(target=work) for work in (call, call, send)]
@@ -187,4 +209,4 @@ def test_threads_and_a_client_count_each_write_once(slot: Slot) -> None:
     finally:
         sys.setswitchinterval(interval)
     assert sorted(counts) == list(range(1, 401))
-    assert service(slot.node).front.calls.count == 0
+    assert service(mailbox.node).front.calls.count == 0
