@@ -218,7 +218,7 @@ class Clients:
         call = SimCall(words, 0, future)
         call.pending = pending
         call.read_mode = service.shard.read_queue.level(parse_level(pending.level))
-        if self.entered % 2 and service.shard.proposer.is_lent and service.send_lent(call):
+        if self.entered % 2 and service.shard.proposer.is_delegated and service.send_direct(call):
             self.simulation.count("direct write")
             return
         service.call(call)
