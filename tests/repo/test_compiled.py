@@ -36,6 +36,8 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
         "test_a_dead_node_catches_up_from_the_tail",
         "test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
     ],
+    "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
+    "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
     "tests/unit/commands/test_commands.py": ["test_values_past_the_bulk_limit_are_refused"],
     "tests/unit/commands/test_older_levels.py": ["test_script_ends_at_the_same_step"],
     "tests/unit/commands/test_patterns.py": ["test_a_search_that_would_not_end_is_ended"],
