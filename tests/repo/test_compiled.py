@@ -38,6 +38,9 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     ],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
+    "tests/sim/scenarios/test_subscribing.py": [
+        "test_a_node_without_a_leader_delivers_what_it_still_applies[True]"
+    ],
     "tests/unit/commands/test_commands.py": ["test_values_past_the_bulk_limit_are_refused"],
     "tests/unit/commands/test_older_levels.py": ["test_script_ends_at_the_same_step"],
     "tests/unit/commands/test_patterns.py": ["test_a_search_that_would_not_end_is_ended"],
