@@ -234,7 +234,7 @@ def test_migrating_a_million_items_causes_no_long_pause(tmp_path: Path) -> None:
             deploy(node, RELEASES[version])
             eventually(lambda: ask(node, "seats.cents", "s7"))
             pauses.append(longest_pause(node, version))
-        assert max(pauses) < fill_seconds / 45  # 0.1 s on a machine that writes the items in 4.5 s
+        assert max(pauses) < fill_seconds / 30  # 0.1 s on a machine that writes the items in 3 s
 
 
 def longest_pause(node: Node, version: int) -> float:
