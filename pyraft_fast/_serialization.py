@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Annotated, Any, Final, NoReturn, TypeAlias, TypeVar
 
-import msgpack
+import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
 
 from pyraft_fast._limits import NESTING_MAX, RECORD_BYTES_MAX

@@ -56,7 +56,6 @@ def test_the_first_examples_of_the_manual_do_what_it_shows(tmp_path: Path) -> No
             assert client.command("cas", "key", "old", "newer") == "new"
 
 
-@pytest.mark.smoke
 def test_a_program_runs_as_a_cluster_that_survives_its_leader(tmp_path: Path) -> None:
     with Dev(tmp_path, "orders.py") as dev:
         assert len(dev.pages()) == 3

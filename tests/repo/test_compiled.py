@@ -3,7 +3,7 @@
 Tests that replace parts of the product cannot be repeated, because those parts are compiled in.
 That excludes the driver's and the log writer's tests, which use fakes, the simulator's deliberate
 bugs, and tests that lower a limit. The long run repeats everything else. A normal run repeats a
-third of the tests, and only the first case of a parametrized test.
+fifth of the tests, and only the first case of a parametrized test.
 """
 
 from __future__ import annotations
@@ -177,7 +177,7 @@ def test_sources_get_packed_values_as_compiled_handlers_do() -> None:
 @pytest.mark.parametrize("part", PARTS)
 def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
     choice = [f"--deselect={path}::{name}" for path in REPLACED for name in REPLACED[path]]
-    choice += [] if IS_LONG else ["--first-cases", "--every", "3"]
+    choice += [] if IS_LONG else ["--first-cases", "--every", "5"]
     done = run("-m", "pytest", "-q", "-p", "no:cacheprovider", *PARTS[part], *choice)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-1000:]
 

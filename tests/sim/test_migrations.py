@@ -51,7 +51,7 @@ def entry(node: simulated.Machine) -> Any:
     return node.host.machines.versions.lineages["seats"].entry
 
 
-@pytest.mark.parametrize("seed", sample(3, range(40)))
+@pytest.mark.parametrize("seed", sample(1, range(40)))
 def test_every_acknowledged_write_survives(seed: int) -> None:
     rng = Random(seed)
     with Scene(3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0) as scene:

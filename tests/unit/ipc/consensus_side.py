@@ -169,13 +169,13 @@ class Chief(Driver):
         self._me = process.node.identity
         self._steady_ms = lambda: 0
         self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
-        self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.room = quiet
+        self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.disk_space = quiet
         self._serving = process.parent
         self.publisher = process.publisher
         self.raft = rules
         self._links = links
         self.snapshot, self._damaged = snapshot, ""
-        self.heard = {}
+        self.last_contact = {}
         self.readiness = PeerReadiness({})
         self.intake = BatchIntake(process.mailbox_taken, self._me.incarnation, self.propose)
         self._turn_due = self._is_refused = self._is_removal_unreported = False

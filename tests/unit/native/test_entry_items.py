@@ -152,6 +152,7 @@ def test_the_cause_is_kept() -> None:
     assert type(raised.value.__cause__) is CommandError
 
 
+@pytest.mark.long
 def test_an_item_past_the_largest_size_is_split() -> None:
     around = len(items_twin.encode("k", 1, b"", None)) + 2 * 3  # five-byte bin headers, not two
     largest = ITEM_BYTES_MAX - around
@@ -164,6 +165,7 @@ def test_an_item_past_the_largest_size_is_split() -> None:
     assert max(len(payload) for _, payload in chunks) < SNAPSHOT_CHUNK_BYTES + 200
 
 
+@pytest.mark.long
 def test_the_longest_key_leaves_room_for_the_longest_value() -> None:
     key, value = "k" * BULK_BYTES_MAX, "v" * BULK_BYTES_MAX
     chunks = list(taken([(key, 1, value, 9)], SNAPSHOT_CHUNK_BYTES))

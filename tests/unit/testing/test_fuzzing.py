@@ -18,6 +18,7 @@ from pyraft_fast.errors import ConfigError
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
 from pyraft_fast.testing.steps import Step, code_of
 from pyraft_fast.testing.values import values_of
+from tests.support.samples import examples
 from tests.unit.machines.library import Library
 from tests.unit.testing.impure import Open
 from tests.unit.testing.mistakes import Mistakes
@@ -25,7 +26,7 @@ from tests.unit.testing.shop import Broken, Kind, Leaking, Line, Queue, Shop
 
 
 def test_a_program_that_is_right_passes() -> None:
-    fuzz(Shop, invariant=lambda cluster: cluster[Shop].count() >= 0)
+    fuzz(Shop, invariant=lambda cluster: cluster[Shop].count() >= 0, examples=examples(100))
 
 
 def test_an_exception_is_shrunk_to_the_shortest_sequence() -> None:
@@ -41,6 +42,7 @@ def test_an_exception_is_shrunk_to_the_shortest_sequence() -> None:
     assert isinstance(failed.value.__cause__, ZeroDivisionError)
 
 
+@pytest.mark.long
 def test_callers_that_wait_are_part_of_the_sequence() -> None:
     with pytest.raises(Fails) as failed:
         fuzz(Queue)

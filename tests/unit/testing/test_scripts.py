@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.e2e.cluster import ROOT, free_port
 
 HEAD = """
@@ -51,15 +53,18 @@ def test_a_script_is_compared_and_runs_once(tmp_path: Path) -> None:
     assert "NotCompared" not in said
 
 
+@pytest.mark.long
 def test_a_module_may_use_a_cluster_on_import(tmp_path: Path) -> None:
     assert run(tmp_path, "import module", HEAD + MACHINE + USE) == ""
 
 
+@pytest.mark.long
 def test_a_machine_defined_too_late_is_named(tmp_path: Path) -> None:
     said = run(tmp_path, HEAD + "Cluster()" + MACHINE + USE)
     assert "does not define Counter" in said and '__name__ == "__main__"' in said
 
 
+@pytest.mark.long
 def test_the_twin_starts_no_real_node(tmp_path: Path) -> None:
     start = f"with Node('1', '127.0.0.1:{free_port()}', folder=f'data{{os.getpid()}}'): pass"
     said = run(tmp_path, "from module import *" + USE, HEAD + MACHINE + start)
