@@ -23,7 +23,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-import msgpack
+import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
 
 from pyraft_fast._ipc import boot
