@@ -116,7 +116,7 @@ class JoinArgs(ControlArgs):
     addr: Name
     incarnation: Incarnation
     overwrite: bool = False
-    agrees: bool = False  # release 02851c3 does not send it
+    agrees: bool = False  # release 0.1 does not send it
 
 
 class ChangeArgs(ControlArgs):
