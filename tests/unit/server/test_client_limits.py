@@ -90,8 +90,8 @@ def test_the_timeout_closes_a_client_only_if_it_reads_nothing(node: FakeNode) ->
         first, second = front.clients.values()
         node.in_loop(lambda: front.second_passed(50))
         while first.transport is not None:  # the kernel may still take a little for it
-            unsent = unsent_bytes(second)
-            while unsent_bytes(second) == unsent:
+            unsent = node.in_loop(lambda: unsent_bytes(second))
+            while node.in_loop(lambda: unsent_bytes(second)) == unsent:
                 assert slow.file.read(65536)
             node.in_loop(wait_a_minute)
         assert not second.closing
