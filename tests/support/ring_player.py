@@ -41,7 +41,7 @@ def stream(seed: int, count: int, length_max: int) -> Iterator[bytes]:
 
 
 class Side:
-    """What reader and writer both need: a wakeup, and a pipe that closes when the peer exits."""
+    """Reader and writer each have a wakeup, and a pipe that closes when the peer exits."""
 
     def __init__(self, link: socket.socket, wakeup: int) -> None:
         self.link = link

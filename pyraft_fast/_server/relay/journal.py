@@ -135,7 +135,7 @@ class Journal:
 
 
 class Follower:
-    """What is still to be sent to one client. Owner's loop only."""
+    """The changes that one client has yet to be sent. Owner's loop only."""
 
     def __init__(self, journal: Journal, channel: Channel) -> None:
         self._journal = journal

@@ -23,7 +23,7 @@ LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can star
 
 
 class SnapshotOwner(Protocol):
-    """What `SnapshotScheduler` needs from its shard."""
+    """The parts of a shard that `SnapshotScheduler` uses."""
 
     cluster: int
 

@@ -45,7 +45,7 @@ WARN_SECONDS: Final = 10.0  # how long claims may fail before we log a warning
 
 
 class SupervisorHost(Protocol):
-    """What the supervisor needs from its node."""
+    """The parts of a node that the supervisor uses."""
 
     @property
     def nid(self) -> str:

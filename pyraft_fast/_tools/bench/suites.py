@@ -1,4 +1,4 @@
-"""What each suite measures, and on which servers."""
+"""The suites: their measurements, and the servers that they run on."""
 
 from __future__ import annotations
 
