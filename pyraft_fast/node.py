@@ -21,6 +21,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
@@ -315,7 +316,10 @@ class RaftNode(NodeContextManager):
                 raise
             # In release 0.1 (level 1), returned errors were truthy. Handlers must see the same
             # while such nodes may be members.
-            return own(error, is_value=not self.engine.in_loop() or self.store.level > 1)
+            return own(
+                error,
+                is_value=not self.engine.in_loop() or self.store.level >= rules.COPIED_ANSWERS,
+            )
 
     def request_async(self, *cmd: Any) -> Future:
         """Run a command; the Future can be waited for, awaited, or given a callback."""

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import MACHINES_LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.codecs import Purpose, PydanticCodec, RecordCodec
 from pyraft_fast.machines.constraints import check_of
@@ -92,7 +92,7 @@ class Preparation:
 
     def run(self, words: list[Any], is_typed: bool, level: int, may_replace: bool) -> None:
         """Check the arguments. With `may_replace`, also complete them in `words`."""
-        is_exact = may_replace or level >= MACHINES_LEVEL
+        is_exact = may_replace or level >= rules.MACHINE_CATALOG
         intakes = chain(self._intakes, repeat(self._more))
         words[1:] = [
             word if intake is None else intake.prepare(word, is_exact, is_typed, may_replace)

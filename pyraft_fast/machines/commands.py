@@ -10,8 +10,7 @@ from typing import Any, Final, Protocol, TypeVar
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
-from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
-from pyraft_fast._commands.state.databases import LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import NoPins
 from pyraft_fast._commands.words import Handler, Words, arity_error
@@ -172,7 +171,7 @@ class Machines:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""
         (method, name), store = self.methods[words[0]], self._node.store
         pinned = [name, *words[1:]]
-        if store.level >= MACHINES_LEVEL or not method.is_write:
+        if store.level >= rules.MACHINE_CATALOG or not method.is_write:
             return submit(pinned)
         # The cluster cannot pass this node's version, so it is enough that it has reached it.
         if getattr(store.agreement.commands.get(method.name), "version", 1) >= method.since:
@@ -245,10 +244,12 @@ class Machines:
         """Check the arguments of a new write, and complete them in `words`."""
         level, wanted = self._node.store.level, words[0].partition("@")[2]
         if wanted and not method.since <= int(wanted) <= release.version:
-            if level < MACHINES_LEVEL:
+            if level < rules.MACHINE_CATALOG:
                 return  # the log refuses pinned names
             raise lineage.mismatch(method.name, int(wanted), release.version)
-        preparation.run(words, bool(wanted), level, max(level, release.level) >= COMPLETE_LEVEL)
+        preparation.run(
+            words, bool(wanted), level, max(level, release.level) >= rules.COMPLETE_VALUES
+        )
 
     def _entry(self, lineage: Lineage, name: str, methods: dict[int, Method]) -> list[Any]:
         """The handler table's entry for a command, which `methods` has by version.
@@ -274,7 +275,7 @@ class Machines:
             method, run, release = methods[version], runs[version], lineage.releases[version]
 
             def write(node: Any, words: Words) -> Any:
-                self._work.is_early = self._node.store.level < LEVEL
+                self._work.is_early = self._node.store.level < rules.DATABASES
                 return run.write(node, words)
 
             def dry_run(node: Any, words: Words) -> Any:
@@ -288,7 +289,7 @@ class Machines:
             handler = write if method.is_write else read
             handler.__doc__ = method.help
             mark(
-                handler, level=max(LEVEL, release.level),
+                handler, level=max(rules.DATABASES, release.level),
                 codes=lambda: (
                     release.shape.code(method), reach_of(method.function, release.shape.kind)
                 ),

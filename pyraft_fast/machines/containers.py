@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from pyraft_fast._commands.state import leases
+from pyraft_fast._commands.state import leases, rules
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.state import StoredDict, Work
@@ -92,7 +92,7 @@ class LeaseTable(StoredDict):
 
     def put(self, store: Store) -> None:
         """Also record that this table has leases."""
-        if self.deadlines and self.work.store.level >= leases.LEVEL:
+        if self.deadlines and self.work.store.level >= rules.LEASES:
             leases.register(self.work.databases, self.title)
         super().put(store)
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_or
 import msgspec
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.arguments import ArgumentIntake, intake_of
 from pyraft_fast.machines.attributes import ImplicitField, implicit_fields
@@ -157,9 +157,11 @@ class Shape(NamedTuple):
         given = [one.form for each in methods for one in (*each.parameters, each.more) if one]
         parts = (part for form in (*self.forms, *given) for part in form.codec.walk(set()))
         if any(isinstance(part, Model) for part in parts):
-            return COMPLETE_LEVEL
+            return rules.COMPLETE_VALUES
         is_new = bool(self.indexes or self.steps or self.kind.machine_drops)
-        return MACHINES_LEVEL if is_new or any(form.needs_codec for form in self.forms) else 1
+        return (
+            rules.MACHINE_CATALOG if is_new or any(form.needs_codec for form in self.forms) else 1
+        )
 
     @property
     def plain_bytes(self) -> list[tuple[str, str]]:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES_LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast._native._digest import asked, lying, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
@@ -49,13 +49,14 @@ class Work:
         self.store = store  # database 0 of the node
         self.databases = store.databases
         self.notes = store.tracker
-        self._exact_level, self._complete_level = MACHINES_LEVEL, COMPLETE_LEVEL  # as C integers
+        self._exact_level = rules.MACHINE_CATALOG  # as C integers
+        self._complete_level = rules.COMPLETE_VALUES
         self.outcome = store.outcome
         self.command = ""
         self.is_open = False
         self.is_write = False
         self.is_exact = True  # false below level 3, where commands act as in release 0.2
-        self.is_complete = False  # the cluster has reached COMPLETE_LEVEL
+        self.is_complete = False  # the cluster has reached rules.COMPLETE_VALUES
         # These remove what a command has left in a machine outside its state; see `attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._commands.state.agreement import OUTCOMES_LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.divergence.outcomes import SYNC_SECONDS
 from pyraft_fast.future import Future
@@ -88,7 +88,7 @@ class Diverging:
 
     def _upgrade(self, members: list[Machine]) -> None:
         def is_upgraded() -> bool:
-            return all(one.host.store.level >= OUTCOMES_LEVEL for one in members)
+            return all(one.host.store.level >= rules.OUTCOMES for one in members)
 
         for _ in range(int(WAIT_SECONDS)):
             self._call(members[0], "raft.upgrade")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.acl.users import LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast.errors import TryAgain
 
 
 def do_change(context: Context, words: list[Any]) -> Any:
     """Entry `SET name rules`, or `DELETE names`."""
-    if context.store.level < LEVEL:
+    if context.store.level < rules.USERS:
         raise TryAgain("not all nodes supported users when this change was logged; try again")
     return context.store.databases.users.apply(words)

@@ -24,7 +24,6 @@ from pyraft_fast.errors import CommandError, RaftException, WrongPass
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
 
-LEVEL: Final = 2  # the agreement level that introduced users
 STORE: Final = "acl:users"  # no machine has such a name
 DEFAULT: Final = "default"
 FREE: Final = "on\nnopass\n~*\n&*\n+@all"  # the initial rules of `default`

@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.state import rules
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast.errors import TryAgain
 
-LEVEL: Final = 3
 SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
 STORE: Final = "config:shared"  # no machine has such a name
 SHARE: Final = "config set"  # the name of the entry
@@ -19,7 +19,7 @@ SHARE: Final = "config set"  # the name of the entry
 
 def do_share(node: AdminHost, words: list[Any]) -> bool:
     """Entry `SHARE {field: text}`."""
-    if node.store.level < LEVEL:
+    if node.store.level < rules.SHARED_SETTINGS:
         raise TryAgain("the setting came into the log before all nodes could share it; try again")
 
     def put(store: Any) -> None:

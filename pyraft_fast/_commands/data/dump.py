@@ -14,7 +14,7 @@ from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import codes, field_expiry
+from pyraft_fast._commands.state import codes, rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.stream_codes import freeze_head
 from pyraft_fast._commands.types import SortedSet, Stream, TreeNode
@@ -46,7 +46,6 @@ CODES: Final = {
 LONG_STREAM_ENTRIES: Final = 50_000  # longer streams are dumped in steps
 STEP_BYTES: Final = 1 << 20
 FREQUENCY_MAX: Final = 255
-NEWER_FORMATS_LEVEL: Final = 3  # from this agreement level on, all nodes read Redis 8.6 and later
 
 
 def value_of(code: int, plain: Any, shift_ms: int = 0) -> Value:
@@ -165,7 +164,7 @@ RESTORE_WORDS: Final = (
 
 
 def _level_for(words: Words) -> int:
-    return field_expiry.LEVEL if ord(str(words[3])[:1] or "0") in EXPIRING_FORMS else 0
+    return rules.FIELD_EXPIRY if ord(str(words[3])[:1] or "0") in EXPIRING_FORMS else 0
 
 
 @COMMANDS.write(
@@ -189,12 +188,12 @@ def do_restore(context: Context, words: Words) -> Status:
         raise CommandError("Invalid TTL value, must be >= 0")
     payload = raw(str(words[3]))
     try:
-        if store.level < NEWER_FORMATS_LEVEL:
+        if store.level < rules.NEWER_DUMPS:
             refuse_newer(payload)
         code, plain = frozen(restore_value(payload, store.shift_ms))
     except BadPayload:
         raise CommandError("Bad data format") from None
-    if code == codes.EXPIRING_HASH and store.level < field_expiry.LEVEL:
+    if code == codes.EXPIRING_HASH and store.level < rules.FIELD_EXPIRY:
         raise CommandError("Bad data format: it has fields with deadlines, which are not supported")
     deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms
     if ttl_ms and store.is_due(deadline):

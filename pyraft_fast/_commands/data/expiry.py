@@ -12,7 +12,8 @@ from typing import Any, Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state.store import PAST_LEVEL, Context, Store
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import (
     INT64_MAX,
     INT64_MIN,
@@ -48,11 +49,11 @@ def _absolute(store: Store, value: int, unit: str, name: str) -> int:
         value *= 1000
     if unit in ("EX", "PX"):
         value += store.now_ms
-    if INT64_MIN <= value < 0 and store.level >= PAST_LEVEL:
+    if INT64_MIN <= value < 0 and store.level >= rules.PAST_DEADLINES:
         return 0  # the sign would be taken for the choice of a clock
     if value == INT64_MIN or not is_int64(value):
         raise _invalid(name)
-    return -value if unit in ("EXAT", "PXAT") and store.level > 1 else value
+    return -value if unit in ("EXAT", "PXAT") and store.level >= rules.STEADY_CLOCK else value
 
 
 def _expire(context: Context, words: Words, unit: str, name: str) -> int:

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
-from pyraft_fast._commands.data.dump import NEWER_FORMATS_LEVEL
 from pyraft_fast._commands.data.scripts import run, sha_of
 from pyraft_fast._commands.lua.engine import NEWER_LEVEL
 from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import RedisSet
@@ -214,7 +214,7 @@ def _restore(context: Context, words: Words) -> None:
         )
     payload, level = raw(str(words[2])), context.store.level
     is_blank = level >= NEWER_LEVEL and is_empty(payload)
-    codes = [] if is_blank else restore_libraries(payload, level >= NEWER_FORMATS_LEVEL)
+    codes = [] if is_blank else restore_libraries(payload, level >= rules.NEWER_DUMPS)
     together = Libraries()
     if policy != "FLUSH":
         together.take(context.store.libraries)

@@ -20,6 +20,7 @@ from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, raw
 from pyraft_fast._limits import MIB
@@ -42,7 +43,6 @@ _RUN_MAX: Final = 64 - _PLACE_BITS + 1
 _HEADER_BYTES: Final = 16
 _DENSE: Final = b"HYLL\0"
 _SPARSE: Final = b"HYLL\1"
-_SPARSE_LEVEL: Final = 3
 _SIZE: Final = _HEADER_BYTES + _REGISTERS * 6 // 8
 _NOT_COUNTED: Final = bytes(7) + b"\x80"  # marks the cached count as stale
 _EMPTY: Final = _SPARSE + bytes(3) + _NOT_COUNTED + b"\x7f\xff"  # one run of 16,384 zeros
@@ -180,7 +180,7 @@ def _adds_nothing(context: Context, words: Words) -> Any:
 def do_pfadd(context: Context, words: Words) -> int:
     store = context.store
     old = store.find_for_write(words[1])
-    may_be_sparse = store.level >= _SPARSE_LEVEL
+    may_be_sparse = store.level >= rules.SPARSE_HYPERLOGLOG
     changed = _add(_EMPTY if old is None else bytes_of(old), words[2:], may_be_sparse)
     if old is not None and changed is None:
         return 0
@@ -206,5 +206,7 @@ def do_pfmerge(context: Context, words: Words) -> bool:
     values = [value for value in found if value is not None]
     registers = _union(map(bytes_of, values))
     all_sparse = all(bytes_of(value).startswith(_SPARSE) for value in values)
-    store.data.keep(words[1], _encode(registers, all_sparse and store.level >= _SPARSE_LEVEL))
+    store.data.keep(
+        words[1], _encode(registers, all_sparse and store.level >= rules.SPARSE_HYPERLOGLOG)
+    )
     return True

@@ -11,8 +11,8 @@ from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.noop import no_keys
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ALL_KEYS, ITERATION, LINEAR, Commands, not_in_groups, sub
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import clone
-from pyraft_fast._commands.state.databases import LEVEL
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
 from pyraft_fast._commands.words import (
@@ -199,7 +199,7 @@ def _give(
 
 
 @COMMANDS.write(
-    "MOVE key db", "1.0.0", "Moves a key to another database.", level=LEVEL, grows=False,
+    "MOVE key db", "1.0.0", "Moves a key to another database.", level=rules.DATABASES, grows=False,
     access="RW", fast=True, events=events.moved_key,
 )  # fmt: skip
 def do_move(context: Context, words: Words) -> int:
@@ -222,9 +222,9 @@ def do_move(context: Context, words: Words) -> int:
 
 
 @COMMANDS.write(
-    "SWAPDB index1 index2", "4.0.0", "Exchanges two databases.", group="server", level=LEVEL,
-    grows=False, fast=True, acl="keyspace write dangerous", group_refusal=not_in_groups,
-    keyspace="swap",
+    "SWAPDB index1 index2", "4.0.0", "Exchanges two databases.", group="server",
+    level=rules.DATABASES, grows=False, fast=True, acl="keyspace write dangerous",
+    group_refusal=not_in_groups, keyspace="swap",
 )  # fmt: skip
 def do_swapdb(context: Context, words: Words) -> bool:
     databases = context.store.databases

@@ -16,6 +16,7 @@ from pyraft_fast._commands.noop import missing, nothing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
 from pyraft_fast._commands.spec import LINEAR, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._commands.types.long_lists import LONG_MIN
@@ -252,7 +253,7 @@ def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) 
 )  # fmt: skip
 def do_lrem(context: Context, words: Words) -> int:
     store, key, element = context.store, words[1], words[3]
-    count = count_of(words[2]) if context.store.level >= 4 else integer(words[2])
+    count = count_of(words[2]) if context.store.level >= rules.STRICT_LREM else integer(words[2])
     value = _list(store.find_for_write(key))
     if value is None:
         return 0

@@ -29,7 +29,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
-from pyraft_fast._commands.state.agreement import MACHINES_LEVEL, unpinned
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.upgrades import early_pin
 from pyraft_fast._commands.words import Words, arity_error, integer, positive
@@ -51,7 +52,6 @@ if TYPE_CHECKING:
 
 COMMANDS: Final = Commands("cluster")
 
-LEVEL: Final = 2  # the agreement level that introduced these commands
 SESSIONS: Final = "sessions"  # the store with each session's latest number
 ANSWERS: Final = "sessions.answers"  # the store with each session's latest answer
 NAME: Final = "raft.once"
@@ -162,7 +162,7 @@ class Once:
         if known is not None:
             return known
         name = unpinned(str(word).lower())
-        if agreement.level < MACHINES_LEVEL and name != str(word).lower():
+        if agreement.level < rules.MACHINE_CATALOG and name != str(word).lower():
             raise early_pin(agreement, str(word).lower())
         ours = SPECS.get(name)
         if name in agreement.commands:  # of the program
@@ -250,13 +250,13 @@ def not_wrappable(name: str) -> RaftException:
 
 def _check_level(context: Context) -> None:
     """Raise TryAgain until the log says that all nodes support these commands."""
-    if context.store.level < LEVEL:
+    if context.store.level < rules.ONCE:
         raise TryAgain("RAFT.ONCE came into the log before all nodes knew it; try again")
 
 
 @COMMANDS.write(
     "RAFT.ONCE session number until command [argument ...]", "0.2.0",
-    "Runs a write once, however often it comes.", level=LEVEL, grows=False, fast=True,
+    "Runs a write once, however often it comes.", level=rules.ONCE, grows=False, fast=True,
     acl="connection", complexity=INDIRECT,
 )  # fmt: skip
 def do_once(context: Context, words: Words) -> Any:
@@ -266,8 +266,8 @@ def do_once(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.write(
-    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=LEVEL, grows=False,
-    fast=True, acl="connection",
+    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=rules.ONCE,
+    grows=False, fast=True, acl="connection",
 )  # fmt: skip
 def do_end(context: Context, words: Words) -> Status:
     _check_level(context)

@@ -14,6 +14,7 @@ from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.types.streams import UNKNOWN, Consumer, ConsumerGroup
@@ -31,7 +32,6 @@ from pyraft_fast.protocol.replies import NIL_ARRAY, Status
 
 COMMANDS: Final = Commands("stream")
 
-ACTIVE_LEVEL: Final = 4  # older nodes could not load a snapshot with active times
 _CLAIMED: Final = 100  # the default COUNT of XAUTOCLAIM
 _SCAN_FACTOR: Final = 10  # it examines at most this many times COUNT entries
 _HELP: Final = (
@@ -68,7 +68,7 @@ def consumer_of(
         consumer = group.consumers[name] = Consumer(name, now_ms)
         value.record_change(name)
     consumer.seen_ms = now_ms
-    if is_active and store.level >= ACTIVE_LEVEL:
+    if is_active and store.level >= rules.ACTIVE_TIMES:
         consumer.active_ms = now_ms
     return consumer
 

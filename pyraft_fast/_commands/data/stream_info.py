@@ -5,14 +5,11 @@ from __future__ import annotations
 import sys
 from typing import Any, Final
 
-from pyraft_fast._commands.data.stream_groups import (
-    ACTIVE_LEVEL,
-    no_group_of_key,
-    wrong_subcommand,
-)
+from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast._commands.data.stream_ids import shown_id
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.spec import Commands, sub
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.types.streams import UNKNOWN, Consumer, ConsumerGroup
@@ -96,7 +93,9 @@ def _whole_group(store: Store, value: Stream, name: str, group: ConsumerGroup, c
 
 def _if_active(store: Store, name: str, consumer: Consumer, ms: int) -> dict[str, int]:
     """A field of Redis 7.2, which is -1 for a consumer that has never got an entry."""
-    return {name: max(ms, 0) if consumer.active_ms else -1} if store.allows(ACTIVE_LEVEL) else {}
+    return (
+        {name: max(ms, 0) if consumer.active_ms else -1} if store.allows(rules.ACTIVE_TIMES) else {}
+    )
 
 
 def _whole_consumer(store: Store, group: ConsumerGroup, consumer: Consumer, count: int) -> Map:

@@ -15,6 +15,7 @@ from pyraft_fast._commands.noop import missing, nothing, present
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_old, of_old_and_new
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import PAIRS, Keys
 from pyraft_fast._commands.words import (
@@ -39,7 +40,6 @@ COMMANDS: Final = Commands("string")
 
 _SHORT_BYTES: Final = 4096  # concatenating ASCII strings up to this length beats changing them
 _COMPARISONS: Final = frozenset({"IFEQ", "IFNE"})
-COMPARING_LEVEL: Final = 4  # the agreement level from which SET takes them
 
 
 def shown(value: Any) -> str:
@@ -149,7 +149,7 @@ def _compared_at(words: Words) -> int:
 
 
 def _set_level(words: Words) -> int:
-    return COMPARING_LEVEL if _compared_at(words) else 0
+    return rules.COMPARING_SET if _compared_at(words) else 0
 
 
 def _passes(condition: str, old: Any, compared: Any) -> bool:
@@ -191,7 +191,7 @@ def do_set(context: Context, words: Words) -> Any:
 def _set_with_options(store: Store, key: Key, words: Words) -> Any:
     options, unit, when = _read_options(words, 3, "set")
     compares = "IFEQ" in options or "IFNE" in options
-    if compares and store.level < COMPARING_LEVEL:
+    if compares and store.level < rules.COMPARING_SET:
         raise syntax_error()
     deadline = deadline_of(store, when, unit, "set") if unit else None
     exists = store.has_for_write(key)

@@ -18,7 +18,6 @@ from pyraft_fast._serialization import convert, one_of, packb, unpackb
 from pyraft_fast.errors import ProtocolError
 from pyraft_fast.future import Future
 
-LEVEL: Final = 3  # of nodes that answer
 QUESTION, ANSWER = NOTES = 4, 5  # kinds of notes
 VERSION: Final = 2
 ANSWER_SECONDS: Final = 0.5

@@ -4,7 +4,7 @@ Different releases apply the same log, during a rolling upgrade and after a rest
 agreement entries, which define the commands that follow them:
 
     level      what our own commands do to the data: level N came with release 0.N.
-               A write command's spec names the level that introduced it
+               `rules` lists what each one changed
     commands   for each of the program's write commands, the version in force or who lacks it
     shift_ms   how far the wall clock is ahead of the log's clock; see `_server.replica.clocks`
 
@@ -21,19 +21,17 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 4  # the highest level that this release supports
+LEVEL: Final = 5  # the highest level that this release supports
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
 # The name doubles as advice. Release 0.1 logs "no handler 'this needs a newer release: agree'".
 AGREE: Final = "this needs a newer release: agree"
 MACHINES: Final = "@machines"  # the store with the version and schema of each typed machine
-MACHINES_LEVEL: Final = 3  # the first level with that store, and with pinned names
-COMPLETE_LEVEL: Final = 4  # the first level at which a machine's values depend on no default
-OUTCOMES_LEVEL: Final = 4  # the first level with checked outcomes, and with `Meaning.reach`
 _PINNED: Final = re.compile(r"([\w-]+\.\w+)@[1-9][0-9]{0,17}")
 
 
@@ -64,7 +62,7 @@ class Meaning(NamedTuple):
 
     def at(self, level: int) -> Meaning:
         """This version as the agreements of a level know it."""
-        return self if level >= OUTCOMES_LEVEL else self._replace(reach=0)
+        return self if level >= rules.OUTCOMES else self._replace(reach=0)
 
 
 Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused

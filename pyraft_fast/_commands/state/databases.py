@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.gate import Gate
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.words import int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
@@ -29,7 +30,6 @@ from pyraft_fast.errors import CommandError, StorageError
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Context, Store
 
-LEVEL: Final = 2  # the agreement level that introduced databases
 COUNT: Final = "databases"  # the name of an entry at `agreement.SYSTEM_OFFSET`
 COUNT_FIRST: Final = 16  # the number of databases until an entry changes it
 Number: TypeAlias = int | str  # a str names a store that clients cannot select
@@ -182,7 +182,7 @@ class Databases:
 
     def check(self, number: Number) -> None:
         """Raise CommandError if the agreement level does not allow writes to this database yet."""
-        if number and self._main.level < LEVEL:
+        if number and self._main.level < rules.DATABASES:
             raise CommandError(f"database {number} is not in use yet: SELECT tells what is missing")
 
     def change(self, number: Number, name: str, run: Callable[[Store], T]) -> T:

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from pyraft_fast._commands.types.hashes import ExpiringHash, Timetable
 
-LEVEL: Final = 4  # the agreement level that introduced them
 _SWEEP_SPARE: Final = 64
 
 

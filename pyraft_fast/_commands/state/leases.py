@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.databases import Databases
 
-LEVEL: Final = 4  # the agreement level that introduced leases
 TABLES: Final = "@leases"  # the store with the titles of all tables that have had a lease
 PAUSED: Final = "@paused"  # a key in that store
 GAP_MS_MIN: Final = 100  # entries that follow each other more closely show a working cluster

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
 
@@ -117,7 +118,7 @@ class Scans:
             # of redis-cli spell the default out, so an explicit 10 is treated the same way.
             count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
         order = self._order(name)
-        go_on = self._go_on if self._store.level > 1 else self._go_on_mixed
+        go_on = self._go_on if self._store.level >= rules.STABLE_SCANS else self._go_on_mixed
         page = None
         while page is None:
             is_read = order.read(source, READ_KEYS)

@@ -32,7 +32,8 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.notifications.changes import KeyObservers
 from pyraft_fast._commands.notifications.channels import Channels
-from pyraft_fast._commands.state.agreement import OUTCOMES_LEVEL, Agreement
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.background_jobs import BackgroundJobs
 from pyraft_fast._commands.state.codes import (
     ABSENT,
@@ -53,7 +54,6 @@ from pyraft_fast._commands.state.interfaces import Key as Key
 from pyraft_fast._commands.state.libraries import Libraries
 from pyraft_fast._commands.state.scans import Scans
 from pyraft_fast._commands.state.script_cache import ScriptCache
-from pyraft_fast._commands.state.watches import LEVEL as WATCH_LEVEL
 from pyraft_fast._commands.state.watches import Watches
 from pyraft_fast._commands.types import (
     ExpiringHash,
@@ -75,9 +75,6 @@ Due = tuple[int, str, Key]
 
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
-_BYTE_DIGESTS_LEVEL: Final = 3
-EXACT_WATCH_LEVEL: Final = 4  # from here on, `touch` and `find_source` affect watches as in Redis
-PAST_LEVEL: Final = 4  # from here on, a deadline before 1970 is not mistaken for one after it
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
@@ -187,9 +184,9 @@ class Store:
         self.agreement = agreement
         self.level = agreement.level
         self.shift_ms = agreement.shift_ms
-        self.outcome.is_on = self.level >= OUTCOMES_LEVEL
+        self.outcome.is_on = self.level >= rules.OUTCOMES
         for store in [self, *self._others.values()]:
-            store.tracker.digests_bytes = self.level >= _BYTE_DIGESTS_LEVEL
+            store.tracker.digests_bytes = self.level >= rules.BYTE_DIGESTS
         if self.agreed is not None:
             self.agreed()
 
@@ -209,7 +206,7 @@ class Store:
         for other in self._others.values():
             other.grow()
         if self.may_have_due():
-            count_max = DUE_MAX if self.level > 1 else sys.maxsize
+            count_max = DUE_MAX if self.level >= rules.GRADUAL_EXPIRY else sys.maxsize
             self.databases.remove_due(count_max - self.remove_due(count_max))
 
     def grow(self) -> None:
@@ -318,7 +315,7 @@ class Store:
     def set_ttl(self, key: Key, ts: float) -> None:
         """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
         deadline = round(ts * 1000) - self.shift_ms
-        self.set_deadline(key, max(0, deadline) if self.level >= PAST_LEVEL else deadline)
+        self.set_deadline(key, max(0, deadline) if self.level >= rules.PAST_DEADLINES else deadline)
 
     def set_deadline(self, key: Key, deadline: int) -> None:
         """Set a key's deadline."""
@@ -417,7 +414,7 @@ class Store:
             self.drop_due(key)
         if self.has_expiring_fields:
             self._drop_if_over(key)
-        return self.data.edit(key, words, new_kind, self.level > 1)
+        return self.data.edit(key, words, new_kind, self.level >= rules.DIGESTED_UPDATES)
 
     def get_for_update(self, key: Key) -> Any:
         """The value at a key, expired or not, for a command that may change it in place.
@@ -427,7 +424,7 @@ class Store:
         """
         if self.has_expiring_fields:
             self._drop_if_over(key)
-        return self.data.get_for_update(key, self.level > 1)
+        return self.data.get_for_update(key, self.level >= rules.DIGESTED_UPDATES)
 
     def _drop_if_over(self, key: Key) -> None:
         if self._is_over(dict.get(self.data, key)):
@@ -435,7 +432,7 @@ class Store:
 
     def find_source(self, key: Key) -> Any:
         """Like `find_for_write`, for a key that a write only reads. Watches on it stay intact."""
-        if self.level < EXACT_WATCH_LEVEL:
+        if self.level < rules.EXACT_WATCH:
             return self.find_for_write(key)
         if key in self.deadlines:
             self.drop_due(key)
@@ -443,7 +440,7 @@ class Store:
 
     def touch(self, key: Key) -> None:
         """End the watches on a key after a write that may have left its value as it was."""
-        if self.watched and self.level >= EXACT_WATCH_LEVEL:
+        if self.watched and self.level >= rules.EXACT_WATCH:
             self.watches.touched(key)
 
     def delete(self, key: Key) -> bool:
@@ -579,7 +576,7 @@ class Store:
 
     def dump_items(self) -> Dump:
         """The snapshot items of this store. They are valid only until the store changes."""
-        watches = self.watches.dump() if self.level >= WATCH_LEVEL else []
+        watches = self.watches.dump() if self.level >= rules.WATCHES else []
         if self.number:
             return Dump(self.data, self.deadlines, {}, {}, watches, None)
         libraries = self.libraries.dump()

@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, copy_other
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
@@ -36,7 +37,11 @@ def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
 
     At level 1 the handler runs unwrapped, to match nodes of release 0.1.
     """
-    return function if store.level < 2 else _digest.WriteHandler(function, store, CHECKER).call
+    return (
+        function
+        if store.level < rules.CHECKED_VALUES
+        else _digest.WriteHandler(function, store, CHECKER).call
+    )
 
 
 class ValueChecker:

@@ -30,7 +30,6 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import WATCHES_BYTES_MAX
 from pyraft_fast.errors import StorageError
 
-LEVEL: Final = 2  # the agreement level that introduced watches
 # The names of entries at `agreement.SYSTEM_OFFSET`.
 WATCH, UNWATCH, EXEC = "watch", "unwatch", "exec"
 

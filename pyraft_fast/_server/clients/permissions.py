@@ -20,12 +20,13 @@ from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
 from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
 from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, wrapper_of
 from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
-from pyraft_fast._commands.acl.users import DEFAULT, LEVEL
+from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._commands.admin.cluster import refuse_probe
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT as ONCE_WRAPPED_AT
 from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast._commands.notifications.channels import PATTERN
+from pyraft_fast._commands.state import rules
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.connection_commands import describe, local_address
@@ -89,7 +90,7 @@ class Permissions:
         except WrongPass:
             if front.gate.startup is not None:  # the password may be newer than our copy
                 raise self._startup_guard.refusal()[0] from None
-            if front.gate.unavailable() is not None or front.host.store.level < LEVEL:
+            if front.gate.unavailable() is not None or front.host.store.level < rules.USERS:
                 self._deny_password(connection, words)
                 raise
 
@@ -132,8 +133,8 @@ class Permissions:
         """The users are current now: undo what was granted under rules that have changed."""
         for connection in list(self._front.clients.values()):
             caller = connection.caller
-            rules, caller.provisional = caller.provisional, None
-            if rules not in (None, caller.user.encode()) and (
+            granted, caller.provisional = caller.provisional, None
+            if granted not in (None, caller.user.encode()) and (
                 connection.last_command or self.begin(connection) is not None
             ):
                 self._close(connection)

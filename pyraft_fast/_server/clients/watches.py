@@ -12,18 +12,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.state.watches import (
-    EXEC,
-    LEVEL,
-    UNWATCH,
-    WATCH,
-    Watch,
-    WatchEntry,
-    cost_of,
-)
+from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH, Watch, WatchEntry, cost_of
 from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.replica.apply import PIGGYBACKED
@@ -61,7 +54,7 @@ class ClientWatches:
 
     def watch(self, client: Connection, keys: list[str]) -> None:
         """Propose a watch; the client is answered when it is applied. Raises RaftException."""
-        error = self._shard.versions.need(LEVEL, WATCH)
+        error = self._shard.versions.need(rules.WATCHES, WATCH)
         if client.offset == NOWHERE:
             error = nowhere()
         if error is not None:

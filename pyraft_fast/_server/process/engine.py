@@ -23,6 +23,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, handed_out
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._config.address import Address
@@ -493,7 +494,9 @@ class Engine:
         elif not row.write:  # runs inside the calling handler
             value = row.perform(self._host, call.words)
             # At level 1 the handler gets the stored object itself, as on older nodes.
-            call.finish(handed_out(value) if self._host.store.level > 1 else value)
+            call.finish(
+                handed_out(value) if self._host.store.level >= rules.COPIED_ANSWERS else value
+            )
         elif not (service.front.reader.alone and self.in_loop()):
             call.finish(
                 CommandError(

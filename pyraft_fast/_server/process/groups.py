@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients import subscriptions
@@ -18,7 +19,7 @@ from pyraft_fast._server.sharding.commands import GroupCommands
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.router import ARRIVING
 from pyraft_fast._server.sharding.slots import NONE
-from pyraft_fast._server.sharding.state import FIRST, FROZEN, LEVEL
+from pyraft_fast._server.sharding.state import FIRST, FROZEN
 from pyraft_fast._server.sharding.views import TopologyView
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.future import Future
@@ -176,7 +177,7 @@ class GroupReplica(Replica):
     def why_not_ready(self) -> str:
         return self._service.readiness.why_not()
 
-    def propose(self, words: list[Any], level: int = LEVEL) -> Future:
+    def propose(self, words: list[Any], level: int = rules.GROUPS) -> Future:
         return self._service.propose(level, words)
 
     def write(self, words: list[Any], offset: int) -> Future:

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from pyraft_fast._commands.acl.users import LEVEL as USERS_LEVEL
 from pyraft_fast._commands.admin import shared_settings
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.callbacks import Callbacks
@@ -84,7 +84,7 @@ class NodeService:
         self.grouping = GroupReplica(self)
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes
-        users.propose = partial(self.grouping.share, USERS_LEVEL)
+        users.propose = partial(self.grouping.share, rules.USERS)
         users.catch_up = shard.reader.catch_up
         channels.broadcaster = Fanout(front, shard.applier)
         changes.tracking = TrackingTable(front, shard.applier, changes.switched)
@@ -235,7 +235,7 @@ class NodeService:
 
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. None: for now they can be changed only on this one."""
-        shard, level = self.shard, shared_settings.LEVEL
+        shard, level = self.shard, rules.SHARED_SETTINGS
         if not (shard.reader.alone and shard.is_current) or shard.versions.need(level, "config"):
             return None
         return self.grouping.share(level, [shared_settings.SHARE, values])

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.state import leases
+from pyraft_fast._commands.state import leases, rules
 from pyraft_fast._commands.state.agreement import Meaning, read_agreement, unpinned
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast._commands.state.rng import SeededRandom
@@ -537,5 +537,5 @@ class Applier:
             sessions=self.sessions.copy(),
             keys=store.databases.count_keys(),
             digests=self._track.saved(),
-            agreement=b"" if store.level == 1 else store.agreement.encode(),
+            agreement=b"" if store.level < rules.AGREEMENTS else store.agreement.encode(),
         )

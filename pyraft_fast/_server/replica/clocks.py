@@ -15,6 +15,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.versions import Versions
@@ -79,7 +80,7 @@ class Clocks:
         self._leads = leads
         if not serves:
             self.is_settled = False
-        elif self._host.store.level == 1 or not leads:
+        elif self._host.store.level < rules.STEADY_CLOCK or not leads:
             self._settle(0)
         elif began or not self.is_settled:
             self._since = self._loop.time()
@@ -88,10 +89,10 @@ class Clocks:
     def agreed(self) -> None:
         """Tell consensus which clock to use under a new agreement level."""
         if self.is_settled:
-            self._owner.set_clock(self._host.store.level == 1, 0)
+            self._owner.set_clock(self._host.store.level < rules.STEADY_CLOCK, 0)
 
     def _settle(self, advance_ms: int) -> None:
-        self._owner.set_clock(self._host.store.level == 1, advance_ms)
+        self._owner.set_clock(self._host.store.level < rules.STEADY_CLOCK, advance_ms)
         if not self.is_settled:
             self.is_settled = True
             self._owner.update_serving()
@@ -103,7 +104,7 @@ class Clocks:
         self.shift_ms = status["clock_shift_ms"]
         self._steady_to_log_ms = status["clock_ms"] - status["steady_ms"]
         self._is_sure = status["clock_is_sure"]
-        if self._host.store.level > 1:
+        if self._host.store.level >= rules.STEADY_CLOCK:
             if self._leads:
                 self._judge()
             self._warn_about_skew()

@@ -14,9 +14,9 @@ from typing import Any, Final, TypeVar
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
-from pyraft_fast._commands.state import agreement
-from pyraft_fast._commands.state.agreement import MACHINES_LEVEL, SYSTEM_OFFSET, unpinned
-from pyraft_fast._commands.state.databases import LEVEL, database_at, name_in, within
+from pyraft_fast._commands.state import agreement, rules
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.databases import database_at, name_in, within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.upgrades import MIGRATE
@@ -80,7 +80,7 @@ class Rows:
         """Return the offset of database `word`. Raises RaftException if it is unavailable."""
         databases, number = self._host.store.databases, int32(word)
         if 0 < number < max(databases.count, self._versions.databases):  # not agreed on yet
-            error = self._versions.need(LEVEL, f"select {number}")
+            error = self._versions.need(rules.DATABASES, f"select {number}")
             if error is not None:
                 raise error
         return -databases.find(word)
@@ -185,10 +185,10 @@ class Rows:
         spec = self._logged_spec(max(0, offset), name)
         if spec is None:
             return None
-        if offset < 0 and level < LEVEL:
+        if offset < 0 and level < rules.DATABASES:
             return self._refusing(name, too_early())
         # Digests include the name that is shown.
-        shown = spec.name if level >= MACHINES_LEVEL else name.lower()
+        shown = spec.name if level >= rules.MACHINE_CATALOG else name.lower()
         if offset < 0:
             shown = name_in(name.lower(), database_at(offset))
         if offset == SYSTEM_OFFSET or (
@@ -288,7 +288,7 @@ class Rows:
 
     def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
-        if spec.applied is not None and self._host.store.level >= LEVEL:
+        if spec.applied is not None and self._host.store.level >= rules.DATABASES:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function

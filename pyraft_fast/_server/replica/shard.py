@@ -16,9 +16,9 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.data.once import Once
-from pyraft_fast._commands.notifications.census import LEVEL as CENSUS_LEVEL
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
@@ -188,7 +188,7 @@ class Shard(VersionOwner):
     def _census_peers(self) -> list[str]:
         """None inside a transaction or a handler, which cannot wait for answers."""
         is_nested = self.applier.applying or self.reader.reading
-        return [] if is_nested else self.versions.reachable(CENSUS_LEVEL)
+        return [] if is_nested else self.versions.reachable(rules.CENSUS)
 
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""

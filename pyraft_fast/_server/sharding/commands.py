@@ -8,6 +8,7 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.cluster import replicas_in
 from pyraft_fast._commands.data.functions import do_function
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import (
     Handler,
@@ -24,7 +25,7 @@ from pyraft_fast._limits import SLOTS
 from pyraft_fast._native._routing import keys_in, slot_of
 from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.codec import encode
-from pyraft_fast._server.sharding.entries import END, END_LEVEL, check_end
+from pyraft_fast._server.sharding.entries import END, check_end
 from pyraft_fast._server.sharding.requests import GroupRequest
 from pyraft_fast._server.sharding.shared import FUNCTION
 from pyraft_fast._server.sharding.slots import Slots
@@ -185,7 +186,7 @@ class GroupCommands:
         check_end(self._router.joined)
         if self._replica.settings.group_number is not None:
             raise CommandError("first restart every node without --groups and --group")
-        return self._confirm(self._replica.propose, [ENTRY, END, encode([])], END_LEVEL)
+        return self._confirm(self._replica.propose, [ENTRY, END, encode([])], rules.GROUP_END)
 
     def _forget(self, words: Words) -> Any:
         return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

@@ -44,7 +44,6 @@ from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY, KEY, STORE
 from pyraft_fast.errors import CommandError, RaftException
 
-LEVEL: Final = 4  # the agreement level that both groups need
 COLLECTIONS: Final = frozenset({dict, LongList, RedisList, RedisSet, SortedSet, Stream})
 PIECE_ITEMS = 2000  # which take a few milliseconds to add to a collection
 PIECE_BYTES = 256 * KIB

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import unpackb
@@ -13,26 +14,17 @@ from pyraft_fast._server.sharding.moves import Moves
 from pyraft_fast._server.sharding.router import Router
 from pyraft_fast._server.sharding.shared import SharedState
 from pyraft_fast._server.sharding.slots import ALL, Slots
-from pyraft_fast._server.sharding.state import (
-    FIRST,
-    LEVEL,
-    Claim,
-    Directory,
-    Listing,
-    Number,
-    State,
-)
+from pyraft_fast._server.sharding.state import FIRST, Claim, Directory, Listing, Number, State
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 
 BEGIN, END, PUBLISH = "begin", "end", "publish"
-END_LEVEL: Final = 4  # the first agreement level with a way back
 SENDERS_MAX: Final = 4096  # nodes whose last batch of messages is remembered
 
 
 def apply_entry(router: Router, node: Context, words: Words) -> Any:
     """The handler of all entries about groups."""
     _, verb, arguments = words
-    if node.store.level < LEVEL:
+    if node.store.level < rules.GROUPS:
         raise TryAgain("not all nodes supported groups when this was logged; try again")
     if verb == PUBLISH:
         return _publish(router, *decode(arguments, tuple[str, int, bytes]))
@@ -40,7 +32,7 @@ def apply_entry(router: Router, node: Context, words: Words) -> Any:
         return _begin(router, *decode(arguments, tuple[int, int, Listing]))
     if router.state is None:
         raise TryAgain("this node is not in a group yet")
-    if verb == END and node.store.level >= END_LEVEL:
+    if verb == END and node.store.level >= rules.GROUP_END:
         check_end(router.state)
         return router.ungroup()
     result = invoke(GroupEntries(node, router.state), verb, arguments)

@@ -13,10 +13,11 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import SESSIONS
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._routing import keys_in
-from pyraft_fast._server.sharding import chunks, edits
+from pyraft_fast._server.sharding import chunks
 from pyraft_fast._server.sharding.edits import EditRecorder
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
@@ -120,7 +121,7 @@ class Transfer:
         replica, attempt, move = self._replica, self._attempt, self._attempt.move
         with contextlib.suppress(CommandError):  # from a release that does not know the question
             level = await self._links.call(move.target, "level", kind=int)
-            if level == self._router.store.level >= edits.LEVEL:
+            if level == self._router.store.level >= rules.SLOT_EDITS:
                 self._touched = self._editor
         self._router.touched = self._touched
         try:

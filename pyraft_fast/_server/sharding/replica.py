@@ -7,11 +7,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import Router
-from pyraft_fast._server.sharding.state import ENTRY, LEVEL
+from pyraft_fast._server.sharding.state import ENTRY
 from pyraft_fast.errors import RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 
@@ -50,7 +51,7 @@ class Replica(ABC):
         """Why this node is not ready, or an empty string."""
 
     @abstractmethod
-    def propose(self, words: list[Any], level: int = LEVEL) -> Future:
+    def propose(self, words: list[Any], level: int = rules.GROUPS) -> Future:
         """Write an entry of the system's own. The future has its result once it is applied here."""
 
     @abstractmethod

@@ -13,7 +13,6 @@ from msgspec import Meta, Struct, field
 from pyraft_fast._limits import GROUPS_MAX
 from pyraft_fast._server.sharding.slots import NONE, Slots
 
-LEVEL: Final = 3  # the agreement level that introduced groups
 STORE: Final = "cluster:groups"  # no machine has such a name
 KEY: Final = "state"
 ENTRY: Final = "groups"  # the name of our entries at `agreement.SYSTEM_OFFSET`

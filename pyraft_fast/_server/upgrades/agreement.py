@@ -16,7 +16,8 @@ from typing import Annotated, Final, NamedTuple, TypeAlias
 
 from msgspec import Meta, Struct, field
 
-from pyraft_fast._commands.state.agreement import MACHINES_LEVEL, Lacking, Meaning
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import Lacking, Meaning
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._serialization import convert, packb, unpackb
 from pyraft_fast._server.replica.memory_status import MemoryStatus
@@ -126,7 +127,7 @@ def fitting(program: Program, stored: Mapping[str, int], level: int) -> Program:
     """
 
     def fits(name: str, version: int) -> bool:
-        if name not in stored or level < MACHINES_LEVEL:
+        if name not in stored or level < rules.MACHINE_CATALOG:
             return version >= stored.get(name, 0)
         offer = program.machines.get(name.partition(".")[0], {}).get(version)
         return offer is not None and offer.is_usable and stored[name] in (0, version)

@@ -19,6 +19,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._native import _entry
@@ -117,7 +118,7 @@ class ApplyStall:
             if waited > ALONE_SECONDS or error.is_begun:
                 self.end()
                 self._owner.fail(f"{error}. {error.cure}", 1)
-        elif self._host.store.level == 1 and not self._versions.has_new_others:
+        elif self._host.store.level < rules.AGREEMENTS and not self._versions.has_new_others:
             if waited > LEGACY_SECONDS:
                 self._host.log_warn(
                     f"{error}; the other nodes' release cannot send their data instead, so it runs "

@@ -26,12 +26,11 @@ from pyraft_fast._commands.admin.machine_state import summaries
 from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
 from pyraft_fast._commands.spec import CONNECTION, SPECS, Source, declared, level_of, mark
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import (
     AGREE,
-    COMPLETE_LEVEL,
     LEVEL,
     MACHINES,
-    MACHINES_LEVEL,
     SYSTEM_OFFSET,
     Agreement,
     Lacking,
@@ -42,7 +41,6 @@ from pyraft_fast._commands.state.agreement import (
     read_value,
 )
 from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count
-from pyraft_fast._commands.state.databases import LEVEL as DATABASES_LEVEL
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
 from pyraft_fast._commands.upgrades import MIGRATE, MachineVersions, NodeOffers, early_pin
@@ -75,7 +73,6 @@ SHIFT_SECONDS: Final = 3.0  # for which a reported clock is valid
 MEMORY_SECONDS: Final = 3.0  # for which reported memory use is valid
 AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10
-AGREEMENT_LEVEL: Final = 2  # the first level at which the log names the version of each command
 
 
 class VersionOwner:
@@ -193,7 +190,11 @@ class Versions:
     def _keep(self) -> None:
         """Note the commands that are new to the log."""
         new = {name: offer[0].at(1) for name, offer in self.mine.offers.items()}
-        if self.host.store.level == 1 and self._cluster and new.keys() - self._before.keys():
+        if (
+            self.host.store.level < rules.AGREEMENTS
+            and self._cluster
+            and new.keys() - self._before.keys()
+        ):
             self._before = {**new, **self._before}
             meaning = {name: plain_value(one) for name, one in self._before.items()}
             write_small(self._path, [self._cluster, meaning], self._disk)
@@ -206,11 +207,11 @@ class Versions:
     @property
     def has_new_others(self) -> bool:
         """Whether any other member is known to support agreements."""
-        return any(program.level > 1 for program, _ in self._received.values())
+        return any(program.level >= rules.AGREEMENTS for program, _ in self._received.values())
 
     def _in_force(self) -> Mapping[str, Meaning | Lacking]:
         agreement = self.host.store.agreement
-        return self._before if agreement.level == 1 else agreement.commands
+        return self._before if agreement.level < rules.AGREEMENTS else agreement.commands
 
     # This program
 
@@ -279,7 +280,7 @@ class Versions:
     def _fits(self, key: str, meaning: Meaning) -> bool:
         """False for the command of a class that does not fit the stored state."""
         offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(meaning.version)
-        return offer is None or offer.is_usable or self.host.store.level < MACHINES_LEVEL
+        return offer is None or offer.is_usable or self.host.store.level < rules.MACHINE_CATALOG
 
     def _find(self, key: str, meaning: Meaning) -> Function | None:
         """The function for the agreed version of a command, or None."""
@@ -409,7 +410,7 @@ class Versions:
 
     def _follow_up(self) -> None:
         """Propose the migrations and the agreement that are due. Not while an entry is applied."""
-        if not self._leads or self.host.store.level >= MACHINES_LEVEL:
+        if not self._leads or self.host.store.level >= rules.MACHINE_CATALOG:
             self.machines.drive(self._leads)
         self.consider()
 
@@ -425,7 +426,7 @@ class Versions:
         """As leader, replicate the configured number of databases, which all nodes must share."""
         store = self.host.store
         is_news = store.databases.count != self.databases
-        if self._leads and is_news and store.level >= DATABASES_LEVEL:
+        if self._leads and is_news and store.level >= rules.DATABASES:
             self._owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
@@ -443,17 +444,21 @@ class Versions:
         commands = self._agree(agreement.level)
         wanted = LEVEL if self._is_young else self._asked_level
         if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
-            wanted = max(wanted, COMPLETE_LEVEL if self.machines.is_due else MACHINES_LEVEL)
+            wanted = max(
+                wanted, rules.COMPLETE_VALUES if self.machines.is_due else rules.MACHINE_CATALOG
+            )
         apart = any(not isinstance(meaning, Meaning) for meaning in commands.values()) or any(
             not can(self.mine.offers.get(key, ())[:1], meaning)
             for key, meaning in self._before.items()
         )
         if apart:
-            wanted = max(wanted, AGREEMENT_LEVEL)
+            wanted = max(wanted, rules.AGREEMENTS)
         # Go no higher than needed, so that nodes can return to their previous release.
         higher = range(agreement.level + 1, wanted + 1)
         level = max(filter(self._is_known, higher), default=agreement.level)
-        if level == 1 or (level == agreement.level and commands == agreement.commands):
+        if level < rules.AGREEMENTS or (
+            level == agreement.level and commands == agreement.commands
+        ):
             return None
         return agreement._replace(level=level, commands=self._agree(level))
 
@@ -493,7 +498,7 @@ class Versions:
         return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *silent)}
 
     def meanings(self, machine: str, version: int) -> dict[str, Any]:
-        commands = self._agree(max(self.host.store.level, MACHINES_LEVEL), machine, version)
+        commands = self._agree(max(self.host.store.level, rules.MACHINE_CATALOG), machine, version)
         keys = sorted({*commands, *self.host.store.agreement.commands, *self.mine.offers})
         own = [key for key in keys if self._machine_of(key) == machine]
         return {key: plain_value(commands.get(key, ())) for key in own}
@@ -534,7 +539,7 @@ class Versions:
         self.refresh()  # first, so that a new agreement precedes this command in the log
         agreement = self.host.store.agreement
         level = declared(function).level if declared(function).machine else 1
-        if agreement.level == 1 and level_of(name) == level == 1:
+        if agreement.level < rules.AGREEMENTS and level_of(name) == level == 1:
             return function
         if level > agreement.level:  # a program's command on a cluster that is upgraded
             error = self._ask(level, name)
@@ -553,7 +558,11 @@ class Versions:
         if not self._others and self.machines.machine_of(key) and self.machines.is_due:
             return function  # the migration goes into the log first, or the log refuses this
         if isinstance(meaning, Meaning):
-            error = self.machines.refusal(key, meaning.version) if agreement.level > 1 else None
+            error = (
+                self.machines.refusal(key, meaning.version)
+                if agreement.level >= rules.AGREEMENTS
+                else None
+            )
             return error or self._functions.find(key, meaning) or refusal(name, [self.host.nid])
         return self._refusal(key, name, meaning or self._without(key))
 
@@ -614,13 +623,13 @@ class Versions:
         agreement = self.host.store.agreement
         if offset == SYSTEM_OFFSET:
             return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
-        if agreement.level == 1:
+        if agreement.level < rules.AGREEMENTS:
             before = self._before.get(key_of(offset, name.lower()))
             return own if before is None else self._find(key_of(offset, name.lower()), before)
         low = name.lower()
         key = key_of(offset, low)
         meaning = agreement.commands.get(key)
-        is_early = not offset and key != low and agreement.level < MACHINES_LEVEL
+        is_early = not offset and key != low and agreement.level < rules.MACHINE_CATALOG
         if isinstance(meaning, Meaning) and not is_early:
             self.used[key] = meaning.version
             return self._find(key, meaning)
@@ -666,8 +675,8 @@ class Versions:
             return True
         agreement = self.host.store.agreement
         silent = set(self._counted()[1])
-        if agreement.level == 1:
-            return is_young and silent.issuperset(self._older(AGREEMENT_LEVEL))
+        if agreement.level < rules.AGREEMENTS:
+            return is_young and silent.issuperset(self._older(rules.AGREEMENTS))
         keys = [key for key in self.mine.offers if self.machines.refusal(key) is None]
         known = [agreement.commands.get(key, ()) for key in keys]
         return any(

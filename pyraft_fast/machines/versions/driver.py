@@ -23,7 +23,7 @@ from contextlib import closing, contextmanager
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
-from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
@@ -137,7 +137,7 @@ class MigrationDriver:
         if self._lineage.has_complete_values:
             return False
         known: int = min(self._cluster.overview()["nodes"].values())
-        return known >= COMPLETE_LEVEL
+        return known >= rules.COMPLETE_VALUES
 
     def _complete(self, release: Release, field: str) -> Job:
         serial = self._lineage.entry.serial

@@ -7,7 +7,8 @@ from functools import cached_property
 from typing import Any
 
 from pyraft_fast._commands.fingerprint import fingerprint, module_tree
-from pyraft_fast._commands.state.agreement import COMPLETE_LEVEL, MACHINES, MACHINES_LEVEL, Meaning
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import MACHINES, Meaning
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
@@ -189,7 +190,7 @@ class Lineage:
     @property
     def has_complete_values(self) -> bool:
         """Whether the agreement level lets the catalog record labels and defaults."""
-        return self.work.store.level >= COMPLETE_LEVEL
+        return self.work.store.level >= rules.COMPLETE_VALUES
 
     def record(self, release: Release) -> dict[str, Any]:
         """What the catalog's entry says while a class is in charge."""
@@ -261,7 +262,7 @@ class Lineage:
         if self.newest.version == 1:
             return self.entry.version or self._fields.get(VERSION) or 1
         version, store = self.version, self.work.store
-        if version < self.newest.version and (not version or store.level < MACHINES_LEVEL):
+        if version < self.newest.version and (not version or store.level < rules.MACHINE_CATALOG):
             names = (name for one in self.releases.values() for name in one.methods)
             agreed = map(store.agreement.commands.get, names)
             version = max([version, *(one.version for one in agreed if isinstance(one, Meaning))])
@@ -350,7 +351,9 @@ class Lineage:
                 raise self.mismatch(method.name, release.version, version)
             if method.is_write:
                 self.check_writable(method.name)
-        elif release.level > 1 and not (method.is_write and self._can_replay(release)):
+        elif release.level >= rules.MACHINE_CATALOG and not (
+            method.is_write and self._can_replay(release)
+        ):
             raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
         if "@" in called:
             wanted = int(called.partition("@")[2])

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from typing import Any, Final
 
-from pyraft_fast._commands.state.agreement import MACHINES, MACHINES_LEVEL
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.upgrades import (
     MIGRATE,
     MachineOffer,
@@ -55,7 +56,9 @@ class Registry(MachineVersions):
     def examine(self) -> NodeOffers:
         for lineage in self.lineages.values():
             lineage.examine()
-            if self._work.store.level < MACHINES_LEVEL:  # as it is while a snapshot is loaded
+            if (
+                self._work.store.level < rules.MACHINE_CATALOG
+            ):  # as it is while a snapshot is loaded
                 lineage.stop_views()
             else:
                 lineage.start_views()
@@ -107,7 +110,7 @@ class Registry(MachineVersions):
         if lineage is None:
             return None
         error = lineage.refusal(command, version)
-        if error is None and self._work.store.level >= MACHINES_LEVEL:
+        if error is None and self._work.store.level >= rules.MACHINE_CATALOG:
             obstacle = self._obstacle(lineage, lineage.active)
             return TryAgain(f"'{command}' was not executed: {obstacle}") if obstacle else None
         return error
@@ -139,7 +142,7 @@ class Registry(MachineVersions):
 
     def apply(self, node: Any, words: list[Any]) -> None:
         """Apply one of the log entries of `steps`."""
-        if self._work.store.level < MACHINES_LEVEL:
+        if self._work.store.level < rules.MACHINE_CATALOG:
             return
         driver = self._drivers.get(words[1])
         with nullcontext() if driver is None else driver.timing():

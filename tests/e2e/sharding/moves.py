@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.sharding import chunks
@@ -15,7 +16,7 @@ from pyraft_fast._server.sharding.guards import guarded
 from pyraft_fast._server.sharding.router import DirtyKeys, Router
 from pyraft_fast._server.sharding.shared import SharedState, content_of
 from pyraft_fast._server.sharding.slots import Slots
-from pyraft_fast._server.sharding.state import ENTRY, LEVEL, GroupMember, Listing
+from pyraft_fast._server.sharding.state import ENTRY, GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 
@@ -25,7 +26,7 @@ UPPER = Slots.share(1, 2)  # has "a" and "d", but not "b"
 class Group:
     def __init__(self, number, now_ms):
         self.store = Store()
-        self.store.agree(Agreement(LEVEL))
+        self.store.agree(Agreement(rules.GROUPS))
         self.store.begin(now_ms)
         self.node = SimpleNamespace(store=self.store, random=Random(1))
         self.router = Router(self.store, lambda: None)

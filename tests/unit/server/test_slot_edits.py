@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.codes import STREAM, freeze
 from pyraft_fast._commands.state.stream_codes import shift_times
@@ -39,7 +40,7 @@ COPIED = ["del H", "rename L L", "pexpire S 3", "sunionstore S S S", "copy Z Z r
 @pytest.fixture
 def groups(moving, monkeypatch):
     for group in moving:
-        group.store.agree(Agreement(edits.LEVEL))
+        group.store.agree(Agreement(rules.SLOT_EDITS))
     moving[0].router.touched = edits.EditRecorder()
     moving[0].store.data.pack(-1)  # these values stand for large ones, which are never packed
     monkeypatch.setattr(chunks, "WHOLE_ITEMS_MAX", 50)

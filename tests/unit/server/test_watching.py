@@ -13,7 +13,7 @@ import pytest
 import redis
 
 from pyraft_fast._commands.data.watch_entries import do_watch
-from pyraft_fast._commands.state import watches
+from pyraft_fast._commands.state import rules, watches
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.watches import EXEC
@@ -303,5 +303,5 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
         do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True])
-    node.store.agree(Agreement(level=watches.LEVEL))
+    node.store.agree(Agreement(level=rules.WATCHES))
     assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"
