@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shutil
 import signal
 import socket
 import stat
@@ -15,6 +16,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from subprocess import PIPE
 from typing import Any
 
 import pytest
@@ -259,6 +261,23 @@ def test_an_unrelated_program_is_refused(server: Server) -> None:
     command = [sys.executable, "-c", UNRELATED, server.folder, str(server.port)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=WAIT_SECONDS)
     assert f"is in use by node 1 in process {os.getpid()}" in done.stderr
+
+
+def test_a_second_container_is_refused_and_stops_nothing(server: Server) -> None:
+    """Both programs are process 1, and neither can see the other."""
+    container = ["unshare", "-r", "-p", "-f", "--kill-child", "--mount-proc"]
+    if not shutil.which("unshare") or subprocess.run([*container, "true"]).returncode:
+        pytest.skip("this machine allows no pid namespaces")
+    program = UNRELATED + "print(flush=True); sys.stdin.read()"
+    command = [*container, sys.executable, "-c", program, server.folder, str(server.port)]
+    with subprocess.Popen(command, cwd=ROOT, stdin=PIPE, stdout=PIPE) as first:
+        first.stdout.readline()
+        second = subprocess.run(command, cwd=ROOT, input="", capture_output=True, text=True)
+        assert "is in use by node 1 in another container" in second.stderr
+        with pytest.raises(StartError, match="in another container"):  # as seen from the host
+            rendezvous.connect(str(server.folder), "1", 1)
+        with connect(server.port) as client:
+            assert client.execute_command("shop.up") == 1
 
 
 def test_replay_does_not_join_the_running_node(server: Server, tmp_path: Path) -> None:

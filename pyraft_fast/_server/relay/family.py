@@ -26,6 +26,22 @@ def _look_up(pid: int) -> ProcessInfo:
     return ProcessInfo(int(fields[1]), int(fields[3]), int(fields[6]), command)
 
 
+def shares_namespace(pid: int) -> bool:
+    """Whether the process at the other end of a socket has our pid namespace.
+
+    Otherwise its pids say nothing here: the first process of every container is 1. The kernel gives
+    a process that we cannot see the pid 0, and one in a container of ours more pids than we have.
+    """
+    with contextlib.suppress(OSError):  # it has ended, or /proc hides it
+        return pid != 0 and _pid_count(pid) == _pid_count("self")
+    return True
+
+
+def _pid_count(pid: int | str) -> int:
+    status = Path(f"/proc/{pid}/status").read_bytes()
+    return len(status.partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
+
+
 def reloader_pid() -> int:
     """The process that restarts this one whenever the code changes, or 0."""
     is_reloaded = any(os.environ.get(name) == "true" for name in RELOADER_VARIABLES)

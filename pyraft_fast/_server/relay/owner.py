@@ -11,6 +11,7 @@ from typing import Any, Final
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
+from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._server.relay.journal import Follower, Journal
 from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL, peer_of
 from pyraft_fast.future import Future
@@ -84,7 +85,8 @@ class ClientChannel(Channel):
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
-        if peer_of(transport.get_extra_info("socket"))[1] != os.geteuid():
+        pid, uid = peer_of(transport.get_extra_info("socket"))
+        if uid != os.geteuid() or not shares_namespace(pid):
             transport.abort()
             return
         transport.write(self._owner.greeting)

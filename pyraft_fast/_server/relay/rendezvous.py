@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
+from pyraft_fast._server.relay.family import shares_namespace
+from pyraft_fast._storage.lock import ELSEWHERE
 from pyraft_fast._storage.names import prefix
 from pyraft_fast.errors import StartError
 
@@ -70,7 +72,8 @@ def remove(folder: str, nid: str) -> None:
 def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
     """Connect to the owner. Returns None unless it is another process of this server.
 
-    Raises TimeoutError if the owner is too busy to say, and StartError if it is another user.
+    Raises TimeoutError if the owner is too busy to say, and StartError if it is another user, or
+    in another container.
     """
     with contextlib.ExitStack() as undo:
         connection = undo.enter_context(socket.socket(socket.AF_UNIX))
@@ -81,6 +84,10 @@ def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
             pid, uid = peer_of(connection)
             if uid != os.geteuid():
                 raise PermissionError
+            if not shares_namespace(pid):
+                raise StartError(
+                    f"folder {folder} is in use by node {nid} in another container; {ELSEWHERE}"
+                )
             greeting = connection.recv(GREETING.size)
         except PermissionError:
             raise StartError(
