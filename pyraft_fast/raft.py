@@ -30,6 +30,7 @@ from pyraft_fast._commands.noop import idle
 from pyraft_fast._commands.versions import version
 from pyraft_fast._config.address import GuessedAddress, is_loopback, parse_address, parse_ensemble
 from pyraft_fast._config.files import directives
+from pyraft_fast._config.files.identity import choose_nid
 from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
@@ -104,19 +105,6 @@ SECTIONS = {
 }  # fmt: skip
 LOG_FILE_BYTES = 1 * MIB
 LOG_FILES_KEPT = 10
-
-
-def _own_nid(addr: str, folder: str) -> str:
-    """Return the default id of a node, which is its address.
-
-    If the machine's address has changed since the files were created, their id is kept.
-    """
-    with contextlib.suppress(OSError):
-        found = names.nids(os.listdir(folder))
-        if isinstance(addr, GuessedAddress) and len(found) == 1:
-            host, _, port = found[0].rpartition(":")
-            return found[0] if host and port == addr.rpartition(":")[2] else addr
-    return addr
 
 
 class _Store(argparse.Action):
@@ -264,15 +252,15 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
     if args.addr is None:
         raise ConfigError(f"give the node an address, as in -a {LOCAL_ADDRESS}")
     args.ensemble_map = parse_ensemble(args.ensemble)
-    if args.nid is None:
-        args.nid = _own_nid(args.addr, args.folder)
-    elif args.nid == "HOSTNAME":
-        args.nid = socket.gethostname()
+    if args.nid in (None, "HOSTNAME"):
+        default = socket.gethostname() if args.nid else args.addr
+        args.nid = choose_nid(default, args.addr, args.folder, args.ensemble_map)
     settings = Settings(args.nid, args.addr, args.ensemble_map, **settings_of(args))
     if file is None:
         return settings, []
     if (secret := directives.protect_peer_port(file, settings)) is not None:
         _put(args, {"cluster_secret": secret})
+    directives.check_folder(file, settings)
     directives.warn_of_redis_data(file, settings)
     return settings, file.warnings
 

@@ -260,7 +260,8 @@ class Settings:
         Setting(
             "-i",
             "ID",
-            "the node's id (default: the address); HOSTNAME is the machine's name",
+            "the node's id (default: that of the data in its folder, or else the address); "
+            "HOSTNAME names a new node after its machine",
             check_nid,
         ),
     ]

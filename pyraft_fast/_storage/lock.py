@@ -69,6 +69,17 @@ def lock_folder(
     return fd
 
 
+def is_in_use(folder: str, nid: str) -> bool:
+    """Whether a running node holds these files."""
+    try:
+        lock = lock_folder(folder, nid, 0.0, traceless=True)
+    except StartError:
+        return True
+    if lock >= 0:
+        os.close(lock)
+    return False
+
+
 class HeldLock:
     """Keeps a running node's lock in force, even if another program deletes the lock file."""
 

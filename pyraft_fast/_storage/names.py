@@ -28,6 +28,7 @@ segments can start at the same index.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from dataclasses import dataclass
@@ -43,10 +44,12 @@ TEMPORARY = ".tmp"
 PARTIAL = ".part"
 KEPT = ".kept"
 BACKUP = "before-recover-"
+SOCKET_NAME_BYTES_MAX = 80  # a socket's path has at most 107
 
 _SEGMENT = re.compile(r"raft_([^_]+)_(\d{10,20})(?:\.(\d{1,20}))?\.log", re.ASCII)
 _SNAPSHOT = re.compile(r"raft_([^_]+)_(\d{1,20})_(\d{1,20})\.dat", re.ASCII)
 _PARTIAL = re.compile(r"raft_([^_]+)_(\d{1,20})_(\d{1,20})_(\d{1,20})\.part", re.ASCII)
+_LOAD = re.compile(r"raft_([^_]+)\.load", re.ASCII)
 _RECOVER_MARK = re.compile(r"raft_([^_]+)\.recover-(?:out|in)", re.ASCII)
 
 
@@ -166,6 +169,13 @@ def lock_name(nid: str) -> str:
     return f"raft_{quoted(nid)}.lock"
 
 
+def socket_name(nid: str) -> str:
+    """The name of the socket for a web server's workers. A very long id is replaced by its hash."""
+    if len(prefix(nid)) > SOCKET_NAME_BYTES_MAX:
+        nid = hashlib.sha256(prefix(nid).encode()).hexdigest()
+    return f"{prefix(nid)}.sock"
+
+
 def diverged_name(nid: str) -> str:
     """The name of the file that says why a node with wrong data was stopped."""
     return f"raft_{quoted(nid)}.diverged"
@@ -220,6 +230,11 @@ def parse_partial(name: str) -> PartialName | None:
 def nids(names: list[str]) -> list[str]:
     """The ids of the nodes whose logs are among `names`."""
     return sorted({parsed.nid for name in names if (parsed := parse_segment(name)) is not None})
+
+
+def restored_nids(names: list[str]) -> list[str]:
+    """The ids of the nodes that have a backup to start from among `names`."""
+    return [unquoted(match[1]) for name in names if (match := _LOAD.fullmatch(name))]
 
 
 def segments(names: list[str], nid: str) -> list[SegmentName]:

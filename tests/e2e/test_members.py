@@ -99,10 +99,6 @@ def test_a_node_with_only_a_port_keeps_its_id_when_its_address_changes(
     (tmp_path / segment_name("127.0.1.1:5010", 1)).touch()
     args = parse("-a", ":5010")
     assert (args.addr, args.nid) == ("10.0.0.7:5010", "127.0.1.1:5010")
-    for flags in (("-a", ":5020"), ("-a", "10.0.0.7:5010"), ("-a", ":5010", "-i", "10.0.0.7:5010")):
-        assert parse(*flags).nid.startswith("10.0.0.7:")
-    (tmp_path / segment_name("10.0.0.9:5010", 1)).touch()
-    assert parse("-a", ":5010").nid == "10.0.0.7:5010", "which of the two is not known"
     assert not caplog.text
     monkeypatch.setattr(address, "own_host", lambda: "127.0.1.1")
     parse("-a", ":5010")

@@ -1,1 +1,1 @@
-"""Configuration files in the syntax of redis.conf."""
+"""What files say about a node's settings: a configuration like redis.conf, and its own data."""

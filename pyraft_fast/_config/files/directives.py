@@ -211,19 +211,36 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     return secrets.token_hex(32)
 
 
+def check_folder(found: Configuration, settings: Settings) -> None:
+    """Raise ConfigError if the node is empty only because of the working directory."""
+    folder = found.lines["folder"].value() if "folder" in found.lines else "."
+    beside = os.path.abspath(os.path.join(os.path.dirname(found.file), folder))
+    if os.path.abspath(folder) == settings.folder and (
+        settings.nid in _nids_in(beside) and not _nids_in(settings.folder)
+    ):
+        raise ConfigError(
+            f"the node's data are in {beside}, but from this working directory its folder is "
+            f"{settings.folder}; give `dir` in {found.file} an absolute path"
+        )
+
+
+def _nids_in(folder: str) -> list[str]:
+    try:
+        return names.nids(os.listdir(folder))
+    except OSError:
+        return []
+
+
 def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
     """Warn if a new node starts in a folder from which Redis would have loaded data."""
-    try:
-        files = os.listdir(settings.folder)
-    except OSError:
-        return
     defaults = {
         "appenddirname": "appendonlydir", "appendfilename": "appendonly.aof",
         "dbfilename": "dump.rdb",
     }  # fmt: skip
-    theirs = [found.other(name, default) for name, default in defaults.items()]
-    if not names.nids(files) and (present := [name for name in theirs if name in files]):
-        path = os.path.join(settings.folder, present[0])
+    theirs = [
+        os.path.join(settings.folder, found.other(*one) or one[1]) for one in defaults.items()
+    ]
+    if not _nids_in(settings.folder) and (path := next(filter(os.path.exists, theirs), None)):
         found.warnings.append(
             f"the node starts empty and does not load {path}; to copy those data, run "
             f"`pyraft-fast import {path} --to {settings.addr}`"

@@ -12,7 +12,7 @@ from typing import Any, Final
 from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._storage import names
-from pyraft_fast._storage.lock import lock_folder
+from pyraft_fast._storage.lock import is_in_use
 from pyraft_fast._storage.snapshot import remove_leftovers
 from pyraft_fast.errors import StartError, StorageError
 
@@ -86,23 +86,12 @@ def _refuse_swapped(settings: Settings, found: list[str]) -> None:
     """Raise StartError if an empty node was given the folder of another listed member."""
     folder, nid = settings.folder, settings.nid
     for other, address in settings.others:
-        if other in found and not _is_in_use(folder, other):
+        if other in found and not is_in_use(folder, other):
             raise StartError(
                 f"{folder} has the files of node {other}, which the list says is at {address}, and "
                 f"none of node {nid}. If folders were swapped, give each node its own; if node "
                 f"{nid} is to start without data, give it an empty folder"
             )
-
-
-def _is_in_use(folder: str, nid: str) -> bool:
-    """Whether a running node holds these files."""
-    try:
-        lock = lock_folder(folder, nid, 0.0, traceless=True)
-    except StartError:
-        return True
-    if lock >= 0:
-        os.close(lock)
-    return False
 
 
 def _doubts_about_address(settings: Settings) -> list[str]:

@@ -7,7 +7,6 @@ runs the node can open it, and that user can read the node's files anyway.
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import socket
 import struct
@@ -17,21 +16,13 @@ from typing import Final
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
 from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._storage.lock import ELSEWHERE
-from pyraft_fast._storage.names import prefix
+from pyraft_fast._storage.names import socket_name
 from pyraft_fast.errors import StartError
 
 CREDENTIALS: Final = struct.Struct("iII")  # pid, uid and gid
 GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
 PROTOCOL: Final = b"relay 1\n"
 GREETING_SECONDS: Final = 1.0
-NAME_BYTES_MAX: Final = 80  # a socket's path has at most 107
-
-
-def socket_name(nid: str) -> str:
-    """The name of a node's socket. A very long id is replaced by its hash."""
-    if len(prefix(nid)) > NAME_BYTES_MAX:
-        nid = hashlib.sha256(prefix(nid).encode()).hexdigest()
-    return f"{prefix(nid)}.sock"
 
 
 @contextlib.contextmanager
