@@ -26,6 +26,13 @@ cdef class Parser(_Inbox):
         self.command_bytes_max = command_bytes_max
         self.bulk = -1
 
+    @property
+    def unfinished(self):
+        """How many words of an incomplete command have been parsed, and their size in bytes."""
+        if self.words is None:
+            return 0, 0
+        return PyList_GET_SIZE(self.words), self.taken - max(self.bulk, 0)
+
     cpdef list take(self, Py_ssize_t count_max=PY_SSIZE_T_MAX):
         """Return up to `count_max` complete commands, each a list of str, possibly none.
 

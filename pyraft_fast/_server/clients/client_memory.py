@@ -1,4 +1,4 @@
-"""Enforces `maxmemory-clients`, so that slow readers cannot make a cache evict its keys."""
+"""Enforces `maxmemory-clients`, so that what clients hold cannot make a cache evict its keys."""
 
 from __future__ import annotations
 
@@ -6,9 +6,12 @@ import logging
 from collections.abc import Mapping
 from typing import Any, Final
 
+from pyraft_fast._server.clients import subscriptions
+
 logger = logging.getLogger(__name__)
 
 WARN_AGAIN_SECONDS: Final = 60.0
+WORD_BYTES: Final = 64  # what a parsed word takes beyond its text
 
 
 def unsent_bytes(client: Any) -> int:
@@ -17,13 +20,24 @@ def unsent_bytes(client: Any) -> int:
     return 0 if transport is None else len(client.out) + int(transport.get_write_buffer_size())
 
 
-def buffered_bytes(client: Any) -> int:
-    """The unsent output and the unparsed input of a client."""
-    return 0 if client.transport is None else unsent_bytes(client) + int(client.parser.pending)
+def held_bytes(client: Any) -> int:
+    """The memory that disconnecting a client would free."""
+    if client.transport is None:
+        return 0
+    words, size = client.parser.unfinished
+    for command in client.held:
+        words += len(command)
+        size += sum(map(len, command))
+    size += unsent_bytes(client) + client.parser.pending + words * WORD_BYTES
+    size += sum(map(len, getattr(client.rows, "prefixes", ())))  # of a `TrackedClient`
+    watched = client.front.watching.by_client.get(client)
+    for part in (client.transaction, watched, subscriptions.find(client)):
+        size += getattr(part, "nbytes", 0)
+    return int(size)
 
 
 class ClientMemory:
-    """Disconnects the clients with the largest buffers while all together exceed the limit.
+    """Disconnects the clients that hold the most memory while all together exceed the limit.
 
     `clients` holds the connections by id. Loop thread only.
     """
@@ -55,7 +69,7 @@ class ClientMemory:
         sizes = {
             client: size
             for client in self._clients.values()
-            if (size := buffered_bytes(client))
+            if (size := held_bytes(client))
             and client.is_evictable
             and client.last_command != "raft.link"
         }
@@ -76,7 +90,7 @@ class ClientMemory:
         if self._loop.time() - self._warned_at >= WARN_AGAIN_SECONDS:
             self._warned_at = self._loop.time()
             logger.warning(
-                "client %s closed: its buffers hold %s bytes, and clients together exceed "
+                "client %s closed: it holds %s bytes, and clients together exceed "
                 "maxmemory-clients; evicted_clients in INFO counts any others",
                 client.peer, f"{size:,}",
             )  # fmt: skip

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
 COMMANDS: Final = Commands("pubsub")
 UNSUBSCRIBES_PER_TURN: Final = 2000
+SUBSCRIPTION_BYTES: Final = 340  # what one takes beyond its name, here and in `Channels`
 SUBSCRIBING: Final = frozenset(f"{kind}subscribe" for kind in KINDS)
 ALLOWED: Final = SUBSCRIBING | {f"{kind}unsubscribe" for kind in KINDS} | {"quit", "reset"}
 
@@ -53,11 +54,12 @@ class InitialMessages:
 class Subscriber:
     """A connection's subscriptions, by kind."""
 
-    __slots__ = ("connection", "names")
+    __slots__ = ("connection", "names", "nbytes")
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.names: dict[str, dict[str, None]] = {kind: {} for kind in KINDS}
+        self.nbytes = 0  # the memory that they take
 
     def count(self, kind: str) -> int:
         """Count subscriptions. As in Redis, sharded channels are counted separately."""
@@ -172,6 +174,7 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
     for name in words[1:]:
         if name not in subscriber.names[kind]:
             subscriber.names[kind][name] = None
+            subscriber.nbytes += len(name) + SUBSCRIPTION_BYTES
             channels.join(connection, kind, name)
             new.join(backlog, kind, name)
         encode_into(out, Push([verb, name, subscriber.count(kind)]), connection.proto)
@@ -218,6 +221,7 @@ def _leave(subscriber: Subscriber, kind: str, names: list[str]) -> dict[str, Non
     """End subscriptions; returns those that existed."""
     own, channels = subscriber.names[kind], channels_of(subscriber.connection)
     gone = {name: own.pop(name) for name in names if name in own}
+    subscriber.nbytes -= sum(map(len, gone)) + len(gone) * SUBSCRIPTION_BYTES
     channels.leave(subscriber.connection, kind, gone)
     if not any(subscriber.names.values()):
         channels.clients.pop(subscriber.connection, None)

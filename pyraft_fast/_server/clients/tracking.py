@@ -175,7 +175,9 @@ class TrackingTable(Origin):
             if client.connection.id not in readers:
                 readers[client.connection.id] = None
                 self._size += len(key) + TRACKED_BYTES
-        while self._size > TRACKED_BYTES_MAX:
+        # Disconnecting a client frees nothing here, so `maxmemory-clients` invalidates instead.
+        bytes_max = min(self._front.memory.bytes_max or TRACKED_BYTES_MAX, TRACKED_BYTES_MAX)
+        while self._size > bytes_max:
             self._invalidate_readers(next(iter(self._readers)), by_command=False)
 
     def changed(self, keys: list[Any] | None, by_command: bool = True) -> None:

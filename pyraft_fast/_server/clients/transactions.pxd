@@ -8,6 +8,7 @@ from pyraft_fast._server.replica.row cimport Row
 from pyraft_fast._commands.gate cimport Caller
 
 cdef Bounds bounds
+cdef Py_ssize_t _word_bytes
 
 
 cdef class Transaction(Origin):
@@ -20,7 +21,8 @@ cdef class Transaction(Origin):
     cdef public bint has_writes
     cdef public Row read
     cdef public bint is_broken
-    cdef Py_ssize_t _nbytes
+    cdef Py_ssize_t _text_bytes
+    cdef public Py_ssize_t nbytes
     cdef Py_ssize_t _answered
     cdef object _instead
     cdef bint _is_read
@@ -31,6 +33,7 @@ cdef class Transaction(Origin):
     cdef bint _all_have_keys
 
     cpdef bint accept(self, Origin connection, Row row, list words) except -1
+    @cython.locals(size=Py_ssize_t)
     cdef _add(self, Row row, list words)
     @cython.locals(row=Row, writes=bint, is_watched=bint)
     cdef bint _exec(self, Row command) except -1

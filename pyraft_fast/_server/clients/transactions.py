@@ -29,6 +29,7 @@ from pyraft_fast._limits import (
     TRANSACTION_STEPS_MAX,
 )
 from pyraft_fast._native._resp import encode_into
+from pyraft_fast._server.clients.client_memory import WORD_BYTES
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.replica.bounds import bounds
 from pyraft_fast._server.replica.command_stats import CommandStats
@@ -56,6 +57,7 @@ QUEUED: Final = Status("QUEUED")
 REDIRECTIONS: Final = (Moved, ClusterDown)  # what `Router.check` raises
 # Of transactions that only read; their commands are counted instead.
 UNREPORTED: Final = CommandStats()
+_word_bytes = WORD_BYTES  # a C integer once compiled
 
 
 class Transaction(Origin):
@@ -76,7 +78,8 @@ class Transaction(Origin):
         self.has_writes = False
         self.read: Row | None = None  # set by EXEC if the connection is to queue it as its own read
         self.is_broken = False  # a command was refused, so EXEC is, too
-        self._nbytes = 0
+        self._text_bytes = 0
+        self.nbytes = 0  # the memory that `commands` takes
         self._answered = 0  # of the commands; `out` has their answers
         self._instead: Any = None  # replaces the answers in `out`, as an error or nil does
         self._is_read = False  # all of it is one read, which returns the whole reply
@@ -113,14 +116,17 @@ class Transaction(Origin):
         if not (row.write or row.read):
             row = self._as_read(row, words)
             self._has_data_commands_only = False
+        size = 0
         for word in words:
-            self._nbytes += len(word)
-        if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._nbytes > COMMAND_BYTES_MAX:
+            size += len(word)
+        self._text_bytes += size
+        if len(self.commands) >= TRANSACTION_COMMANDS_MAX or self._text_bytes > COMMAND_BYTES_MAX:
             raise CommandError(
                 f"a transaction has at most {TRANSACTION_COMMANDS_MAX:,} commands and "
                 f"{COMMAND_BYTES_MAX:,} bytes"
             )
         self.commands.append((row, words))
+        self.nbytes += size + _word_bytes * (len(words) + 2)  # the list and the pair count, too
         self.has_writes = self.has_writes or row.write
         if spec.price is not None:
             self._priced += 1

@@ -12,8 +12,10 @@ import pytest
 
 from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._limits import FILES_KEPT, MIB
+from pyraft_fast._native._resp import encode
 from pyraft_fast._server.clients import acceptor
-from pyraft_fast._server.clients.client_memory import unsent_bytes
+from pyraft_fast._server.clients.client_memory import held_bytes, unsent_bytes
+from pyraft_fast._server.clients.subscriptions import SUBSCRIPTION_BYTES
 from pyraft_fast._server.process import standalone
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 
@@ -60,6 +62,48 @@ def test_unfinished_commands_count_too(node: FakeNode) -> None:
         with contextlib.suppress(ConnectionError):
             assert client.ended()
     assert service(node).front.stats.evicted == 1
+
+
+LONG = "x" * 100_000
+HOARDS = {
+    "transaction": [["MULTI"], *[["SET", "k", LONG]] * 8],
+    "short commands": [["MULTI"], *[["SET", "k", "v"]] * 3000],
+    "watches": [["WATCH", f"{number}{LONG}"] for number in range(8)],
+    "subscriptions": [["SUBSCRIBE", f"{number}{LONG}"] for number in range(8)],
+    "prefixes": [["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", f"{n}{LONG}"] for n in range(8)],
+}
+
+
+@pytest.mark.parametrize("name", [*HOARDS, "words of an unfinished command"])
+def test_all_that_a_client_holds_counts(tmp_path: Path, name: str) -> None:
+    with running(tmp_path) as node, node.client() as admin, node.client() as client:
+        connection = service(node).front.clients[client.ask("CLIENT ID")]
+        for words in HOARDS.get(name, ()):
+            client.socket.sendall(encode(words))
+            client.reply()
+        if name not in HOARDS:
+            client.socket.sendall(encode(["MSET", *[LONG] * 8, "k", "v"]).removesuffix(b"v\r\n"))
+        eventually(lambda: 800_000 <= node.in_loop(lambda: held_bytes(connection)) < 1_200_000)
+        assert admin.ask("CONFIG SET maxmemory-clients 500kb") == "OK"
+        eventually(lambda: connection.transport is None)
+        assert "evicted_clients:1\r\n" in admin.ask("INFO stats")
+
+
+def test_a_client_holds_nothing_after_it_has_let_go(tmp_path: Path) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        connection = service(node).front.clients[client.ask("CLIENT ID")]
+        client.ask("WATCH k", "MULTI", "SET k v", "EXEC", "HELLO 3")
+        client.ask("SUBSCRIBE a", "SUBSCRIBE b", "UNSUBSCRIBE b")
+        assert node.in_loop(lambda: held_bytes(connection)) == 1 + SUBSCRIPTION_BYTES
+
+
+def test_tracked_keys_are_invalidated_at_the_limit(tmp_path: Path) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        client.ask("CONFIG SET maxmemory-clients 1mb", "CLIENT TRACKING ON")
+        for number in range(30):
+            client.socket.sendall(encode(["GET", f"{number}{LONG}"]))
+            client.reply()
+        assert len(service(node).front.host.store.changes.tracking._readers) == 10
 
 
 def test_clients_are_evicted_before_keys(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
