@@ -49,7 +49,7 @@ class Index(Generic[V]):
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[V]:
         """The values from `low` to `high`. A write may change them in place."""
-        return [*map(self._order.table.fetch, self._order.names(low, high, limit, reverse))]
+        return [value for _, value in self.items(low, high, limit=limit, reverse=reverse)]
 
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
@@ -62,7 +62,9 @@ class Index(Generic[V]):
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
         table, names = self._order.table, self._order.names(low, high, limit, reverse)
-        return [(table.key_of(name), table.fetch(name)) for name in names]
+        assigned = self._order.assigned()
+        fetch = table.fetch if assigned is None else assigned.__getitem__
+        return [(table.key_of(name), fetch(name)) for name in names]
 
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
@@ -198,6 +200,12 @@ class Order(View):
                 shard[name] = entry
                 self._sorted.add(entry)
 
+    def assigned(self) -> dict[str, Any] | None:
+        """The values by name, if the running command has assigned another dict to the table."""
+        table, assignments = self.table, self.table.work.assignments
+        value = table if assignments is None else assignments.value_of(table)
+        return None if value is table else {table.name_of(key): value[key] for key in value}
+
     def _range(self, low: Any, high: Any) -> tuple[Entry, Entry, set[str], list[Entry]]:
         """The bounds, the items that the command holds, and their entries within the bounds."""
         table = self.table
@@ -206,8 +214,12 @@ class Order(View):
         if self._incomplete and table.work.is_complete:
             table.refuse_incomplete(f"an item of {table.title}")
         first, last = _bound(low), (*_bound(high), _Top())
-        held = {*table.held, *table.changes}
-        entries = (self._entry(name, table.fetch(name)) for name in held if table.has(name))
+        held, values = {*table.held, *table.changes}, self.assigned()
+        if values is None:
+            values = {name: table.fetch(name) for name in held if table.has(name)}
+        else:
+            held.update(table.data)
+        entries = (self._entry(name, value) for name, value in values.items())
         return first, last, held, [one for one in entries if one and first < one < last]
 
     def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:

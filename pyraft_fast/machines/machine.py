@@ -35,8 +35,10 @@ from typing import (
     overload,
 )
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines.assignments import assign_table
 from pyraft_fast.machines.attributes import assign_attribute
 from pyraft_fast.machines.state import Field, StoredFields, Work
 from pyraft_fast.machines.table import Table
@@ -215,11 +217,8 @@ class Machine:
         if type(getattr(type(self), name, None)) is Field:
             self._fields.assign(name, value)
             return
-        known = self.__dict__.get(name)
-        if isinstance(known, Table):  # replace its items
-            items = dict(value)
-            known.clear()
-            known.update(items)
+        if isinstance(self.__dict__.get(name), Table):
+            assign_table(self, name, value)
         elif hasattr(type(self), name):
             assign_attribute(self, name, value)
         else:
@@ -227,6 +226,12 @@ class Machine:
                 f"{type(self).__name__} has no field {name!r}, and a variable of one process would "
                 f"be lost: annotate it in the class, as in {name}: {type(value).__name__}"
             )
+
+    def __delattr__(self, name: str) -> None:
+        is_table = isinstance(self.__dict__.get(name), Table)
+        if is_table and self._work.store.level >= rules.PYTHON_DICTS:
+            raise AttributeError(f"{name} is a field and cannot be deleted: use {name}.clear()")
+        super().__delattr__(name)
 
     @property
     def now(self) -> datetime:

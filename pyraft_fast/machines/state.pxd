@@ -25,6 +25,7 @@ cdef class Work:
     cdef public tuple parts
     cdef public list looks
     cdef public object feed
+    cdef public object assignments
     cdef public object in_direct_read
 
     @cython.locals(level=int)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
+from copy import deepcopy
 from decimal import Decimal
 from enum import Enum
 from functools import partial
@@ -65,6 +66,7 @@ class Work:
         self.parts: tuple[Part, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
         self.feed: Any = None  # the change feed, once it has a reader
+        self.assignments: Any = None  # to whole dicts, if the command has made any
         self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
@@ -83,6 +85,9 @@ class Work:
     def end(self) -> None:
         """Finish the command, and drop its copies."""
         self.is_open = False
+        if self.assignments is not None:
+            self.assignments.undo()
+            self.assignments = None
         for part in self.parts:
             part.forget()
         self.parts = ()
@@ -95,6 +100,10 @@ class Work:
                 part.settle()
             if part.changes or part.deadlines:
                 has_news = True
+        if self.assignments is not None:
+            self.assignments.settle()
+            for part in self.parts:
+                has_news = has_news or bool(part.changes)
         return has_news
 
     def is_noop(self) -> bool:
@@ -657,6 +666,12 @@ class StoredDict(Part):
     def copy(self) -> dict[Any, Any]:
         """A dict with the same items."""
         return dict(self.items())
+
+    def __copy__(self) -> dict[Any, Any]:
+        return self.copy()
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> dict[Any, Any]:
+        return deepcopy(self.copy(), memo)
 
     def __eq__(self, other: object) -> bool:
         return self.copy() == (other.copy() if isinstance(other, StoredDict) else other)
