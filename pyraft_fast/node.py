@@ -243,17 +243,19 @@ class RaftNode(NodeContextManager):
         return self._retrier.ask(timeout, words)
 
     def changes(
-        self, machine: type[Machine], since: Position | str | None = None, *, lazy: bool = False
-    ) -> Changes:
+        self, machine: type[Machine], since: Position | str | None = None, *, lazy: bool = False,
+        backlog_bytes: int = 0,
+    ) -> Changes:  # fmt: skip
         """Follow a machine's changes: `async for change in node.changes(Orders)`.
 
         The first change holds the whole state, unless the node still has all changes after `since`.
         With `lazy`, the dicts of that state are read-only mappings that decode items on access.
+        With `backlog_bytes`, the node keeps up to that much of what this reader has yet to read.
         """
         if not self.engine.running and self.engine.remote is None:
             self._feed.keep()
         position = None if since is None else read_position(since)
-        return Changes(self.machines, machine, self.engine.read, position, lazy)
+        return Changes(self.machines, machine, self.engine.read, position, lazy, backlog_bytes)
 
     def until(
         self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None

@@ -2,7 +2,8 @@
 
 Changes are numbered as they are applied, and the oldest are dropped to make room. Readers fetch
 them at their own pace, so the thread that applies the log never waits for a reader. A reader whose
-next change was dropped gets the whole state instead.
+next change was dropped gets the whole state instead. Readers that must miss nothing ask for a
+backlog: the changes that they have yet to read are then kept, up to the size that they name.
 
 All nodes apply the same entries, so they see the same changes in the same order. A `Position` names
 a log entry and a change within it, and is valid on every node.
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
-from weakref import WeakValueDictionary
+from weakref import WeakValueDictionary, ref
 
 from pyraft_fast._limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
 from pyraft_fast.errors import ConfigError
@@ -83,7 +84,15 @@ class FeedListener(Protocol):
     def replaced(self) -> None: ...
 
 
+class FeedReader(Protocol):
+    """A reader that has asked for a backlog."""
+
+    backlog_bytes: int
+    number: int | None  # of its next change; None while it waits for the whole state
+
+
 NEVER: Final = (-1, 0)
+CHANGE_BYTES: Final = 256  # what a buffered change takes besides its value
 
 
 class Feed:
@@ -103,6 +112,7 @@ class Feed:
         self._missing = NEVER  # entry and place of the newest change that may be missing
         self._entry = self._place = 0  # position of the newest change
         self._waiting: dict[Future, None] = {}
+        self._readers: set[ref[FeedReader]] = set()
         # Copies that readers still use, of parts that have not changed since; by title.
         self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
 
@@ -135,11 +145,22 @@ class Feed:
         self._bytes += _size(stored)
         self.next += 1
         while len(self._records) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
+            if self._readers and self._is_oldest_needed():
+                break
             oldest = self._records[self._first]
             self._missing = oldest.entry, oldest.place  # first: a reader may look at any moment
             del self._records[self._first]
             self._first += 1
             self._bytes -= _size(oldest.stored)
+
+    def _is_oldest_needed(self) -> bool:
+        """Whether a reader has yet to read the oldest change, and has room in its backlog."""
+        size = self._bytes + CHANGE_BYTES * len(self._records)
+        for weak in list(self._readers):  # other threads add to it
+            reader = weak()
+            if reader and (reader.number or 0) <= self._first and size <= reader.backlog_bytes:
+                return True
+        return False
 
     def _wake(self) -> None:
         """Wake the readers once the entries at hand are applied.
@@ -197,6 +218,7 @@ class Feed:
     def keep(self) -> None:
         """Buffer changes as soon as the node starts."""
         self._work.feed = self
+        self._store.changes.has_feed = True
 
     def whole(self, machine: Machine) -> StateCopy:
         """Capture a machine's current state. Run this through `Machines.reading`.
@@ -217,7 +239,7 @@ class Feed:
 
     def _switch_on(self) -> None:
         if self._work.feed is None:  # safe, because we are between two entries
-            self._work.feed = self
+            self.keep()
             self.replaced()
 
     def _freeze(self, part: Part) -> FrozenItems:
@@ -227,6 +249,10 @@ class Feed:
         return frozen
 
     # From readers, in any thread
+
+    def keep_for(self, reader: FeedReader) -> None:
+        """Keep a reader's backlog for as long as the reader exists."""
+        self._readers.add(ref(reader, self._readers.discard))
 
     def find(self, since: Position) -> int | None:
         """The number of the first change after `since`, or None if changes were dropped."""

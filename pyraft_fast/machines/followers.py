@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from pyraft_fast._commands.blocking import PendingRead
-from pyraft_fast.errors import SURELY_NOT
+from pyraft_fast.errors import SURELY_NOT, ConfigError
 from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines.commands import Machines, changed_key
 from pyraft_fast.machines.feed import BufferedChange, Position, StateCopy, field_of
@@ -67,7 +67,7 @@ class Changes:
 
     def __init__(
         self, machines: Machines, kind: type[Machine], read: ReadFunction, since: Position | None,
-        is_lazy: bool = False,
+        is_lazy: bool = False, backlog_bytes: int = 0,
     ) -> None:  # fmt: skip
         self._is_lazy = is_lazy
         self._feed = machines.feed
@@ -76,7 +76,12 @@ class Changes:
         self._read_state = machines.reading(kind, self._feed.whole)
         self._read = read
         self.position = since  # of the last change returned
-        self._number: int | None = None  # of the next change in the feed
+        self.number: int | None = None  # of the next change in the feed
+        if not isinstance(backlog_bytes, int) or backlog_bytes < 0:
+            raise ConfigError(f"backlog_bytes is a number of bytes, not {backlog_bytes!r:.100}")
+        self.backlog_bytes = backlog_bytes
+        if backlog_bytes:
+            self._feed.keep_for(self)
 
     # For coroutines
 
@@ -84,7 +89,7 @@ class Changes:
         return self
 
     async def __anext__(self) -> Change:
-        if (self._number or 0) % CHANGES_AT_ONCE == 0:
+        if (self.number or 0) % CHANGES_AT_ONCE == 0:
             await asyncio.sleep(0)  # before taking a change, so cancellation loses nothing
         steps = self._steps()
         try:
@@ -129,31 +134,31 @@ class Changes:
         """Find the next change; None at the end."""
         feed = self._feed
         while True:
-            if self._number is None and self.position is not None:
+            if self.number is None and self.position is not None:
                 if not feed.cluster() and not feed.has_ended:  # the node is still starting
                     yield AGAIN_SECONDS
                     continue
-                self._number = feed.find(self.position)
-            if self._number is None:
+                self.number = feed.find(self.position)
+            if self.number is None:
                 whole = yield from self._whole()
                 if whole is not None or feed.has_ended:
                     return whole
                 continue
-            record = feed.get(self._number)
+            record = feed.get(self.number)
             if record is not None:
-                self._number += 1
+                self.number += 1
                 if record.part.key == self._key and self._is_new(record):
                     return self._change(record)
-            elif feed.next == self._number:
+            elif feed.next == self.number:
                 if feed.has_ended:
                     return None
-                waiting = feed.wait(self._number)
+                waiting = feed.wait(self.number)
                 try:
                     yield waiting
                 finally:
                     feed.leave(waiting)
-            elif feed.get(self._number) is None:  # check again: it may just have arrived
-                self._number = None  # it was dropped
+            elif feed.get(self.number) is None:  # check again: it may just have arrived
+                self.number = None  # it was dropped
 
     def _is_new(self, record: BufferedChange) -> bool:
         """Whether the reader has yet to see it. Its position may be from a node ahead of ours."""
@@ -187,7 +192,7 @@ class Changes:
             making = in_thread(partial(state_of, whole, self._is_lazy), "pyraft-state")
             yield making
             state = making.get(0)
-        self._number = whole.next
+        self.number = whole.next
         self.position = Position(self._feed.cluster(), whole.entry + 1, 0)
         return Change(self._kind, None, None, state, self.position)
 

@@ -34,6 +34,7 @@ class KeyObservers:
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
         self.hides_expiry: Callable[[Key], bool] | None = None  # see `_server.sharding.router`
         self.has_subscribers = False  # keyspace events have subscribers
+        self.has_feed = False  # the program follows the changes of a machine
         self.evicted = 0  # keys evicted since this node started
         self._uses: Uses | None = None  # access statistics for eviction
         channels.on_events = self.switched

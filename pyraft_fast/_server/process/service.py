@@ -195,6 +195,8 @@ class NodeService:
     def has_waiters(self) -> bool:
         """Whether a client waits for the writes of others, listens to them, or caches keys."""
         store = self.host.store
+        if store.changes.has_feed:
+            return True
         return bool(self.waits.waiters or store.channels.clients or store.changes.tracking.clients)
 
     def ended(self) -> None:

@@ -231,6 +231,33 @@ def test_values_are_bounded_too(world: World, monkeypatch: pytest.MonkeyPatch) -
     assert next(changes).field is None
 
 
+def test_a_backlog_keeps_what_its_reader_has_yet_to_read(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(feeds, "FEED_CHANGES_MAX", 5)
+    roomy, tight = (
+        Changes(world.node.machines, Other, world.read, None, backlog_bytes=size)
+        for size in (100 * feeds.CHANGE_BYTES, 10 * feeds.CHANGE_BYTES)
+    )
+    assert [next(roomy).field, next(tight).field] == [None, None]
+
+    def fill(count: int) -> None:
+        for number in range(count):
+            world("other.set", "a", str(number))
+
+    fill(100)
+    assert [change.value for change in rest(roomy, world)] == [*range(100)]
+    fill(1)
+    assert len(world.feed._records) == 10  # `tight` has not noticed yet that it fell behind
+    assert next(tight).field is None
+    del tight
+    fill(100)
+    assert [change.field for change in rest(roomy, world)] == [None]
+    del roomy
+    fill(20)
+    assert len(world.feed._records) == 5
+
+
 def test_data_from_elsewhere_are_a_change_of_everything(world: World) -> None:
     world("flags.set", "a")
     changes = world.changes()
