@@ -33,8 +33,9 @@ try it out:
   bench               measure nodes beside redis-server on this machine
 
 move data:
-  backup              write all data of a running cluster to a file
-  restore             start a new cluster from a backup
+  backup              write all data of a running cluster to a file, or --follow its log
+  log                 list the writes in a node's folder or an archive
+  restore             start a new cluster from a backup, or from a moment of the log
   import              copy from Redis, Valkey or their files, --to a cluster
   rebalance           spread the slots evenly over the groups
 
@@ -176,7 +177,14 @@ def restore(argv: Sequence[str]) -> int:
     """Prepare a new node to start from a backup; see `_tools.data.restore`."""
     from pyraft_fast._tools.data.restore import run
 
-    return run(argv, sys.stdout)
+    return run(argv, sys.stdout, sys.stderr)
+
+
+def show_log(argv: Sequence[str]) -> int:
+    """Print the commands in a node's folder or an archive; see `_tools.data.log`."""
+    from pyraft_fast._tools.data.log import run
+
+    return run(argv, _put_out, sys.stderr)
 
 
 def import_data(argv: Sequence[str]) -> int:
@@ -224,7 +232,7 @@ def state(argv: Sequence[str]) -> int:
 COMMANDS = {
     "backup": backup, "bench": bench, "dev": dev, "dump": dump_files, "import": import_data,
     "rebalance": rebalance, "recover": recover_node, "replay": replay, "restore": restore,
-    "state": state, "status": status, "versions": versions,
+    "log": show_log, "state": state, "status": status, "versions": versions,
 }  # fmt: skip
 
 

@@ -22,6 +22,7 @@ from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, WriteJob
+from pyraft_fast._consensus.log_export import LogExport
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
 from pyraft_fast._consensus.membership.rollback_detector import RollbackDetector
 from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
@@ -117,6 +118,7 @@ class Driver:
             lambda: self.snapshot_fetcher.has, parts.system.disk,
         )  # fmt: skip
         self.snapshot_fetcher = SnapshotFetcher(self)
+        self.log_export = LogExport(self.raft.log, self._loop.time)
         self.last_contact: dict[str, float] = {}  # when each peer's last frame came, loop time
         self.readiness = PeerReadiness(self.raft.ready)
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
@@ -567,7 +569,7 @@ class Driver:
                 lowest = min(lowest, progress.match + 1)
         lowest = min([lowest, *(at + 1 for at in self.sender.indexes())])
         stable = self.raft.log.stable + 1
-        return max(1, min(stable, max(lowest, floor)))
+        return max(1, min(stable, max(self.log_export.keep_from(lowest), floor)))
 
     def send_frame(self, nid: str, frame: bytes) -> None:
         """Send a frame to a member, without any guarantee of delivery."""

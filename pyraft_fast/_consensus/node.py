@@ -335,6 +335,13 @@ class ConsensusNode:
         value["credentials"] = [] if self.auth is None else self.auth.info()
         self._parent.done(request_id, value, "", "")
 
+    def entries(self, request_id: int, index: int) -> None:
+        """Answer at once with committed entries from `index` on."""
+        if self._driver is None:
+            self._parent.done(request_id, None, ClusterDown.code, "this node has no cluster yet")
+        else:
+            self._parent.done(request_id, self._driver.log_export.read(self.cluster, index), "", "")
+
     def digests(self, nid: str, note: bytes) -> None:
         """Send a note from our serving process to other members."""
         if self._driver is not None:

@@ -118,6 +118,13 @@ class TransferRequest(_Message):
     nid: str
 
 
+class EntriesRequest(_Message):
+    """Request committed entries from `index` on, for an archive."""
+
+    request_id: Unsigned
+    index: Unsigned
+
+
 class StatusRequest(_Message):
     """Request the figures for INFO."""
 
@@ -223,6 +230,7 @@ ToConsensus: TypeAlias = (
     | ChangeRequest
     | TransferRequest
     | StatusRequest
+    | EntriesRequest
     | Digests
     | Leave
     | Shutdown
@@ -248,6 +256,7 @@ _TYPES: Final[dict[int, type[Message]]] = {
     12: ClockUpdate,
     13: Leave,
     14: HasWaiters,
+    20: EntriesRequest,
     33: Ready,
     34: RoleStatus,
     35: Resend,

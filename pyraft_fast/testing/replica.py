@@ -255,6 +255,10 @@ class Seat(Engine):
         """Refuse, because no client could download it."""
         return _answered(CommandError("a test cluster makes no backups; use node.checkpoint(path)"))
 
+    def read_entries(self, index: int) -> Future:
+        """See `begin_backup`."""
+        return self.begin_backup()
+
     def read_backup(self, name: str, offset: int) -> Future:
         """See `begin_backup`."""
         return self.begin_backup()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._tools.data.backup import fetch, write_file
+from pyraft_fast._tools.data.download import fetch, write_file
 from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast.client import Client
 from tests.e2e.cluster import cluster

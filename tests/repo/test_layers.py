@@ -57,7 +57,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"},
-    "_tools.data": SERVER | {"_server", "_server.sharding", "client", "worker"},
+    "_tools.data": SERVER | {"_server", "_server.sharding", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},

@@ -16,6 +16,7 @@ class AdminHost(Context, Protocol):
     settings: Settings
     worker: Any
     machines: Any
+    engine: Any
 
     def info_fields(self) -> dict[str, Any]: ...
     def reset_stats(self) -> None: ...

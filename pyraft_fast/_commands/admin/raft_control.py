@@ -158,6 +158,14 @@ def do_backup(node: AdminHost, words: Words) -> Any:
 
 
 @COMMANDS.local(
+    "RAFT.ENTRIES index", "0.5.0", "Returns committed log entries, for an archive.",
+    group="cluster", acl=ADMIN, has_any_key=True,
+)  # fmt: skip
+def do_entries(node: AdminHost, words: Words) -> Any:
+    return node.engine.read_entries(positive(words[1]))
+
+
+@COMMANDS.local(
     "LASTSAVE", "1.0.0", "Returns the time of the last snapshot or of the start.", fast=True,
     acl=ADMIN, inline=True,
 )  # fmt: skip

@@ -33,7 +33,7 @@ BACKLOG_PARTS_MAX: Final = 10_000  # beyond this, read requests and notes are dr
 PARTS_MAX: Final = 64  # of one write
 REQUESTS: Final[dict[str, Any]] = {
     "change": pipe.ChangeRequest, "transfer": pipe.TransferRequest, "status": pipe.StatusRequest,
-    "leave": pipe.Leave,
+    "leave": pipe.Leave, "entries": pipe.EntriesRequest,
 }  # fmt: skip
 
 

@@ -620,6 +620,10 @@ class Engine:
         """Ask consensus for its status, as a dict."""
         return self._ask("status")
 
+    def read_entries(self, index: int) -> Future:
+        """Ask consensus for committed entries; see `LogExport.read`."""
+        return self._ask("entries", index)
+
     def begin_backup(self) -> Future:
         """Start a backup for a client to download. The answer is its name."""
         future = Future(("backup",))

@@ -9,44 +9,49 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
+import re
+import signal
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TextIO
 
-from pyraft_fast._commands.state.agreement import read_agreement
-from pyraft_fast._commands.words import raw
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._limits import MIB
 from pyraft_fast._server.sharding.backups import BackupParts
-from pyraft_fast._storage.disk import OS_DISK, failed
-from pyraft_fast._storage.names import TEMPORARY
-from pyraft_fast._storage.snapshot import Meta, verify_snapshot
+from pyraft_fast._storage.snapshot import verify_snapshot
+from pyraft_fast._tools.data.archiver import Archiver, locked
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,
     client_options,
     explained,
 )
+from pyraft_fast._tools.data.download import fetch, shown, write_file
 from pyraft_fast._tools.data.inputs import unpacked
 from pyraft_fast._tools.data.outages import Outages
-from pyraft_fast._tools.data.progress import ProgressLine, size_of
+from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast.client.threads import Client
-from pyraft_fast.errors import ConfigError, RaftException, StorageError
+from pyraft_fast.errors import ConfigError
 
-POLL_SECONDS: Final = 0.05  # while the node writes its snapshot
 ROUNDS_MAX: Final = 10  # of fetching snapshots, while slots move
 PIPE: Final = "-"
+KEEP: Final = "7d"
+UNIT_SECONDS: Final = {"m": 60, "h": 3600, "d": 24 * 3600}
+WAIT_SECONDS: Final = 10.0  # for an answer, before --follow warns
 DESCRIPTION: Final = """\
 Write a point-in-time backup of a running cluster: all databases with their deadlines, scripts,
 functions, and the state of machines. The cluster keeps serving.
+
+With --follow, keep an archive instead: a folder with snapshots and the log, about a second behind
+the cluster. It can be restored to any moment.
 """
 EPILOG: Final = """\
   pyraft-fast backup 10.0.0.1:5010 monday.backup
   pyraft-fast backup 10.0.0.1:5010 - | gzip > monday.backup.gz
   pyraft-fast backup --check monday.backup
+  pyraft-fast backup 10.0.0.1:5010,10.0.0.2:5010 archive/ --follow --keep 7d
 
 `pyraft-fast restore` starts a new cluster from a backup.
 
@@ -60,12 +65,18 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     if args.check is not None:
         if args.address is not None:
             raise ConfigError("--check FILE takes no other arguments")
+        if os.path.isdir(args.check):
+            raise ConfigError("--check takes a file; `pyraft-fast log FOLDER` checks an archive")
         with unpacked(args.check) as path:
             summary = shown(path, verify_snapshot(path))
         out.write(f"{args.check}: {summary}\n")
         return 0
     if args.file is None or "://" in args.file:
         raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
+    if args.follow:
+        return _follow(args, err or sys.stderr)
+    if args.keep is not None or os.path.isdir(args.file):
+        raise ConfigError("a folder and --keep are for an archive; add --follow, or name a file")
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
     options, progress = client_options(args), ProgressLine(err)
@@ -92,6 +103,35 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     return 0
 
 
+def _follow(args: argparse.Namespace, err: TextIO) -> int:
+    """Keep an archive until Ctrl-C or SIGTERM."""
+
+    def say(text: str) -> None:
+        err.write(text + "\n")
+
+    keep = re.fullmatch(r"([1-9][0-9]{0,5})([mhd])", KEEP if args.keep is None else args.keep)
+    if keep is None:
+        raise ConfigError("--keep takes minutes, hours or days, as in 90m, 12h or 7d")
+    if args.file == PIPE:
+        raise ConfigError("--follow needs a folder for the archive")
+    client = Client(
+        args.address, timeout=WAIT_SECONDS, reads="linearizable", **client_options(args)
+    )
+    with explained(), client:
+        if client.groups():
+            raise ConfigError(
+                "the groups of this cluster share no single moment, so it has no archive; leave "
+                "out --follow for an ordinary backup"
+            )
+        with locked(args.file):
+            archiver = Archiver(client, args.file, int(keep[1]) * UNIT_SECONDS[keep[2]], say)
+            signal.signal(signal.SIGTERM, signal.default_int_handler)
+            with contextlib.suppress(KeyboardInterrupt):
+                archiver.run()
+            say(f"{args.file}: stopped after entry {archiver.last}")
+    return 0
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = FlagParser(
         prog="pyraft-fast backup",
@@ -105,34 +145,14 @@ def _parser() -> argparse.ArgumentParser:
         "file", nargs="?", metavar="FILE", help="where to write it; - is standard output"
     )
     parser.add_argument("--check", metavar="FILE", help="verify every byte of an existing backup")
+    parser.add_argument(
+        "--follow", action="store_true", help="keep an archive in the folder FILE until stopped"
+    )
+    parser.add_argument(
+        "--keep", metavar="PERIOD", help=f"how far back the archive reaches (default: {KEEP})"
+    )
     add_client_flags(parser)
     return parser
-
-
-def fetch(client: Client, progress: ProgressLine, title: str = "") -> Iterator[bytes]:
-    """Start a backup and yield its bytes in pieces. Raises RaftException.
-
-    It includes every write acknowledged so far, because a client starts each connection with a
-    linearizable read.
-    """
-    name = client.command("RAFT.BACKUP")
-    client.stay()  # no other node has this backup
-    offset, total = 0, -1
-    while offset != total:
-        total, piece = client.command("RAFT.BACKUP", name, offset)
-        if total < 0:
-            progress.show(f"{title}the node is writing a snapshot")
-            time.sleep(POLL_SECONDS)
-            continue
-        if not piece:
-            raise StorageError(f"only {offset} of the backup's {total} bytes arrived")
-        data = raw(piece)
-        offset += len(data)
-        yield data
-        progress.show(f"{title}{size_of(offset)} of {size_of(total)}", offset, total)
-    # Reading at the end closes the file on the node, so a retry of this request finds no backup.
-    with contextlib.suppress(RaftException):
-        client.command("RAFT.BACKUP", name, offset)
 
 
 def fetch_groups(
@@ -155,34 +175,3 @@ def fetch_groups(
             os.unlink(path)
         with open(whole, "rb") as file:
             yield from iter(partial(file.read, MIB), b"")
-
-
-def write_file(path: str, pieces: Iterator[bytes]) -> Meta:
-    """Write, verify and atomically rename a backup, and return its header."""
-    temporary = path + TEMPORARY
-    try:
-        fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
-            with open(fd, "wb") as file:
-                for piece in pieces:
-                    file.write(piece)
-                file.flush()
-                os.fsync(fd)
-            meta = verify_snapshot(temporary)
-            os.replace(temporary, path)
-            OS_DISK.fsync_dir(os.path.dirname(path) or ".")
-        except BaseException:
-            with contextlib.suppress(OSError):
-                os.unlink(temporary)
-            raise
-    except OSError as error:
-        raise failed("write", path, error) from error
-    return meta
-
-
-def shown(path: str, meta: Meta) -> str:
-    """Describe a backup in one line."""
-    shift_ms = read_agreement(meta.agreement).shift_ms if meta.agreement else 0
-    stamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime((meta.time_ms + shift_ms) / 1000))
-    size = size_of(os.path.getsize(path))
-    return f"{meta.keys:,} keys as of {stamp} UTC, {size}; all checksums match"

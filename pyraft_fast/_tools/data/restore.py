@@ -8,10 +8,11 @@ have expired since the backup are gone. See `_server.process.restore`.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import shlex
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, TextIO
 
 from pyraft_fast._config.address import check_nid
@@ -22,16 +23,23 @@ from pyraft_fast._server.process.startup import clean_folder, make_folder
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast._storage.manifest import forget_log
+from pyraft_fast._storage.snapshot import snapshot_path
 from pyraft_fast._tools.data.inputs import read_top, unpacked
-from pyraft_fast.errors import StartError, StorageError
+from pyraft_fast._tools.data.rewind import NEVER, find_moment, write_moment
+from pyraft_fast._tools.data.timeline import TIME_HELP, open_history, read_time, shown_time
+from pyraft_fast.errors import ConfigError, StartError, StorageError
 
 DESCRIPTION: Final = """\
-Prepare an empty node so that its next start founds a new cluster from a backup.
+Prepare an empty node so that its next start founds a new cluster from a backup, or from a
+moment in a node's folder or an archive. Without --before-index or --until, that is the latest one.
 """
 EPILOG: Final = """\
 One node:
   pyraft-fast restore monday.backup -i 1 --dir n1
   pyraft-fast -i 1 -a 10.0.0.1:5010 --dir n1
+
+Undo a mistake that `pyraft-fast log n1` shows in entry 208:
+  pyraft-fast restore n1 --before-index 208 --dir new
 
 Three nodes: run `restore` on one of them, then start all three as usual, each with its -e. The
 other two need empty folders and get the data from the first.
@@ -40,28 +48,69 @@ exit status: 0 the node is ready to start; 1 nothing was changed; 2 invalid flag
 """
 
 
-def run(argv: Sequence[str], out: TextIO) -> int:
+def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     folder, nid = args.folder, socket.gethostname() if args.nid == "HOSTNAME" else args.nid
-    check_nid(nid)
-    with unpacked(args.file) as path:
-        _refuse_redis(path)
-        make_folder(folder)
-        lock = lock_folder(folder, nid, advice="stop it first")
-        try:
-            clean_folder(folder, nid)
-            _refuse_data(folder, nid)
-            restore(path, folder, nid)
-            forget_log(folder, nid)
-        finally:
-            os.close(lock)
+    if os.path.isdir(args.file):
+        nid, what = _restore_moment(args, nid, err)
+    else:
+        with unpacked(args.file) as path:
+            if args.program or (args.before_index, args.until) != (NEVER, NEVER):
+                raise ConfigError(
+                    f"{args.file} holds a single moment; --before-index, --until and --program "
+                    "need a node's folder or an archive"
+                )
+            if nid is None:
+                raise ConfigError("name the node to restore with -i, as in -i 1")
+            _refuse_redis(path)
+            with _empty_node(folder, nid):
+                restore(path, folder, nid)
+        what = args.file
     words = ["pyraft-fast", "-i", nid, "-a", "IP:PORT", "--dir", folder]
     out.write(
-        f"The next start of node {nid} in {folder} begins a new cluster with {args.file}:\n"
+        f"The next start of node {nid} in {folder} begins a new cluster with {what}:\n"
         f"  {shlex.join(words)}\n"
     )
     return 0
+
+
+def _restore_moment(args: argparse.Namespace, nid: str | None, err: TextIO) -> tuple[str, str]:
+    """Restore from a node's folder or an archive. Returns the node's id, and what it gets."""
+    past = open_history(args.file, nid)
+    nid = past.nid if nid is None else nid
+    try:
+        moment = find_moment(past, args.before_index, args.until)
+    finally:
+        err.writelines(f"warning: {text}\n" for text in past.warnings)
+    with _empty_node(args.folder, nid):
+        # Under this name, a start or the next restore removes it if we are killed.
+        path = snapshot_path(args.folder, nid, 0, moment.last) + names.TEMPORARY
+        try:
+            write_moment(past, moment, args.program, args.accept_changes, path)
+            restore(path, args.folder, nid)
+        except StorageError as error:
+            raise type(error)(str(error).replace(f"{path} holds", f"{args.file} holds")) from None
+        finally:
+            for leftover in (path, path + names.TEMPORARY):
+                with contextlib.suppress(OSError):
+                    os.unlink(leftover)
+    return nid, f"the data as of entry {moment.last}, {shown_time(moment.wall_ms)}"
+
+
+@contextlib.contextmanager
+def _empty_node(folder: str, nid: str) -> Iterator[None]:
+    """Lock the files of a node that has no data, while the block restores it."""
+    check_nid(nid)
+    make_folder(folder)
+    lock = lock_folder(folder, nid, advice="stop it first, or name another folder with --dir")
+    try:
+        clean_folder(folder, nid)
+        _refuse_data(folder, nid)
+        yield
+        forget_log(folder, nid)
+    finally:
+        os.close(lock)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -72,11 +121,21 @@ def _parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-    parser.add_argument(
-        "file", metavar="FILE", help="a backup or a node's snapshot, plain or gzipped"
+    add = parser.add_argument
+    add("file", metavar="SOURCE", help="a backup (plain or gzipped), a node's folder or an archive")
+    add("-i", dest="nid", metavar="ID", help="id of the node (default: one from the source folder)")
+    add("--dir", dest="folder", default=".", help="folder of the node's files")
+    add("--program", metavar="FILE", help="your program, if the log needs its handlers")
+    add("--accept-changes", action="store_true", help="use it even if its code has changed")
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("--before-index", type=int, default=NEVER, metavar="N", help="stop before this log entry")
+    add(
+        "--until",
+        type=read_time,
+        default=NEVER,
+        metavar="TIME",
+        help=f"or before a time, {TIME_HELP}",
     )
-    parser.add_argument("-i", dest="nid", metavar="ID", required=True, help="id of the node")
-    parser.add_argument("--dir", dest="folder", default=".", help="folder of the node's files")
     return parser
 
 

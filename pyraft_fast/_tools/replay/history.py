@@ -7,6 +7,7 @@ while it ran. If the log ends early, it reports why.
 from __future__ import annotations
 
 import os
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -56,38 +57,24 @@ class _PinningDisk(OsDisk):
         return list(self._shown)
 
 
-class NodeHistory:
-    """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
+class History(ABC):
+    """Snapshots, and the log that leads on from them."""
 
-    `warnings` lists what could not be read. Raises ConfigError if the files belong to no node, or
-    to several and `nid` is not given. Raises StorageError if the log is unreadable.
-    """
+    nid: str
+    first: int  # the index of the oldest entry; 0 if there is none
 
-    def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
-        folder, shown = _listed(files)
-        self.nid = _chosen_node(files, shown, nid)
-        self.disk = _PinningDisk(folder, shown)
-        self._segments = find_segments(self.disk, folder, self.nid)
-        self._newest = read_segment(self.disk, self._segments[-1])  # the node may still be writing
-        self.warnings: list[str] = []
-        self.ended = ""  # why the log ended early; set by `entries`
+    def __init__(self) -> None:
+        self.warnings: list[str] = []  # what could not be read
+        self.ended = ""  # why the log ended early; set while it is read
+        self.uncommitted = 0  # last entries that may not be committed; set before they are read
         self.snapshots: list[StartingPoint] = []  # oldest first
+        self.metas: dict[int, Meta] = {}  # their headers, by index
         self.members = Members(0, (), ())
-        for name in reversed(names.snapshots(shown, self.nid)):
-            try:
-                self._take(names.joined(folder, name.name))
-            except DamagedFile as error:
-                self.warnings.append(str(error))
-        first = next(self.entries(0), None)
-        self.first = 0 if first is None else header(first).index  # first index; 0 if empty
-        if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
-            self.members = read_members(first[HEADER_SIZE:])
 
-    def _take(self, path: str) -> None:
-        meta: Meta = verify_snapshot(path, self.disk)
-        if meta.cluster == self._segments[0].head.identity.cluster:
-            self.snapshots.append(StartingPoint(self.disk.lasting(path), meta.index))
-            self.members = read_members(meta.membership)
+    def _add(self, path: str, meta: Meta) -> None:
+        self.snapshots.append(StartingPoint(path, meta.index))
+        self.metas[meta.index] = meta
+        self.members = read_members(meta.membership)
 
     @property
     def addr(self) -> str:
@@ -96,28 +83,62 @@ class NodeHistory:
         return next(known, "127.0.0.1:5010")
 
     def places(self) -> list[StartingPoint]:
-        """The states from which the log continues without a gap, oldest first."""
+        """The states that the log reaches back to, oldest first."""
         known = [BEGINNING, *self.snapshots]
         return [place for place in known if 0 < self.first <= place.index + 1]
 
+    @abstractmethod
     def entries(self, behind: int) -> Iterator[bytes]:
-        """The log records after index `behind`, in order.
+        """The log records after index `behind`, in order. There may be gaps."""
 
-        Entries that are not known to be committed are held back, since later ones may replace them.
-        """
+
+class NodeHistory(History):
+    """The files of one node. `files` is its folder, or a list of logs and snapshots in it.
+
+    Raises ConfigError if the files belong to no node, or to several and `nid` is not given. Raises
+    StorageError if the log is unreadable.
+    """
+
+    def __init__(self, files: Sequence[str], nid: str | None = None) -> None:
+        super().__init__()
+        folder, shown = _listed(files)
+        self.nid = _chosen_node(files, shown, nid)
+        self.disk = _PinningDisk(folder, shown)
+        self._segments = find_segments(self.disk, folder, self.nid)
+        self._newest = read_segment(self.disk, self._segments[-1])  # the node may still be writing
+        for name in reversed(names.snapshots(shown, self.nid)):
+            try:
+                self._take(names.joined(folder, name.name))
+            except DamagedFile as error:
+                self.warnings.append(str(error))
+        first = next(self.entries(0), None)
+        self.first = 0 if first is None else header(first).index
+        if first is not None and header(first).kind == KIND_CONFIG and not self.snapshots:
+            self.members = read_members(first[HEADER_SIZE:])
+
+    def _take(self, path: str) -> None:
+        meta: Meta = verify_snapshot(path, self.disk)
+        if meta.cluster == self._segments[0].head.identity.cluster:
+            self._add(self.disk.lasting(path), meta)
+
+    def entries(self, behind: int) -> Iterator[bytes]:
+        """Entries are held back until they are committed, since later ones may replace them."""
+        self.uncommitted = 0
         waiting: deque[tuple[int, bytes]] = deque()
-        for commit, index, record in self._written():
-            while waiting and (waiting[-1][0] >= index or not record):
-                waiting.pop()
-            if record and index > behind:
-                waiting.append((index, record))
+        for commit, records in self._written():
+            for index, record in records:
+                while waiting and (waiting[-1][0] >= index or not record):
+                    waiting.pop()
+                if record and index > behind:
+                    waiting.append((index, record))
             while waiting and waiting[0][0] <= commit:
                 yield waiting.popleft()[1]
+        self.uncommitted = len(waiting)
         for _, record in waiting:
             yield record
 
-    def _written(self) -> Iterator[tuple[int, int, bytes]]:
-        """The log in the order it was written, as (commit index, index, record).
+    def _written(self) -> Iterator[tuple[int, list[tuple[int, bytes]]]]:
+        """The log's groups in the order they were written, as (commit index, [(index, record)]).
 
         An empty record means that the log was reset and continues after that index.
         """
@@ -131,11 +152,15 @@ class NodeHistory:
                     self.ended = (
                         f"{segment.path} is incomplete from offset {offset} on, which is normal "
                         f"after a crash or in a copy of a running node: {group.reason}"
+                        if group.blank
+                        else f"{segment.path} is damaged at offset {offset}: {group.reason}"
                     )
                     return
-                for at, found in group.records:
-                    record = b"" if found.kind == KIND_RESET else data[at : at + found.length]
-                    yield group.state.commit, found.index, record
+                records = [
+                    (found.index, b"" if found.kind == KIND_RESET else data[at : at + found.length])
+                    for at, found in group.records
+                ]
+                yield group.state.commit, records
                 offset = group.end
 
 

@@ -28,12 +28,13 @@ from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvent
 from pyraft_fast._server.replica.row import UNLIMITED, Row
 from pyraft_fast._server.upgrades.programs import Functions, Unable
 from pyraft_fast._storage.parts import hashable
+from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.replay.differences import held_by
 from pyraft_fast._tools.replay.forecast import forecast
-from pyraft_fast._tools.replay.history import NodeHistory
+from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.states import blocks, words_of
 from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
-from pyraft_fast.errors import CommandError, DamagedFile, broken
+from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
 from pyraft_fast.machines.shape import shape_of
 
 READY: Final = b"ready"  # the program has reached the start of its node
@@ -86,7 +87,7 @@ class Player(Engine):
     """Replaces the engine of the program's node. `past` and `line` must be set first."""
 
     uses_folder = False
-    past: NodeHistory
+    past: History
     line: Connection
 
     def start(self) -> None:
@@ -106,6 +107,17 @@ class Player(Engine):
     def answer_run(self, place: list[Any], until: int) -> None:
         """Run the log from a place up to entry `until`."""
         self._send(self._play(place, until, Track(OFF, self._host.store)))
+
+    def answer_save(self, path: str) -> None:
+        """Write the data as a snapshot, after `run`. Sends an error's text, or ""."""
+        service: Any = self._service
+        meta = service.shard.applier.meta(self.past.members.cluster)
+        try:
+            write_snapshot(path, meta, self._host.store.dump_items())
+        except RaftException as error:
+            self._send(str(error))
+        else:
+            self._send("")
 
     def answer_words(self, place: list[Any], until: int) -> None:
         """Replay, and send the checksums of every command in blocks."""

@@ -21,7 +21,7 @@ from typing import Any, Final, NoReturn
 from pyraft_fast import node
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._tools.replay.differences import Held, PlainBytes
-from pyraft_fast._tools.replay.history import NodeHistory
+from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.player import Player
 from pyraft_fast.errors import ConfigError
 
@@ -40,7 +40,7 @@ class ReplayProgram:
     starts a node.
     """
 
-    def __init__(self, line: str, past: NodeHistory | None) -> None:
+    def __init__(self, line: str, past: History | None) -> None:
         words = _words(line)
         self.name = words[1] if words[0] == "-m" and len(words) > 1 else words[0]
         self._folder = tempfile.TemporaryDirectory(prefix="pyraft-fast-replay-")

@@ -1,0 +1,140 @@
+"""An archive: a folder with snapshots of one cluster, and its committed log entries.
+
+    <cluster>-<index>-<time of the download>.backup    an ordinary backup
+    <cluster>-<first index>-<last index>.entries       log records, one after the other
+
+Files never change once they have their name. Those with entries may overlap, because small ones
+are merged and removed only later. So a copy that never deletes is a valid archive too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from datetime import datetime, timezone
+from typing import Final, NamedTuple
+
+from pyraft_fast._native._entry import header, records
+from pyraft_fast._storage.disk import failed
+from pyraft_fast._storage.snapshot import read_meta
+from pyraft_fast._tools.replay.history import History
+from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
+
+STAMP: Final = "%Y%m%dT%H%M%SZ"
+NAME: Final = re.compile(
+    r"([0-9a-f]{16})-(\d{12,20})-(?:(\d{12,20})\.entries|(\d{8}T\d{6}Z)\.backup)", re.ASCII
+)
+MERGED_SECONDS: Final = 300.0  # that merged files stay, for whoever has just listed the folder
+
+
+class EntriesFile(NamedTuple):
+    """The entries `first` to `last`."""
+
+    first: int
+    last: int
+    path: str
+
+    def read(self) -> Iterator[bytes]:
+        """Yield the verified records. Raises StorageError after the last good one."""
+        try:
+            with open(self.path, "rb") as file:
+                data = file.read()
+        except OSError as error:
+            raise failed("read", self.path, error) from error
+        index = self.first
+        with contextlib.suppress(ProtocolError):
+            for record in records(data, 0, 1):
+                if header(record).index != index or index > self.last:
+                    break
+                yield record
+                index += 1
+        if index <= self.last:
+            raise DamagedFile(f"{self.path} is damaged or cut off at entry {index}")
+
+
+class BackupFile(NamedTuple):
+    """The snapshot of entry `last`, downloaded at `seconds` since the epoch."""
+
+    last: int
+    seconds: float
+    path: str
+
+
+class Archive:
+    """The files in `folder` at this moment, oldest first. Raises StorageError."""
+
+    def __init__(self, folder: str) -> None:
+        self.entries: list[EntriesFile] = []
+        self.backups: list[BackupFile] = []
+        try:
+            found = [match for name in os.listdir(folder) if (match := NAME.fullmatch(name))]
+        except OSError as error:
+            raise failed("list", folder, error) from error
+        clusters = sorted({match[1] for match in found})
+        if len(clusters) > 1:
+            raise StorageError(
+                f"{folder} has files of the clusters {' and '.join(clusters)}; move those of one "
+                "cluster to a folder of their own"
+            )
+        self.cluster = "".join(clusters)
+        for match in found:
+            path = os.path.join(folder, match[0])
+            if match[3]:
+                self.entries.append(EntriesFile(int(match[2]), int(match[3]), path))
+                continue
+            with contextlib.suppress(ValueError):  # no date, so not one of our files
+                taken = datetime.strptime(match[4], STAMP).replace(tzinfo=timezone.utc)
+                self.backups.append(BackupFile(int(match[2]), taken.timestamp(), path))
+        self.entries.sort(key=lambda file: (file.first, -file.last))  # merged files come first
+        self.backups.sort()
+
+    def obsolete(self, now: float, keep_seconds: float) -> Iterator[str]:
+        """The files that no restore to a moment of the last `keep_seconds` needs."""
+        old = [backup for backup in self.backups if backup.seconds <= now - keep_seconds]
+        yield from (backup.path for backup in old[:-1])
+        covered = old[-1].last if old else 0
+        for file in self.entries:
+            if file.last <= covered:
+                yield file.path
+            elif os.path.getmtime(file.path) <= now - MERGED_SECONDS:
+                covered = file.last
+
+
+def entries_name(cluster: str, first: int, last: int) -> str:
+    """The name of a file with entries."""
+    return f"{cluster}-{first:012d}-{last:012d}.entries"
+
+
+def backup_name(cluster: str, index: int, seconds: float) -> str:
+    """The name of a snapshot."""
+    return f"{cluster}-{index:012d}-{datetime.fromtimestamp(seconds, timezone.utc):{STAMP}}.backup"
+
+
+class ArchiveHistory(History):
+    """The history in an archive. Of the snapshots, only the headers are verified."""
+
+    def __init__(self, folder: str) -> None:
+        super().__init__()
+        self._folder = os.path.abspath(folder)  # a program that replays it may change its folder
+        archive = Archive(self._folder)
+        self.first = archive.entries[0].first if archive.entries else 0
+        for backup in archive.backups:
+            try:
+                self._add(backup.path, read_meta(backup.path))
+            except DamagedFile as error:
+                self.warnings.append(str(error))
+        self.nid = next((member.nid for member in self.members.members), "1")
+
+    def entries(self, behind: int) -> Iterator[bytes]:
+        self.ended = ""
+        for file in Archive(self._folder).entries:
+            try:
+                for record in file.read() if file.last > behind else ():
+                    if (index := header(record).index) > behind:
+                        yield record
+                        behind, self.ended = index, ""  # callers see the cause of a gap first
+            except StorageError as error:  # an overlapping file may have the same entries
+                self.ended = str(error)
+                self.warnings.append(self.ended)

@@ -1,0 +1,199 @@
+"""`pyraft-fast backup --follow`: keeps an archive up to date with a running cluster.
+
+It polls a node for committed entries, and goes on doing so while it downloads a snapshot. Any node
+will do, since all have the same committed log. If that node no longer has the next entry, the
+archive gets a gap, and a new snapshot to continue from.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from pyraft_fast._commands.state.agreement import AGREE
+from pyraft_fast._commands.words import raw
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._entry import header, records
+from pyraft_fast._server.process.startup import make_folder
+from pyraft_fast._storage.disk import failed
+from pyraft_fast._storage.names import TEMPORARY
+from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_name
+from pyraft_fast._tools.data.download import download, replacing, shown, write_file
+from pyraft_fast._tools.data.progress import ProgressLine
+from pyraft_fast._tools.data.timeline import missing, system_commands
+from pyraft_fast.client.threads import Client
+from pyraft_fast.errors import RaftException, StartError, StorageError, Unavailable
+
+POLL_SECONDS: Final = 0.5
+TIDY_SECONDS: Final = 60.0
+FILE_BYTES: Final = 16 * MIB  # a file of entries is closed past this
+MERGE_FILES: Final = 600  # small files that become one
+SNAPSHOT_SECONDS_MAX: Final = 24 * 3600.0
+SNAPSHOT_LOG_BYTES: Final = 1024 * MIB  # bounds the work of a restore, unless snapshots are larger
+PAUSE_SECONDS: Final = 2.0  # between snapshots; it doubles with each failure
+PAUSE_SECONDS_MAX: Final = 600.0
+INCOMING: Final = "incoming.backup" + TEMPORARY
+
+
+@contextlib.contextmanager
+def locked(folder: str) -> Iterator[None]:
+    """Create an archive's folder, keep other writers out, and remove unfinished files."""
+    make_folder(folder)
+    with contextlib.ExitStack() as stack:
+        try:
+            fd = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
+            stack.callback(os.close, fd)
+            try:
+                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise StartError(f"another `backup --follow` is writing to {folder}") from None
+            except OSError:
+                pass  # NFS cannot lock a folder
+            for name in os.listdir(folder):
+                if name.endswith(TEMPORARY) and (name.startswith(INCOMING) or NAME.match(name)):
+                    os.unlink(os.path.join(folder, name))
+        except OSError as error:
+            raise failed("clean up", folder, error) from error
+        yield
+
+
+class Archiver:
+    """Writes one archive, which must be `locked`. `say` takes lines for the operator."""
+
+    def __init__(
+        self, client: Client, folder: str, keep_seconds: float, say: Callable[[str], None]
+    ) -> None:
+        self._client, self._folder, self._keep_seconds = client, folder, keep_seconds
+        self._say = say
+        archive = Archive(folder)
+        self._cluster = archive.cluster
+        self.last = self._term = 0  # of the newest entry; a term of 0 is unknown
+        if archive.entries:
+            with contextlib.suppress(StorageError):  # what is damaged is fetched again
+                newest = max(archive.entries, key=lambda file: file.last)
+                self.last = newest.first - 1
+                for head in map(header, newest.read()):
+                    self.last, self._term = head.index, head.term
+        self._snapshot_index = archive.backups[-1].last if archive.backups else 0
+        self._needed_index = 0  # a snapshot must reach this entry; 0 before the first answer
+        self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
+        self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
+        self._pause_seconds = PAUSE_SECONDS
+        self._unmerged: list[bytes] = []
+        self._is_down = False
+
+    def run(self) -> None:
+        """Follow the cluster until interrupted. Raises RaftException if waiting cannot help."""
+        while True:
+            self.step()
+            time.sleep(max(0.0, self._poll_at - time.monotonic()))
+
+    def step(self) -> None:
+        """Fetch the new entries, and a snapshot if one is due."""
+        try:
+            self._poll()
+        except Unavailable as error:
+            if not self._needed_index:
+                raise
+            if not self._is_down:
+                self._say(f"warning: waiting for the cluster after entry {self.last}: {error}")
+            self._is_down = True
+            return
+        now = time.monotonic()
+        if self._log_bytes_left < 0 or now >= self._snapshot_at:
+            self._needed_index = max(self._needed_index, self.last)
+        if self._snapshot_index < self._needed_index and now >= self._paused_until:
+            try:
+                self._fetch_snapshot()
+                self._pause_seconds = PAUSE_SECONDS
+            except RaftException as error:
+                self._pause_seconds = min(2 * self._pause_seconds, PAUSE_SECONDS_MAX)
+                self._say(f"warning: no snapshot; next try in {self._pause_seconds:g} s: {error}")
+            self._paused_until = time.monotonic() + self._pause_seconds
+        if now >= self._tidy_at:
+            self._tidy_at = now + TIDY_SECONDS
+            try:
+                for path in Archive(self._folder).obsolete(time.time(), self._keep_seconds):
+                    os.unlink(path)
+            except OSError as error:
+                self._say(f"warning: {failed('clean up', self._folder, error)}")
+
+    def _poll(self) -> None:
+        self._poll_at = time.monotonic() + POLL_SECONDS
+        self._client.command("RAFT.CLOCK")  # leaves a node that is cut off from the others
+        data, last, term = bytearray(), self.last, self._term
+        while len(data) < FILE_BYTES:
+            cluster, commit, term_there, pieces = self._client.command("RAFT.ENTRIES", last + 1)
+            if cluster != (self._cluster or cluster) or 0 < term != term_there > 0:
+                raise StorageError(
+                    f"the cluster's log does not continue the one in {self._folder}, as after a "
+                    "restore or a recovery. Keep that archive, and name a new folder"
+                )
+            self._cluster, self._needed_index = cluster, self._needed_index or commit
+            if not (pieces and last):
+                break
+            more = b"".join(map(raw, pieces))
+            for record in records(more, 0, 1):
+                head = header(record)
+                last, term = head.index, head.term
+                if system_commands(record, AGREE):  # so that one program can run what follows
+                    self._needed_index = max(self._needed_index, last)
+            data += more
+            if last >= commit:
+                break
+        else:
+            self._poll_at = 0.0
+        if self._is_down:
+            self._is_down = False
+            self._say("the cluster answers again")
+        if data:
+            self._add(bytes(data), last)
+            self.last, self._term = last, term
+        elif commit > last:
+            self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
+
+    def _skip_to(self, index: int) -> None:
+        if self.last:
+            self._say(f"warning: {missing(self.last, index)}, because the node has dropped them")
+        self.last, self._term, self._unmerged = index, 0, []
+        self._needed_index = max(self._needed_index, index)
+
+    def _add(self, data: bytes, last: int) -> None:
+        self._write(data, last)
+        self._log_bytes_left -= len(data)
+        self._unmerged.append(data)
+        count, size = len(self._unmerged), sum(map(len, self._unmerged))
+        if count >= MERGE_FILES or size >= FILE_BYTES:
+            if size < count * MIB:  # large files are not worth a second copy
+                self._write(b"".join(self._unmerged), last)
+            self._unmerged = []
+
+    def _write(self, data: bytes, last: int) -> None:
+        name = entries_name(self._cluster, header(data).index, last)
+        with replacing(os.path.join(self._folder, name), [data]):
+            pass
+
+    def _fetch_snapshot(self) -> None:
+        def pieces() -> Iterator[bytes]:
+            for piece in download(self._client, self._client.command("RAFT.BACKUP"), silent):
+                yield piece
+                if time.monotonic() >= self._poll_at:
+                    self._poll()
+
+        silent, incoming = ProgressLine(None), os.path.join(self._folder, INCOMING)
+        meta = write_file(incoming, pieces())
+        if f"{meta.cluster:016x}" != self._cluster:
+            raise StorageError("it belongs to another cluster")
+        path = os.path.join(self._folder, backup_name(self._cluster, meta.index, time.time()))
+        try:
+            os.rename(incoming, path)
+            self._log_bytes_left = max(SNAPSHOT_LOG_BYTES, os.path.getsize(path))
+        except OSError as error:
+            raise failed("write", path, error) from error
+        self._snapshot_index = meta.index
+        self._snapshot_at = time.monotonic() + min(self._keep_seconds / 4, SNAPSHOT_SECONDS_MAX)
+        self._say(f"{path}: {shown(path, meta)}")

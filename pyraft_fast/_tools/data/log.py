@@ -1,0 +1,154 @@
+"""`pyraft-fast log`: lists the writes in a node's folder or an archive."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, TextIO
+
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
+from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
+from pyraft_fast._server.clients.redaction import REDACTED, quoted, without_secrets
+from pyraft_fast._server.replica.sessions import FRESH, Sessions
+from pyraft_fast._storage.dump import shown_word
+from pyraft_fast._tools.data import timeline
+from pyraft_fast._tools.replay.history import History
+
+WORDS_SHOWN: Final = 32
+CHARACTERS_SHOWN: Final = 128  # of one word
+ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")  # in an identity or an ACL
+DESCRIPTION: Final = """\
+List the writes in a node's folder or an archive, with the index and time of their log
+entries. The node may be running. Users' passwords are hidden.
+"""
+EPILOG: Final = """\
+  pyraft-fast log n1 --grep flushall
+  pyraft-fast restore n1 --before-index 208 --dir new
+
+exit status: 0 the whole log was read; 1 it has a gap or a damaged file; 2 invalid flags.
+"""
+
+
+def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int:
+    """Run the command and return its exit status. `put_out("")` flushes the output."""
+    args = _parser().parse_args(argv)
+    past = timeline.open_history(args.folder, args.nid)
+    for entry in _effective(past, args.since):
+        for offset, logged in decode_record(entry.record):
+            for place, words in _unwrapped(offset, logged):
+                texts = _texts(place, words)
+                if args.grep is None or args.grep.search(" ".join(texts)):
+                    put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
+    put_out("")
+    problems = list(dict.fromkeys(filter(None, [*past.warnings, past.ended])))
+    err.writelines(f"warning: {problem}\n" for problem in problems)
+    err.write(f"{args.folder}: for a restore, {timeline.reach(past)}\n")
+    return int(bool(problems))
+
+
+def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
+    """The entries with commands. A batch that was sent again is listed where it took effect."""
+    earlier = [place.index for place, wall_ms in timeline.starts(past) if wall_ms < since_ms]
+    sessions, is_known = Sessions(), past.first == 1
+    for entry in timeline.walk(past, max(earlier, default=0)):
+        head = entry.head
+        if entry.gap:
+            past.warnings.append(entry.gap)
+            is_known = False
+        if (meta := past.metas.get(head.index - 1)) is not None:
+            sessions.replace(meta.sessions)
+            is_known = True
+        if head.kind == KIND_COMMANDS:
+            is_fresh = sessions.judge(head.incarnation, head.start, head.batch) == FRESH
+            if (is_fresh or not is_known) and entry.wall_ms >= since_ms:
+                yield entry
+
+
+def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:
+    """The commands as clients sent them, each with its offset."""
+    if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
+        yield offset, words[:1]
+        for write in words[2]:
+            has_offset = isinstance(write[0], int)
+            yield from _unwrapped(write[0] if has_offset else 0, write[has_offset:])
+    elif str(words[0]).lower() == ONCE and len(words) > WRAPPED_AT:
+        yield offset, words[WRAPPED_AT:]
+    else:
+        yield offset, words
+
+
+def _texts(offset: int, words: list[Any]) -> list[str]:
+    """A command's words as text, without passwords and their hashes."""
+    if offset == SYSTEM_OFFSET:  # the further arguments are internal, and may hold users
+        subject = [word for word in words[1:2] if isinstance(word, str)]
+        return ["agree"] if words[0] == AGREE else [*words[0].split(), *subject]
+    texts = without_secrets([_decoded(word) for word in words])
+    if texts[0].startswith("zookeeper.open"):
+        return [*texts[:2], REDACTED]
+    if texts[0].startswith("zookeeper."):
+        return [ZOOKEEPER_HASH.sub(REDACTED, text) for text in texts]
+    return texts
+
+
+def _decoded(word: Any) -> Any:
+    return word.decode("utf-8", "surrogateescape") if isinstance(word, bytes) else word
+
+
+def _escaped(text: str) -> str:
+    """Binary data are quoted as in Redis, and text keeps its printable letters."""
+    return quoted(text) if re.search("[\udc80-\udcff]", text) else shown_word(text)
+
+
+def _as_text(entry: timeline.TimedEntry, offset: int, texts: list[str]) -> str:
+    shown = [
+        _escaped(text[:CHARACTERS_SHOWN]) + "..." * (len(text) > CHARACTERS_SHOWN)
+        for text in texts[:WORDS_SHOWN]
+    ]
+    if len(texts) > WORDS_SHOWN:
+        shown.append(f"({len(texts) - WORDS_SHOWN} more)")
+    if offset:
+        other = f"db {-offset}" if offset < 0 else f"worker {offset}"
+        shown.insert(0, f"[{'system' if offset == SYSTEM_OFFSET else other}]")
+    if not entry.is_committed:
+        shown.append(" (not known to be committed)")
+    return f"{entry.head.index}  {timeline.shown_time(entry.wall_ms)}  {' '.join(shown)}"
+
+
+def _as_json(entry: timeline.TimedEntry, offset: int, texts: list[str]) -> str:
+    fields = {"index": entry.head.index, "time": timeline.shown_time(entry.wall_ms)}
+    where = {"database": -offset} if offset <= 0 else {"worker": offset}
+    return json.dumps(
+        fields
+        | ({"system": True} if offset == SYSTEM_OFFSET else where)
+        | {"command": texts, "committed": entry.is_committed}
+    )
+
+
+def _pattern(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text, re.IGNORECASE)
+    except re.error as error:
+        raise argparse.ArgumentTypeError(f"not a regular expression: {error}") from None
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = FlagParser(
+        prog="pyraft-fast log",
+        description=DESCRIPTION,
+        epilog=EPILOG,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    add = parser.add_argument
+    add("folder", metavar="FOLDER", help="a node's folder or an archive")
+    add("--grep", type=_pattern, metavar="REGEX", help="only commands that match, ignoring case")
+    add("--since", type=timeline.read_time, default=0, metavar="TIME", help=timeline.TIME_HELP)
+    add("--json", action="store_true", help="one JSON object per line, with nothing shortened")
+    add("-i", dest="nid", metavar="ID", help="node id, if the folder has several nodes")
+    return parser

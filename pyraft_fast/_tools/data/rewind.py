@@ -1,0 +1,109 @@
+"""Rebuilds the data of an earlier moment, by applying the log to a snapshot as a node would."""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Final, NamedTuple
+
+from pyraft_fast._storage.snapshot import verify_snapshot
+from pyraft_fast._tools.data.timeline import missing, reach, shown_time, starts, walk
+from pyraft_fast._tools.replay.history import History, StartingPoint
+from pyraft_fast._tools.replay.program import ReplayProgram
+from pyraft_fast.errors import DamagedFile, StorageError
+
+NO_PROGRAM: Final = "-m pyraft_fast"
+NEVER: Final = sys.maxsize
+
+
+class Moment(NamedTuple):
+    """The data after entry `last`, which the log leads to from `start`."""
+
+    start: StartingPoint
+    last: int
+    wall_ms: int
+
+
+def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
+    """Find the last entry before an index and a time, each of which may be NEVER.
+
+    Raises StorageError unless all entries up to there are known.
+    """
+    start, wall_ms = _find_start(past, before_index, until_ms)
+    last, problem = start.index, ""
+    for entry in walk(past, last):
+        if last + 1 == before_index or (entry.wall_ms >= until_ms and not entry.gap):
+            break
+        if entry.gap:
+            problem = f"{entry.gap}: {past.ended}" if past.ended else entry.gap
+            break
+        if entry.is_committed:
+            last, wall_ms = entry.head.index, entry.wall_ms
+        elif entry.head.index == last + 1:
+            past.warnings.append(
+                f"the log is left out from entry {last + 1} on, because this node's files do not "
+                "say that it is committed; if the cluster runs, write any key and try again"
+            )
+    else:
+        problem = "" if last + 1 == before_index else _problem_at_end(past, last, before_index)
+    if not last:
+        raise StorageError(problem or "the log has no entry before that moment")
+    if problem:
+        later = [place.index + 1 for place in past.snapshots if place.index > last]
+        raise StorageError(
+            f"{problem}. The nearest moment is that of {shown_time(wall_ms)}, with --before-index "
+            f"{last + 1}" + (f"; the next snapshot is --before-index {later[0]}" if later else "")
+        )
+    return Moment(start, last, wall_ms)
+
+
+def _find_start(past: History, before_index: int, until_ms: int) -> tuple[StartingPoint, int]:
+    """The newest intact snapshot before the moment, and its time."""
+    for start, wall_ms in reversed(starts(past)):
+        if start.index < before_index and wall_ms < until_ms:
+            try:
+                if start.path:
+                    verify_snapshot(start.path)
+                return start, wall_ms
+            except DamagedFile as error:
+                past.warnings.append(str(error))
+                past.snapshots.remove(start)
+    raise StorageError(f"this folder does not have that moment: {reach(past)}")
+
+
+def _problem_at_end(past: History, last: int, before_index: int) -> str:
+    """Why the log should not have ended at entry `last`, or "" if nothing is known to follow."""
+    if past.ended:
+        return past.ended
+    if (newest := max(past.metas, default=0)) > last:
+        return missing(last, newest)
+    return "" if before_index == NEVER else f"the committed log ends at entry {last}"
+
+
+def write_moment(
+    past: History, moment: Moment, program: str | None, accepts_changes: bool, path: str
+) -> None:
+    """Write a snapshot of the moment. Raises RaftException if the program cannot run the log."""
+    with ReplayProgram(program or NO_PROGRAM, past) as player:
+        player.ask("run", moment.start, moment.last)
+        summary = player.value()
+        if summary["missing"]:
+            raise StorageError(
+                f"the log has commands that need your program's code ({_listed(summary['missing'])}"
+                "); name the program that wrote them with --program FILE"
+            )
+        if summary["changed"] and not accepts_changes:
+            raise StorageError(
+                f"{player.name} has other code for {_listed(summary['changed'])} than the log was "
+                "written with. Name the program of that time, or add --accept-changes to run the "
+                "log through this one, whatever that does to the data"
+            )
+        if summary["index"] != moment.last:
+            raise StorageError(f"the files have changed meanwhile: {summary['ended']}")
+        player.ask("save", os.path.abspath(path))
+        if error := player.value():
+            raise StorageError(error)
+
+
+def _listed(commands: list[str]) -> str:
+    return ", ".join(map(repr, sorted(commands)))

@@ -1,0 +1,117 @@
+"""The entries of a node's folder or an archive, with their wall-clock times."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+from collections.abc import Iterator
+from datetime import datetime, timezone
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement, read_agreement
+from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, header
+from pyraft_fast._storage import names
+from pyraft_fast._storage.snapshot import Meta
+from pyraft_fast._tools.data.archive import Archive, ArchiveHistory
+from pyraft_fast._tools.data.connection_flags import redacted
+from pyraft_fast._tools.replay.history import BEGINNING, History, NodeHistory, StartingPoint
+from pyraft_fast.errors import ConfigError
+
+TIME_HELP: Final = "as in '2026-03-01 14:30:05' (local time) or 2026-03-01T13:30:05.250Z"
+UTC_SUFFIX: Final = re.compile(r" ?(Z|UTC)$", re.IGNORECASE)
+
+
+class TimedEntry(NamedTuple):
+    """An entry and its time. `gap` names the entries that are missing in front of it, if any."""
+
+    head: Header
+    wall_ms: int
+    record: bytes
+    gap: str
+    is_committed: bool  # a node records that only with its next write
+
+
+def open_history(folder: str, nid: str | None) -> History:
+    """Open an archive or a node's folder. `nid` chooses among several nodes in it."""
+    if not os.path.isdir(folder):
+        raise ConfigError(f"{redacted(folder)} is not a folder; name a node's folder or an archive")
+    if Archive(folder).cluster:
+        return ArchiveHistory(folder)
+    nids = names.nids(os.listdir(folder))
+    if not nids:
+        raise ConfigError(f"{folder} holds neither a node's log nor an archive")
+    return NodeHistory([folder], nid if len(nids) > 1 else None)
+
+
+def walk(past: History, behind: int) -> Iterator[TimedEntry]:
+    """Yield the entries after index `behind`.
+
+    Their headers have the log's clock, and the agreement says how far the wall clock is ahead.
+    """
+    agreement = Agreement()
+    if past.snapshots and past.first > 1:  # the best guess for entries before the first snapshot
+        agreement = _agreement_of(past.metas[past.snapshots[0].index])
+    last = behind or past.first - 1
+    for record in past.entries(behind):
+        head = header(record)
+        if (meta := past.metas.get(head.index - 1)) is not None:
+            agreement = _agreement_of(meta)
+        for words in system_commands(record, AGREE):
+            if words[1] >= agreement.index:  # else it was overtaken by another one
+                agreement = read_agreement(words[2])._replace(index=head.index)
+        gap = missing(last, head.index - 1) if head.index > last + 1 else ""
+        yield TimedEntry(head, head.time_ms + agreement.shift_ms, record, gap, not past.uncommitted)
+        last = head.index
+
+
+def missing(behind: int, last: int) -> str:
+    """Describe a gap."""
+    return f"entries {behind + 1} to {last} are missing"
+
+
+def system_commands(record: bytes, name: str) -> list[list[Any]]:
+    """An entry's system commands of this name. Most entries need not be decoded for that."""
+    if name.encode() not in record or header(record).kind != KIND_COMMANDS:
+        return []
+    found = decode_record(record)
+    return [words for offset, words in found if (offset, words[0]) == (SYSTEM_OFFSET, name)]
+
+
+def _agreement_of(meta: Meta) -> Agreement:
+    return read_agreement(meta.agreement) if meta.agreement else Agreement()
+
+
+def wall_ms_of(meta: Meta) -> int:
+    """The time of a snapshot's last entry."""
+    return meta.time_ms + _agreement_of(meta).shift_ms
+
+
+def starts(past: History) -> list[tuple[StartingPoint, int]]:
+    """The states that a restore can begin with, oldest first, each with its time."""
+    found = [(place, wall_ms_of(past.metas[place.index])) for place in past.snapshots]
+    return [(BEGINNING, 0), *found] if past.first == 1 else found
+
+
+def reach(past: History) -> str:
+    """Say how far back a restore can go."""
+    for place, wall_ms in starts(past):
+        if place == BEGINNING:
+            return "it reaches back to the cluster's first entry"
+        return f"it reaches back to entry {place.index} of {shown_time(wall_ms)}"
+    return "it has no intact snapshot to begin with"
+
+
+def shown_time(wall_ms: int) -> str:
+    """Format a time so that `read_time` accepts it."""
+    seconds, ms = divmod(wall_ms, 1000)
+    return f"{datetime.fromtimestamp(seconds, timezone.utc):%Y-%m-%dT%H:%M:%S}.{ms:03d}Z"
+
+
+def read_time(text: str) -> int:
+    """Parse a flag's time, and return it in milliseconds since the epoch."""
+    try:
+        time = datetime.fromisoformat(UTC_SUFFIX.sub("+00:00", text.strip()))
+        return round(time.timestamp() * 1000)
+    except (ValueError, OverflowError):
+        raise argparse.ArgumentTypeError(f"give a date and a time, {TIME_HELP}") from None

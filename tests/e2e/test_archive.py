@@ -1,0 +1,217 @@
+"""Data are deleted under load, and come back from a node's folder and from an archive."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast._tools.data.archive import Archive
+from pyraft_fast.client import Client
+from tests import ROOT
+from tests.e2e.cluster import WAIT_SECONDS, Node, eventually, free_port
+from tests.e2e.zookeeper.ensembles import Ensemble, kazoo, wait_serving
+
+PROGRAM = """
+from pyraft_fast import Machine, raft, write
+from pyraft_fast.ready import Locks
+
+class Orders(Machine):
+    items: dict[str, int]
+
+    @write
+    def add(self, id: str, count: int) -> None:
+        self.items[id] = self.items.get(id, 0) + count
+
+    @write
+    def clear(self) -> None:
+        self.items.clear()
+
+raise SystemExit(raft.make_default_node(machines=[Orders, Locks]).run())
+"""
+HANDLER = """
+from pyraft_fast import raft
+
+def double(node, words):
+    node.data[words[1]] = str(2 * int(words[2]))
+
+node = raft.make_default_node()
+node.worker.handler["double"] = [double, "we", 2, 2]
+raise SystemExit(node.run())
+"""
+TOOL = [sys.executable, "-m", "pyraft_fast"]
+
+
+def tool(*words: object, status: int = 0) -> str:
+    """Run a command in a process of its own, since `restore` forks."""
+    done = subprocess.run(
+        [*TOOL, *map(str, words)], capture_output=True, text=True, cwd=ROOT, check=False
+    )
+    assert done.returncode == status, done.stderr
+    return done.stderr if status else done.stdout
+
+
+def found(folder: Path, pattern: str) -> list[dict[str, Any]]:
+    return list(map(json.loads, tool("log", folder, "--grep", pattern, "--json").splitlines()))
+
+
+@contextlib.contextmanager
+def following(node: Node, archive: Path) -> Iterator[subprocess.Popen[str]]:
+    words = [*TOOL, "backup", node.addr, str(archive), "--follow"]
+    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
+        try:
+            eventually(lambda: archive.exists() and Archive(str(archive)).backups)
+            yield process
+        finally:
+            process.kill()
+
+
+def catch_up(archive: Path, node: Node) -> None:
+    index = json.loads(node.client().execute_command("RAFT", "INFO"))["commit_index"]
+    eventually(lambda: any(file.last >= index for file in Archive(str(archive)).entries))
+
+
+class Load:
+    """Writers of every kind of data. `acknowledged` has the answers of each, in order."""
+
+    def __init__(self, client: Client, zookeeper: Any) -> None:
+        self.writers: dict[str, Callable[[int], Any]] = {
+            "key": lambda n: client.command("SET", f"key:{n}", n),
+            "lifetime": lambda n: client.command("SET", f"lifetime:{n}", n, "EX", 3600),
+            "field": lambda n: client.command("HSETEX", "hash", "EX", 3600, "FIELDS", 1, n, n),
+            "stream": lambda n: client.command("XADD", "stream", "*", "n", n),
+            "pop": lambda n: client.command("SPOP", "set"),
+            "machine": lambda n: client.command("orders.add", n, 1),
+            "znode": lambda n: zookeeper.retry(zookeeper.ensure_path, f"/jobs/{n}"),
+        }
+        self.acknowledged: dict[str, list[Any]] = {name: [] for name in self.writers}
+        self.is_over = threading.Event()
+
+    def write(self, name: str) -> None:
+        for number in itertools.count():
+            self.acknowledged[name].append(self.writers[name](number))
+            if self.is_over.wait(0.005):
+                return
+
+    def progress(self) -> None:
+        goals = {name: len(answers) + 20 for name, answers in self.acknowledged.items()}
+        eventually(lambda: all(len(self.acknowledged[name]) >= goals[name] for name in goals))
+
+
+@pytest.fixture
+def three(tmp_path: Path) -> Iterator[Ensemble]:
+    (tmp_path / "orders.py").write_text(PROGRAM)
+    made = Ensemble(tmp_path, 3)
+    for node in made.nodes:
+        node.program = [str(tmp_path / "orders.py")]
+    try:
+        made.launch()
+        made.wait_ready()
+        yield made
+    finally:
+        made.cleanup()
+
+
+def check_restored(node: Node, before: dict[str, list[Any]], token: int, zxid: int) -> None:
+    port = free_port()
+    node.start("--zookeeper-port", str(port))
+    wait_serving(port)
+    redis = node.client()
+    numbers = {name: [str(n) for n in range(len(answers))] for name, answers in before.items()}
+    assert redis.mget(f"key:{n}" for n in numbers["key"]) == numbers["key"]
+    assert all(3000 < redis.ttl(f"lifetime:{n}") < 3600 for n in numbers["lifetime"])
+    assert all(3000 < left <= 3600 for left in redis.httl("hash", *numbers["field"]))
+    assert [id for id, _ in redis.xrange("stream")][: len(before["stream"])] == before["stream"]
+    assert not any(redis.smismember("set", before["pop"]))
+    assert 5000 < redis.scard("set") <= 10_000 - len(before["pop"])
+    state = json.loads(tool("state", "orders", "items", "-a", node.addr, "--json"))
+    items = dict(item[:2] for item in state["fields"]["items"]["items"])
+    assert all(items[n] == 1 for n in numbers["machine"])
+    assert not redis.exists("afterwards")
+    assert redis.execute_command("locks.take", "other", "me") > token
+    with kazoo(f"127.0.0.1:{port}") as zookeeper:
+        assert set(numbers["znode"]) <= set(zookeeper.get_children("/jobs"))
+        assert zookeeper.set("/jobs", b"").mzxid > zxid
+    node.stop()
+
+
+def test_every_write_before_a_deletion_comes_back(
+    three: Ensemble, nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    archive, leader, survivor = tmp_path / "archive", three.leader(), three.follower()
+    with (
+        following(leader, archive) as follow,
+        Client(survivor.addr) as client,
+        kazoo(three.hosts(survivor)) as zookeeper,
+        ThreadPoolExecutor(8) as pool,
+    ):
+        client.command("SADD", "set", *range(10_000))
+        load = Load(client, zookeeper)
+        writers = [pool.submit(load.write, name) for name in load.writers]
+        try:
+            load.progress()
+            leader.kill()  # the only node whose address the archive was given
+            load.progress()
+            before = {name: answers[:] for name, answers in load.acknowledged.items()}
+            client.command("FLUSHALL")
+            client.command("orders.clear")
+            zookeeper.delete("/jobs/0")
+            client.command("SET", "afterwards", 1)
+            token = client.command("locks.take", "lock", "me")
+            zxid = zookeeper.set("/jobs", b"").mzxid
+            load.progress()
+        finally:
+            load.is_over.set()
+        for writer in writers:
+            writer.result()
+        catch_up(archive, survivor)
+        follow.send_signal(signal.SIGINT)
+        assert "stopped after entry" in follow.communicate(timeout=WAIT_SECONDS)[1]
+        assert follow.returncode == 0
+    (mistake,) = found(survivor.folder, "flushall")
+    assert found(archive, "flushall") == [mistake]
+    for name, source in (("a", survivor.folder), ("b", archive)):
+        node = nodes(name, program=survivor.program)
+        program = ["--program", f"{survivor.program[0]} --zookeeper-port {free_port()}"]
+        place = ["--before-index", mistake["index"], "-i", name, "--dir", node.folder]
+        assert f"as of entry {mistake['index'] - 1}," in tool("restore", source, *place, *program)
+        check_restored(node, before, token, zxid)
+
+
+def test_handlers_need_their_program_and_a_new_cluster_needs_a_new_archive(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    program, changed, archive = tmp_path / "a.py", tmp_path / "b.py", tmp_path / "archive"
+    program.write_text(HANDLER)
+    changed.write_text(HANDLER.replace("2 *", "3 *"))
+    old = nodes("1", program=[str(program)]).start()
+    eventually(lambda: old.client().execute_command("double", "n", 1) is None, what=old.text)
+    with following(old, archive):
+        assert "another `backup" in tool("backup", old.addr, archive, "--follow", status=1)
+        old.client().execute_command("double", "n", 21)
+        old.client().set("large", b"\xff" * 20_000_000)
+        old.client().delete("n")
+        catch_up(archive, old)
+    new = Node("1", tmp_path / "new")
+    words = ["restore", archive, "--until", found(archive, "^del")[0]["time"], "--dir", new.folder]
+    assert "('double'); name the program" in tool(*words, status=1)
+    assert "other code for 'double'" in tool(*words, "--program", changed, status=1)
+    tool(*words, "--program", program)
+    try:
+        new.program = old.program
+        new.start()
+        assert eventually(lambda: new.client().get("n")) == "42"
+        assert new.client().strlen("large") == 20_000_000
+        assert "name a new folder" in tool("backup", new.addr, archive, "--follow", status=1)
+    finally:
+        new.cleanup()

@@ -1,0 +1,253 @@
+"""Archives, `log`, and the choice of a moment, with files and a cluster that the tests make up."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.words import text
+from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
+from pyraft_fast._native._entry import KIND_COMMANDS, Batch, seal
+from pyraft_fast._raft.entry import Entry
+from pyraft_fast._raft.log import EntryLog
+from pyraft_fast._storage.segments import StoredHardState
+from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from pyraft_fast._tools.data import archiver
+from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
+from pyraft_fast._tools.data.rewind import NEVER, find_moment
+from pyraft_fast._tools.data.timeline import open_history, read_time, shown_time
+from pyraft_fast.errors import ClusterDown, StorageError
+from tests.e2e.command_line import command
+
+CLUSTER = f"{7:016x}"
+EPOCH_MS = 1_700_000_000_000
+DAY = 86_400
+
+
+def entry(index: int, *commands: tuple[int, list[Any]], term: int = 1, batch: int = 0) -> bytes:
+    """Entry N is logged in second N."""
+    payload = Batch()
+    payload.add_all(commands or [(0, ["set", "k", str(index)])])
+    count, time_ms = payload.count, EPOCH_MS + 1000 * index
+    return seal(KIND_COMMANDS, index, term, time_ms, bool(batch), 1, batch, count, payload.take())
+
+
+def add_entries(folder: Path, first: int, last: int, *records: bytes) -> Path:
+    path = folder / entries_name(CLUSTER, first, last)
+    path.write_bytes(b"".join(records or map(entry, range(first, last + 1))))
+    return path
+
+
+def add_backup(folder: Path, index: int, seconds: float = 0) -> Path:
+    path = folder / backup_name(CLUSTER, index, seconds)
+    write_snapshot(str(path), Meta(7, index, 1, EPOCH_MS + 1000 * index, b"", {}, 0), [])
+    return path
+
+
+def moment(folder: Path, before: int = NEVER, second: float | None = None) -> tuple[int, int]:
+    until_ms = NEVER if second is None else EPOCH_MS + round(1000 * second)
+    found = find_moment(open_history(str(folder), None), before, until_ms)
+    return found.start.index, found.last
+
+
+def test_a_restore_begins_with_the_newest_snapshot_before_its_moment(tmp_path: Path) -> None:
+    add_backup(tmp_path, 10)
+    add_backup(tmp_path, 20)
+    add_entries(tmp_path, 11, 15)
+    add_entries(tmp_path, 11, 30)
+    assert moment(tmp_path) == moment(tmp_path, 31) == moment(tmp_path, second=99) == (20, 30)
+    assert moment(tmp_path, 21) == moment(tmp_path, second=20.001) == (20, 20)
+    assert moment(tmp_path, 20) == moment(tmp_path, second=20) == (10, 19)
+    with pytest.raises(
+        StorageError, match=r"reaches back to entry 10 of 2023-11-14T22:13:30\.000Z"
+    ):
+        moment(tmp_path, 10)
+    with pytest.raises(StorageError, match="log ends at entry 30"):
+        moment(tmp_path, 32)
+
+
+@pytest.mark.parametrize("has_later_entries", [True, False])
+def test_a_gap_is_named_with_the_moments_around_it(tmp_path: Path, has_later_entries: bool) -> None:
+    add_backup(tmp_path, 10)
+    add_entries(tmp_path, 11, 15)
+    add_backup(tmp_path, 20)
+    if has_later_entries:
+        add_entries(tmp_path, 21, 30)
+        status, output = command("log", tmp_path)
+        assert status == 1 and "entries 16 to 20 are missing" in output
+    for before, second in ((18, None), (NEVER, 18)):
+        with pytest.raises(StorageError, match=r"16 to 20 are missing.*-index 16.*-index 21"):
+            moment(tmp_path, before, second)
+    assert (moment(tmp_path, 16), moment(tmp_path, 21)) == ((10, 15), (20, 20))
+
+
+@pytest.mark.parametrize("harm", ["flip", "cut", "zeros"])
+def test_a_damaged_file_is_named_unless_another_has_its_entries(tmp_path: Path, harm: str) -> None:
+    add_backup(tmp_path, 10)
+    path = add_entries(tmp_path, 11, 20)
+    data, at = path.read_bytes(), 5 * len(entry(11))
+    ends = {"flip": b"\xff" + data[at + 1 :], "cut": b"", "zeros": bytes(len(data) - at)}
+    path.write_bytes(data[:at] + ends[harm])
+    with pytest.raises(StorageError, match=f"{path.name} is damaged.*--before-index 16"):
+        moment(tmp_path)
+    add_entries(tmp_path, 14, 20)
+    assert moment(tmp_path) == (10, 20)
+
+
+def test_an_older_snapshot_stands_in_for_a_damaged_one(tmp_path: Path) -> None:
+    add_backup(tmp_path, 10)
+    path = add_backup(tmp_path, 20)
+    path.write_bytes(path.read_bytes()[:-1])
+    add_entries(tmp_path, 11, 30)
+    assert moment(tmp_path) == (10, 30)
+
+
+def test_only_committed_entries_of_a_node_count(tmp_path: Path) -> None:
+    wal, _ = Wal.open(str(tmp_path), "1", cluster=7, incarnation=1, segment_bytes=65536)
+    wal.append(StoredHardState(1, "", 0), [entry(index) for index in range(1, 11)])
+    wal.append(StoredHardState(1, "", 8), [])
+    wal.sync()
+    wal.close()
+    assert moment(tmp_path) == (0, 8)
+    with pytest.raises(StorageError, match="the committed log ends at entry 8"):
+        moment(tmp_path, 10)
+    assert "set k 8\n" in command("log", tmp_path)[1]
+    assert "set k 9  (not known to be committed)\n" in command("log", tmp_path)[1]
+
+
+def test_times_follow_the_clusters_wall_clock(tmp_path: Path) -> None:
+    def agree(index: int, shift_ms: int) -> bytes:
+        return entry(index, (SYSTEM_OFFSET, [AGREE, 0, Agreement(4, {}, shift_ms).encode()]))
+
+    add_entries(tmp_path, 1, 4, entry(1), agree(2, 60_000), agree(3, 0), entry(4))
+    assert f"4  {shown_time(EPOCH_MS + 64_000)}  set k 4" in command("log", tmp_path)[1]
+    assert moment(tmp_path, second=64) == (0, 3)
+    assert (
+        read_time("2023-11-14 22:13:20 UTC") == read_time("2023-11-15T00:13:20+02:00") == EPOCH_MS
+    )
+
+
+def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
+    once = entry(1, (-3, ["RAFT.ONCE", "s", "1", "9", "FLUSHDB"]), batch=1)
+    again = entry(2, (-3, ["RAFT.ONCE", "s", "1", "9", "FLUSHDB"]), batch=1)
+    watched = entry(3, (SYSTEM_OFFSET, ["exec", [1, 1, 1], [["del", "a"], [-2, "flushdb"]]]))
+    add_entries(tmp_path, 1, 3, once, again, watched)
+    lines = command("log", tmp_path, "--grep", "^flush", "--json")[1].splitlines()[:-1]
+    assert [(one["index"], one["database"], one["command"]) for one in map(json.loads, lines)] == [
+        (1, 3, ["FLUSHDB"]),
+        (3, 2, ["flushdb"]),
+    ]
+    assert "FLUSHDB" not in command("log", tmp_path, "--since", shown_time(EPOCH_MS + 3000))[1]
+
+
+@pytest.mark.parametrize("flags", [[], ["--json"]])
+def test_log_hides_passwords_and_escapes_text(tmp_path: Path, flags: list[str]) -> None:
+    digest = "bob:" + "c3cret" * 4 + "abc="
+    commands = [
+        (SYSTEM_OFFSET, ["acl setuser", "bob", ["on", "#c3cret"]]),
+        (SYSTEM_OFFSET, ["groups", "share", b"c3cret"]),
+        (0, ["zookeeper.open@1", 5, b"c3cret"]),
+        (0, ["zookeeper.execute@1", 5, 1, [digest], b"\0/jobs\0" + digest.encode()]),
+        (0, ["set", "\x1b[2J\u202e\udcff", "a\n9  flushall", {"\x9b": 1}]),
+    ]
+    add_entries(tmp_path, 1, 1, entry(1, *commands))
+    status, output = command("log", tmp_path, *flags)
+    assert status == 0 and "c3cret" not in output and "bob" in output and "/jobs" in output
+    assert output.count("\n") == len(commands) + 1 and output.replace("\n", "").isprintable()
+    assert command("log", tmp_path, "--grep", "c3cret")[1].count("\n") == 1
+
+
+def test_retention_keeps_all_that_its_oldest_moment_needs(tmp_path: Path) -> None:
+    now = time.time()
+    old = [add_backup(tmp_path, 10, now - 9 * DAY), add_entries(tmp_path, 11, 15)]
+    add_backup(tmp_path, 20, now - 8 * DAY)
+    add_backup(tmp_path, 30, now - 6 * DAY)
+    add_entries(tmp_path, 16, 30)
+    small = add_entries(tmp_path, 16, 25)
+    assert set(Archive(str(tmp_path)).obsolete(now, 7 * DAY)) == set(map(str, old))
+    later = Archive(str(tmp_path)).obsolete(now + MERGED_SECONDS + 60, 7 * DAY)
+    assert set(later) == set(map(str, [*old, small]))
+
+
+class FakeCluster:
+    """Answers an archiver from a real log, as a client would."""
+
+    def __init__(self, folder: Path) -> None:
+        self.now, self.is_down, self.path = 0.0, False, folder / "snapshot"
+        self.log = EntryLog(self)
+        self.export = LogExport(self.log, lambda: self.now)
+
+    def grow(self, count: int, term: int = 1) -> None:
+        for _ in range(count):
+            self.log.append(Entry.from_record(entry(self.log.last + 1, term=term)))
+        self.log.commit = self.log.stable = self.log.last
+
+    def command(self, name: str, *words: Any) -> Any:
+        if self.is_down:
+            raise ClusterDown("no leader")
+        if name == "RAFT.ENTRIES":
+            *head, pieces = self.export.read(7, *words)
+            return [*head, list(map(text, pieces))]
+        if name == "RAFT.BACKUP" and words:
+            return [os.path.getsize(self.path), text(self.path.read_bytes()[words[1] :])]
+        if name == "RAFT.BACKUP":
+            write_snapshot(str(self.path), Meta(7, self.log.commit, 1, 0, b"", {}, 0), [])
+        return ""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.setattr(archiver, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(archiver, "MERGE_FILES", 3)
+    made = FakeCluster(tmp_path)
+    made.grow(10)
+    return made
+
+
+def spans(folder: Path) -> list[tuple[int, int]]:
+    return [file[:2] for file in Archive(str(folder)).entries]
+
+
+def test_an_archiver_outlasts_an_outage_a_restart_and_a_gap(cluster: Any, tmp_path: Path) -> None:
+    said: list[str] = []
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, said.append)
+    for cluster.is_down in (False, False, True, True, False, False):
+        follower.step()
+        cluster.grow(2)
+    assert spans(tmp_path) == [(11, 20), (11, 12), (13, 18), (19, 20)]
+    assert sum("waiting for the cluster" in line for line in said) == 1
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, said.append)
+    follower.step()
+    assert moment(tmp_path, 22) == (10, 21)
+    cluster.grow(8)
+    cluster.log.compact(25)
+    follower.step()
+    assert any("entries 23 to 30 are missing" in line for line in said)
+    cluster.grow(2)
+    follower.step()
+    assert moment(tmp_path) == (30, 32)
+
+
+def test_an_archiver_refuses_a_log_that_was_rewritten(cluster: Any, tmp_path: Path) -> None:
+    add_entries(tmp_path, 11, 12)
+    cluster.grow(
+        5, term=2
+    )  # a power cut with --fsync everysec took the cluster's entries 11 and 12
+    with pytest.raises(StorageError, match="does not continue"):
+        archiver.Archiver(cluster, str(tmp_path), DAY, print).step()
+
+
+def test_a_node_exports_committed_entries_and_keeps_them_for_a_while(cluster: Any) -> None:
+    cluster.log.commit = 6
+    assert cluster.export.read(7, 7) == [CLUSTER, 6, 1, []]
+    assert cluster.export.read(7, 5) == [CLUSTER, 6, 1, [entry(5) + entry(6)]]
+    assert cluster.export.keep_from(9) == 5
+    cluster.now += KEEP_SECONDS
+    assert cluster.export.keep_from(9) == 9
