@@ -13,6 +13,7 @@ import argparse
 import gc
 import os
 import re
+import signal
 import sys
 from collections.abc import Iterator, Sequence
 
@@ -79,7 +80,8 @@ def _flag_file(argv: Sequence[str]) -> Iterator[str]:
     """Put `--config` before a file. It may follow flags, such as those of a container's image."""
     for at, word in enumerate(argv):
         is_value = at and argv[at - 1].startswith("-") and "=" not in argv[at - 1]
-        if not (word.startswith("-") or is_value) and (at == 0 or word.endswith(".conf")):
+        is_first = all(before == "--check" for before in argv[:at])
+        if not word.startswith("-") and (is_first or (word.endswith(".conf") and not is_value)):
             yield "--config"
         yield word
 
@@ -98,7 +100,19 @@ def run_node(argv: Sequence[str]) -> int:
         advice=REDIS_FLAGS,
     )
     parser.set_defaults(raft_default_address=LOCAL_ADDRESS)
+    parser.add_argument(
+        "--check", dest="raft_check", action="store_true",
+        help="check the settings and the files that they name, without starting",
+    )  # fmt: skip
     args = parse_default_args(parser, join_lists(_flag_file(argv)))
+    if args.raft_check:
+        from pyraft_fast._server.process.check import report
+
+        settings, warnings = args.raft_checked
+        sys.stdout.writelines(f"{line}\n" for line in report(settings, warnings, args.logfile))
+        return 0
+    if args.raft_config and args.logfile:  # logrotate may send it, and Redis ignores it
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
     if args.raft_group_count > 1 and args.raft_group_number is None:
         from pyraft_fast._server.sharding.launcher import launch
 

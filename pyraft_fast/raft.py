@@ -14,7 +14,6 @@ import argparse
 import contextlib
 import copy
 import logging
-import logging.handlers
 import os
 import shlex
 import socket
@@ -35,8 +34,7 @@ from pyraft_fast._config.flags import LOCAL_ADDRESS, REDIS_FLAGS, FlagParser
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import SETTINGS, Setting, Settings
 from pyraft_fast._deferred import DeferredNode
-from pyraft_fast._limits import MIB
-from pyraft_fast._server.process.log_output import handler_for
+from pyraft_fast._server.process.log_output import file_handler, handler_for
 from pyraft_fast._server.sharding.siblings import is_launched
 from pyraft_fast._storage import names
 from pyraft_fast._storage.manifest import forget_log
@@ -97,14 +95,14 @@ SECTIONS = {
                                  "--observer", "--replace-", "--config"),
     "consistency and timing": ("--reads", "--fsync", "--digests", "--heartbeat-", "--election-",
                                "--log-max"),
-    "clients and memory": ("--timeout", "--max", "--notify-", "--databases", "--sentinel-"),
+    "clients and memory": ("--timeout", "--max", "--client-", "--proto-", "--notify-",
+                           "--databases", "--sentinel-"),
     "logging and monitoring": ("-log", "--http", "--slowlog-", "--latency-"),
-    "security": ("--requirepass", "--protected", "--tls-", "--cluster-secret", "--accept-unproven"),
+    "security": ("--requirepass", "--aclfile", "--protected",
+                 "--tls-", "--cluster-secret", "--accept-unproven"),
     "several groups": ("--group",),
     "other flags": ("-",),
 }  # fmt: skip
-LOG_FILE_BYTES = 1 * MIB
-LOG_FILES_KEPT = 10
 
 
 class _Store(argparse.Action):
@@ -223,6 +221,12 @@ def parse_default_args(
         _put(args, {"tls_key_file_pass": checked.tls_key_file_pass, "tls_key_pass_file": None})
     shares_output = getattr(args, "raft_group_count", 1) > 1  # with the nodes of other groups
     group = getattr(args, "raft_group_number", None) if shares_output else None
+    if getattr(args, "raft_check", False):  # `pyraft-fast --check` reports them itself
+        args.raft_checked = checked, warnings
+        return args
+    if args.logfile and os.path.dirname(os.path.abspath(args.logfile)) == checked.folder:
+        with contextlib.suppress(OSError):
+            os.makedirs(checked.folder)
     configure_logging(args.loglevel, args.logfile, group)
     for warning in () if is_launched() else warnings:  # the launcher has logged them
         logging.getLogger(__name__).warning("%s: %s", args.raft_config, warning)
@@ -268,7 +272,7 @@ def _complete(args: argparse.Namespace) -> tuple[Settings, list[str]]:
 def _put(args: argparse.Namespace, values: Mapping[str, Any]) -> None:
     """Store settings in the parsed arguments. Those without a flag of ours are kept apart."""
     for name, value in values.items():
-        if name in args.left_out or name == "cluster_secret":
+        if name in args.left_out or name in ("cluster_secret", "restrictions"):
             args.raft_configured = {**args.raft_configured, name: value}
         else:
             setattr(args, ATTRIBUTES.get(name, name), value)
@@ -335,21 +339,12 @@ def configure_logging(level: str, file_name: str | None, group: int | None = Non
     handlers[0].addFilter(_has_no_taker)
     if file_name:
         try:
-            handlers.append(_file_handler(file_name))
+            handlers.append(file_handler(file_name))
         except OSError as error:
             raise SystemExit(f"pyraft-fast: cannot log to {file_name}: {error.strerror}") from None
     for handler in handlers:
         handler.setFormatter(form)
         logger.addHandler(handler)
-
-
-def _file_handler(name: str) -> logging.Handler:
-    """Raises OSError."""
-    if os.path.exists(name) and not os.path.isfile(name):  # a pipe, such as /dev/stdout
-        return handler_for(open(name, "w", encoding="utf-8"))
-    return logging.handlers.RotatingFileHandler(
-        name, maxBytes=LOG_FILE_BYTES, backupCount=LOG_FILES_KEPT, encoding="utf-8"
-    )
 
 
 def settings_of(args: argparse.Namespace) -> dict[str, Any]:

@@ -25,7 +25,7 @@ REDIS_FLAGS: Final = {
     **dict.fromkeys(("replicaof", "slaveof"), _JOIN),
     **dict.fromkeys(("appendonly", "appendfilename", "dbfilename", "save"), _LOG),
     **dict.fromkeys(("daemonize", "pidfile", "supervised"), _SERVICE),
-    "aclfile": "users are stored in the cluster; create them with ACL SETUSER",
+    **dict.fromkeys(("user", "rename-command"), "put it in a configuration file; see --config"),
     "cluster-enabled": "use --groups N to spread the keys, or -e to replicate them",
     "masterauth": "nodes authenticate each other with --cluster-secret-file",
     "sentinel": "every node answers Sentinel clients; see --sentinel-name",

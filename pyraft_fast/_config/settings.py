@@ -29,7 +29,9 @@ from pyraft_fast._config.address import (
     without_url,
 )
 from pyraft_fast._config.passwords import read_password_file, trim
+from pyraft_fast._config.syntax import Directive
 from pyraft_fast._limits import (
+    BULK_BYTES_MAX,
     CLIENTS_MAX,
     DATABASES_MAX,
     ELECTION_TIMEOUT_MS_MAX,
@@ -37,10 +39,13 @@ from pyraft_fast._limits import (
     GROUPS_MAX,
     HEARTBEAT_MS_MAX,
     HEARTBEAT_MS_MIN,
+    INPUT_BYTES_MAX,
     MEMBERS_MAX,
+    MIB,
     RING_BYTES,
     SEGMENT_BYTES,
     SLOW_LOG_MAX,
+    SUBSCRIBER_BYTES_MAX,
 )
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.read_level import parse_level
@@ -57,6 +62,7 @@ POLICIES: Final = (
     "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl", "allkeys-lru",
     "allkeys-lfu", "allkeys-random", NO_EVICTION,
 )  # fmt: skip
+TLS_VERSIONS: Final = ("TLSv1.2", "TLSv1.3")
 DIGITS_MAX: Final = 20  # longer numbers are slow to parse, and out of range anyway
 
 # A rule takes a value, or the text that people type for it, and returns the value. Its ConfigError
@@ -99,6 +105,50 @@ def _memory_or_share(value: object) -> int | str:
         return memory(value)
     except ConfigError:
         raise ConfigError("argument must be a memory or percent value") from None
+
+
+def _buffer_bytes(value: object) -> int:
+    """Read a limit on a client's input. Redis has the same minimum."""
+    if (size := memory(value)) < MIB:
+        raise ConfigError("argument must be at least 1mb")
+    return size
+
+
+class OutputLimit(NamedTuple):
+    """One class of `client-output-buffer-limit`; 0 bytes set no limit."""
+
+    hard_bytes: int = 0
+    soft_bytes: int = 0
+    soft_seconds: int = 0
+
+
+def output_limits_of(text: str) -> dict[str, OutputLimit]:
+    """Read `CLASS HARD SOFT SECONDS ...`. Other classes keep their defaults. Raises ConfigError."""
+    limits = dict.fromkeys(("normal", "slave"), OutputLimit())
+    limits["pubsub"] = OutputLimit(SUBSCRIBER_BYTES_MAX)
+    words = text.lower().replace("replica", "slave").split()
+    if len(words) % 4 or not limits.keys() >= set(words[::4]):
+        raise ConfigError("expected CLASS HARD SOFT SECONDS, as in `pubsub 32mb 8mb 60`")
+    for at in range(0, len(words), 4):
+        kind, hard, soft, seconds = words[at : at + 4]
+        duration = number(0, 2**31 - 1, "seconds")(seconds)
+        limits[kind] = OutputLimit(memory(hard), memory(soft), duration)
+    return limits
+
+
+def _output_limits(value: object) -> str:
+    """Read the limits on clients' output, and write them as Redis does."""
+    limits = output_limits_of(_text(value)).items()
+    return " ".join(str(word) for kind, limit in limits for word in (kind, *limit))
+
+
+def _tls_versions(value: object) -> str:
+    """Read versions of TLS. Those before 1.2 are never offered."""
+    words = set(_text(value).lower().replace(",", " ").split())
+    wanted = [one for one in TLS_VERSIONS if one.lower() in words]
+    if not wanted or not words <= {"tlsv1", "tlsv1.1", *map(str.lower, TLS_VERSIONS)}:
+        raise ConfigError(f"{_shown(value)} is not TLSv1.2, TLSv1.3 or both")
+    return " ".join(wanted)
 
 
 def _policy(value: object) -> str:
@@ -396,6 +446,17 @@ class Settings:
         str | None,
         Setting("--requirepass-file", "FILE", "read that password from a file", _file, secret=True),
     ] = None
+    acl_file: Annotated[
+        str | None,
+        Setting(
+            "--aclfile",
+            "FILE",
+            "users of this node, as in Redis; they override the cluster's users of the same names",
+            _file,
+            "aclfile",
+            lambda file: file or "",
+        ),
+    ] = None
     idle_seconds_max: Annotated[
         int,
         Setting(
@@ -475,6 +536,39 @@ class Settings:
             changes=True,
         ),
     ] = 0
+    output_limits: Annotated[
+        str,
+        Setting(
+            "--client-output-buffer-limit",
+            "LIMITS",
+            "unread output at which a client is disconnected, as in 'pubsub 32mb 8mb 60'",
+            _output_limits,
+            "client-output-buffer-limit",
+            changes=True,
+        ),
+    ] = _output_limits("")
+    input_bytes_max: Annotated[
+        int,
+        Setting(
+            "--client-query-buffer-limit",
+            "BYTES",
+            "input that one client may have waiting; it can only be lowered",
+            _buffer_bytes,
+            "client-query-buffer-limit",
+            lambda size: str(min(size, INPUT_BYTES_MAX)),
+        ),
+    ] = INPUT_BYTES_MAX
+    bulk_bytes_max: Annotated[
+        int,
+        Setting(
+            "--proto-max-bulk-len",
+            "BYTES",
+            "size of one argument of a client's command; it can only be lowered",
+            _buffer_bytes,
+            "proto-max-bulk-len",
+            lambda size: str(min(size, BULK_BYTES_MAX)),
+        ),
+    ] = BULK_BYTES_MAX
     databases: Annotated[
         int,
         Setting(
@@ -674,6 +768,21 @@ class Settings:
             changes=True,
         ),
     ] = "yes"
+    tls_protocols: Annotated[
+        str,
+        Setting("--tls-protocols", "VERSIONS", "versions of TLS", _tls_versions, "tls-protocols"),
+    ] = " ".join(TLS_VERSIONS)
+    tls_ciphers: Annotated[
+        str | None,
+        Setting(
+            "--tls-ciphers",
+            "LIST",
+            "ciphers for TLS 1.2, in OpenSSL's notation",
+            _text,
+            "tls-ciphers",
+            lambda ciphers: ciphers or "",
+        ),
+    ] = None
     tls_cluster: Annotated[
         bool,
         Setting(
@@ -731,6 +840,7 @@ class Settings:
         ),
     ] = None
     cluster_secret: str | None = None  # instead of cluster_secret_file
+    restrictions: Sequence[Directive] = ()  # a file's lines about users and renamed commands
     machines: Sequence[type[Any]] = ()  # classes that extend `Machine`
     leader_tasks: Sequence[Callable[..., Any]] = ()  # functions that only the leader runs
     services: Sequence[Any] = ()  # objects that every node starts and stops; see `Service`
@@ -790,7 +900,7 @@ class Settings:
             raise ConfigError("--group-seeds and a --group other than 0 must be given together")
         if self.group_number and (self.machines or self.leader_tasks):
             raise ConfigError("typed machines and leader tasks can run only in group 0")
-        if self.password is not None and not self.has_secret:
+        if (self.password is not None or self.acl_file) and not self.has_secret:
             raise ConfigError("groups with a password also need --cluster-secret-file")
         if (self.tls_port or self.tls_cluster) and not (
             self.tls_port == self.port and self.tls_ca_cert_file

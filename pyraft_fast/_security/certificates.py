@@ -1,6 +1,6 @@
 """Builds TLS contexts from a node's certificate files, and tries them out before they are used.
 
-One certificate serves both clients and other nodes. OpenSSL's defaults decide versions and ciphers.
+One certificate serves both clients and other nodes.
 
 Files that cannot be loaded are an error. Files that load may still have flaws, such as an expired
 certificate. A node starts with those and warns, because it has nothing better and picks up new
@@ -43,6 +43,7 @@ class Contexts:
         self._cert, self._key = PemFile(cert), PemFile(key)
         self._authority = PemFile(authority) if authority else None
         self._password = settings.tls_key_file_pass or ""
+        self._versions, self._ciphers = settings.tls_protocols.split(), settings.tls_ciphers
         self.server = self._context(ssl.PROTOCOL_TLS_SERVER)
         self.client = self._context(ssl.PROTOCOL_TLS_CLIENT)
         self._load_certificate(self.server)
@@ -85,6 +86,13 @@ class Contexts:
         context = ssl.SSLContext(kind)
         context.check_hostname = False
         context.options |= ssl.OP_NO_RENEGOTIATION  # it costs a node more than the peer that asks
+        versions = [ssl.TLSVersion[name.replace(".", "_")] for name in self._versions]
+        context.minimum_version, context.maximum_version = versions[0], versions[-1]
+        if self._ciphers:
+            try:
+                context.set_ciphers(self._ciphers)
+            except (ssl.SSLError, ValueError):
+                raise ConfigError("--tls-ciphers names no cipher of TLS 1.2") from None
         if (file := self._authority) is not None:
             try:
                 context.load_verify_locations(file.name)

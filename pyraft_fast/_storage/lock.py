@@ -96,7 +96,7 @@ class HeldLock:
     @property
     def is_in_place(self) -> bool:
         """Whether the lock file in the folder is the one that is held. Raises OSError."""
-        return _leads_to(os.path.join(self._folder, lock_name(self._nid)), self._fd)
+        return leads_to(os.path.join(self._folder, lock_name(self._nid)), self._fd)
 
     def renew(self) -> None:
         """Lock a new file if the old one is gone.
@@ -105,7 +105,7 @@ class HeldLock:
         """
         if self.is_in_place:
             return
-        if not _leads_to(self._folder, self._folder_fd):
+        if not leads_to(self._folder, self._folder_fd):
             raise StartError(
                 f"the folder {self._folder} was removed, moved or replaced while the node ran. If "
                 "it was moved, start the node with --dir at its new place. Otherwise start it with "
@@ -115,7 +115,8 @@ class HeldLock:
         self._fd = lock_folder(self._folder, self._nid, 0.0, advice=advice)
 
 
-def _leads_to(path: str, fd: int) -> bool:
+def leads_to(path: str, fd: int) -> bool:
+    """Whether `path` names the file that is open as `fd`. Raises OSError."""
     try:
         return os.path.samestat(os.stat(path), os.fstat(fd))
     except (FileNotFoundError, NotADirectoryError):

@@ -27,6 +27,14 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "eviction": [("noeviction", "noeviction"), ("AllKeys-LRU", "allkeys-lru")],
     "eviction_samples": [("10", 10)],
     "clients_memory_max": [("10%", "10%"), ("1mb", 1 << 20)],
+    "acl_file": [("/etc/users.acl", "/etc/users.acl")],
+    "output_limits": [
+        ("Replica 1kb 0 0 pubsub 2k 1k 9", "normal 0 0 0 slave 1024 0 0 pubsub 2000 1000 9")
+    ],
+    "input_bytes_max": [("1mb", 1 << 20)],
+    "bulk_bytes_max": [("512mb", 512 << 20)],
+    "tls_protocols": [("tlsv1.3", "TLSv1.3"), ("TLSv1.3 TLSv1 TLSv1.2", "TLSv1.2 TLSv1.3")],
+    "tls_ciphers": [("DEFAULT:!MEDIUM", "DEFAULT:!MEDIUM")],
     "databases": [("1", 1), ("64", 64)],
     "replace_after_seconds": [("3600", 3600), ("0", 0)],
     "tls_port": [("0", 0)],

@@ -12,8 +12,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.catalogue import CATEGORIES, Catalogue
+from pyraft_fast._commands.acl.configured import read_users
 from pyraft_fast._commands.acl.redis_only import is_foreign
 from pyraft_fast._commands.acl.refusals import tried
+from pyraft_fast._commands.acl.renames import read_renames
 from pyraft_fast._commands.acl.user import (
     NO_FIRST_WORD,
     NO_NAME,
@@ -23,13 +25,15 @@ from pyraft_fast._commands.acl.user import (
     Rules,
     User,
     hashed,
+    merged,
 )
 from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._commands.words import Words, arity_error, integer
-from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast._config.settings import Settings
+from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
 
@@ -73,30 +77,6 @@ HELP
     Prints this help."""
 
 
-def merged(rules: list[str]) -> list[str]:
-    """Join the words of each selector into one rule. Raises CommandError if one is not closed.
-
-    Redis silently drops an unclosed selector when another one begins.
-    """
-    found: list[str] = []
-    inside: list[str] = []
-    for rule in rules:
-        if rule[:1] == "(" and rule[-1] != ")":
-            if inside:
-                break
-            inside = [rule]
-        elif inside:
-            inside.append(rule)
-        else:
-            found.append(rule)
-        if inside and rule[-1:] == ")":
-            found.append(" ".join(inside))
-            inside = []
-    if inside:
-        raise CommandError(f"Unmatched parenthesis in acl selector starting at '{inside[0]}'.")
-    return found
-
-
 def knowing(catalogue: Catalogue) -> Knows:
     """Return a function that validates the command or category in a rule."""
 
@@ -123,12 +103,19 @@ def knowing(catalogue: Catalogue) -> Knows:
     return knows
 
 
+def restrict(users: Users, settings: Settings, catalogue: Catalogue) -> None:
+    """Enforce the users and renamed commands of a node's settings. Raises ConfigError."""
+    users.renames = read_renames(settings.restrictions, catalogue)
+    users.configure(read_users(settings, knowing(catalogue)))
+
+
 class AclAdmin:
     """The subcommands of ACL."""
 
     def __init__(self, node: AdminHost) -> None:
         self.users: Users = node.store.databases.users
         self.catalogue = Catalogue(node.worker.table)
+        self._node = node
 
     # Answered from this node's own state
 
@@ -156,8 +143,19 @@ class AclAdmin:
             return Status("OK")
         return self.users.denials.show(integer(words[2]) if len(words) > 2 else LOG_SHOWN)
 
-    def no_file(self, words: Words) -> None:
-        raise CommandError(NO_FILE)
+    def load(self, words: Words) -> Status:
+        self.save(words)
+        try:
+            self.users.configure(read_users(self._node.settings, knowing(self.catalogue)))
+        except ConfigError as error:
+            raise CommandError(f"{error}; no user was changed") from None
+        return Status("OK")
+
+    def save(self, words: Words) -> Status:
+        """Every user is on disk already: in the file, or in the log."""
+        if not self._node.settings.acl_file:
+            raise CommandError(NO_FILE)
+        return Status("OK")
 
     def help(self, words: Words) -> list[Status]:
         return [Status(line) for line in HELP.split("\n")]
@@ -199,6 +197,7 @@ class AclAdmin:
         name, rules = str(words[2]), merged([str(word) for word in words[3:]])
         if NO_NAME.search(name):
             raise CommandError("Usernames can't contain spaces or null characters")
+        self._refuse_configured([name])
         before = self.users.find(name)
         tried_out = User(name, "" if before is None else before.encode())
         knows = knowing(self.catalogue)
@@ -210,7 +209,16 @@ class AclAdmin:
         names = [str(word) for word in words[2:]]
         if DEFAULT in names:
             raise CommandError("The 'default' user cannot be removed")
+        self._refuse_configured(names)
         return self.users.propose([DELETE, names])
+
+    def _refuse_configured(self, names: list[str]) -> None:
+        if name := next((name for name in names if name in self.users.configured), None):
+            raise CommandError(
+                f"user '{name[:128]}' is defined in this node's configuration, which overrides the "
+                "cluster's users; edit the ACL file and run ACL LOAD, or edit the `user` line and "
+                "restart the node"
+            )
 
 
 def _shown(rules: Rules) -> dict[str, Any]:
@@ -228,8 +236,8 @@ SUBCOMMANDS: Final = (
     sub("HELP", "Lists the subcommands.", AclAdmin.help),
     sub("WHOAMI", "Returns the connection's user.", AclAdmin.whoami, inline=True),
     sub("LOG [count|RESET]", "Lists recent refusals.", AclAdmin.log, most=2, acl=ADMIN),
-    sub("SAVE", "Refused; users are kept in the log.", AclAdmin.no_file, acl=ADMIN),
-    sub("LOAD", "Refused; users are kept in the log.", AclAdmin.no_file, acl=ADMIN),
+    sub("SAVE", "Writes nothing; users are kept in the log.", AclAdmin.save, acl=ADMIN),
+    sub("LOAD", "Reads this node's ACL file again.", AclAdmin.load, acl=ADMIN),
     sub("LIST", "Lists users with their rules.", AclAdmin.show_all, acl=ADMIN, needs_data=True),
     sub("USERS", "Lists the names of users.", AclAdmin.names, acl=ADMIN, needs_data=True),
     sub("GETUSER username", "Returns a user's rules.", AclAdmin.getuser, acl=ADMIN,

@@ -9,14 +9,16 @@ from __future__ import annotations
 from typing import Final
 
 _NAMES: Final = """
-commandlog digest failover migrate pfdebug pfselftest psync replicaof slaveof xackdel xdelex
+digest failover migrate pfdebug pfselftest psync replicaof slaveof xackdel xdelex
 vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim
+clusterscan hotkeys commandlog commandlog|get commandlog|help commandlog|len commandlog|reset
 client|capa client|import-source latency|graph script|debug script|show
+cluster|flushslot cluster|syncslots
 cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports
 cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots cluster|forget
 cluster|links cluster|meet cluster|myshardid cluster|replicas cluster|replicate cluster|reset
 cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves cluster|slot-stats
-@bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
+@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
 """
 NAMES: Final = frozenset(_NAMES.split())
 MODULES: Final = frozenset({"bf", "cf", "cms", "ft", "json", "tdigest", "topk", "ts"})

@@ -3,19 +3,25 @@
 What a script calls is known only once it runs, and it runs on every node. So a restricted user's
 EVAL is wrapped in RAFT.AS, which puts the user's name into the log. Each node applies the rules in
 force at that entry, and all reach the same verdict.
+
+Other nodes know neither the users nor the renamed commands of this node's configuration. In those
+cases the rules themselves follow the name, one on each line.
 """
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.refusals import refused, refused_in_script
-from pyraft_fast._commands.acl.user import OPTION, Denial, User
+from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.growth import of_wrapped
 from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error
+from pyraft_fast._limits import USER_CHARS_MAX
 from pyraft_fast.errors import CommandError, NoPerm, RaftException
 
 COMMANDS: Final = Commands("scripting")
@@ -29,6 +35,24 @@ def wrapper_of(name: str) -> str:
     if spec is None or not spec.runs_script or name in (AS, AS_READER):
         return ""
     return AS if spec.logged else AS_READER
+
+
+def signature_of(users: Users, user: User) -> str:
+    """The word that stands for one of `users.known` in RAFT.AS."""
+    if user.name not in users.configured and not users.renames:
+        return user.name
+    if not user.signature:
+        copy = User(user.name, f"{user.encode()}\nresetpass")
+        for name in filter(SPECS.__contains__, users.renames):
+            for one in () if SPECS[name].runs_script else (copy.own, *copy.selectors):
+                one.change(f"-{name}", knows_all)
+        user.signature = f"{user.name}\n{copy.encode()}"
+    return user.signature
+
+
+@lru_cache(256)
+def _signed_by(signature: str) -> User:
+    return User(*signature.split("\n", 1))
 
 
 def denial_in_script(users: Users, user: User, words: Words) -> RaftException | None:
@@ -62,7 +86,11 @@ def _run(context: Context, words: Words, wrapper: str) -> Any:
     command = SPECS[script]
     if not command.fits(len(wrapped) - 1):
         raise arity_error(script)
-    user = context.store.databases.users.find(name)
+    may_have_rules = wrapper == AS_READER or context.store.level >= rules.CARRIED_RULES
+    if "\n" in name and may_have_rules and len(name) <= 2 * USER_CHARS_MAX:
+        user: User | None = _signed_by(name)
+    else:
+        user = context.store.databases.users.find(name)
     if user is None:
         raise NoPerm(f"user '{name[:128]}' no longer exists")
     denial = user.denial(command, wrapped)

@@ -260,16 +260,42 @@ def hashed(rule: str) -> str:
     return "!" + hash_of(rule[1:]) if rule[:1] == "<" else rule
 
 
+def merged(rules: list[str]) -> list[str]:
+    """Join the words of each selector into one rule. Raises CommandError if one is not closed.
+
+    Redis silently drops an unclosed selector when another one begins.
+    """
+    found: list[str] = []
+    inside: list[str] = []
+    for rule in rules:
+        if rule[:1] == "(" and rule[-1] != ")":
+            if inside:
+                break
+            inside = [rule]
+        elif inside:
+            inside.append(rule)
+        else:
+            found.append(rule)
+        if inside and rule[-1:] == ")":
+            found.append(" ".join(inside))
+            inside = []
+    if inside:
+        raise CommandError(f"Unmatched parenthesis in acl selector starting at '{inside[0]}'.")
+    return found
+
+
 class User:
     """A user, new or parsed from `encode`. Instances are shared, so change only a fresh copy."""
 
     __slots__ = (
         "has_no_password", "is_on", "name", "own", "passwords", "payload", "plans", "selectors",
+        "signature",
     )  # fmt: skip
 
     def __init__(self, name: str, text: str = "") -> None:
         self.name = name
         self.plans: Any = None  # cached fast checks; see `plans`
+        self.signature = ""  # cached; see `run_as`
         self._clear()
         self.payload = ""
         for rule in text.split("\n") if text else ():
@@ -305,11 +331,12 @@ class User:
 
     def change(self, rule: str, knows: Knows) -> None:
         """Apply a rule. If it is invalid, change nothing and raise CommandError."""
-        wrong = self._change(rule, knows)
+        wrong = self.attempt(rule, knows)
         if wrong:
             raise CommandError(f"Error in ACL SETUSER modifier '{rule[:1024]}': {wrong}")
 
-    def _change(self, rule: str, knows: Knows) -> str:
+    def attempt(self, rule: str, knows: Knows) -> str:
+        """Apply a rule. If it is invalid, change nothing and return the reason."""
         low, first = rule.lower(), rule[:1]
         if not rule:
             return ""

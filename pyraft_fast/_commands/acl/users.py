@@ -6,6 +6,9 @@ and no password.
 
 A password in a node's settings is an additional password of `default` on that node. It applies
 before there is a log, and no ACL rule can make that node's `default` passwordless.
+
+Users that a node's configuration defines are not replicated. On that node, they replace the
+cluster's users of the same names.
 """
 
 from __future__ import annotations
@@ -45,12 +48,14 @@ class Users:
         "_read",
         "are_current",
         "catch_up",
+        "configured",
         "denials",
         "known",
         "on_change",
         "on_denied",
         "own_hashes",
         "propose",
+        "renames",
     )  # fmt: skip
 
     def __init__(self, databases: NamedDatabases) -> None:
@@ -58,6 +63,8 @@ class Users:
         self._read: dict[str, tuple[str, User]] = {}  # parsed users, each with its source text
         self._chars: int | None = None  # of all names and rules; None until they are counted
         self.own_hashes: list[str] = []  # of the password in this node's settings
+        self.configured: dict[str, User] = {}
+        self.renames: dict[str, str] = {}  # see `renames`
         # The users that clients are checked against. They stay in force while a snapshot loads.
         self.known: dict[str, User] = {DEFAULT: User(DEFAULT, FREE)}
         self._pinned: dict[str, str] | None = None
@@ -155,10 +162,16 @@ class Users:
         self._pinned = rules
         self.refresh()
 
+    def configure(self, users: dict[str, User]) -> None:
+        """Replace the users of this node's configuration."""
+        changed, self.configured = {*self.configured, *users}, users
+        for name in changed:
+            self._refresh_user(name)
+
     def refresh(self) -> None:
         """Reload all users. Call this after loading a snapshot."""
         self._chars = None
-        names = [DEFAULT, *dict.keys(self._store.data), *(self._pinned or ())]
+        names = [DEFAULT, *dict.keys(self._store.data), *(self._pinned or ()), *self.configured]
         self.known = {name: user for name in names if (user := self._shown(name)) is not None}
         self.on_change("")
 
@@ -171,7 +184,9 @@ class Users:
         self.on_change(name)
 
     def _shown(self, name: str) -> User | None:
-        if self._pinned is None:
+        if name in self.configured:
+            user: User | None = self.configured[name]
+        elif self._pinned is None:
             user = self.find(name)
         else:
             text = self._pinned.get(name, FREE if name == DEFAULT else None)

@@ -188,6 +188,8 @@ def _read_redis_parameter(parameter: ConfigParameter, text: str) -> str:
 
 def _read_setting(settings: Settings, name: str, text: str) -> Any:
     setting = SETTINGS[name]
+    if name == "output_limits":  # the other classes keep their limits
+        text = f"{settings.output_limits} {text}"
     value = setting.read(text)
     if not setting.changes and value != getattr(settings, name):
         raise _needs_restart(setting)

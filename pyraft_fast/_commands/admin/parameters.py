@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 from pyraft_fast._commands.acl.denials import DENIALS_MAX
 from pyraft_fast._commands.words import INT64_MAX, integer
 from pyraft_fast._config.settings import memory
-from pyraft_fast._limits import BULK_BYTES_MAX
 from pyraft_fast.errors import CommandError, ConfigError
 
 # These parsers accept what Redis accepts and use its error messages. Each returns the text that
@@ -69,12 +68,10 @@ PARAMETERS: Final[dict[str, ConfigParameter]] = {
     "save": ConfigParameter("", str, "snapshots follow the length of the log; see raft-log-max"),
     "replica-read-only": ConfigParameter("no", _yes_no, _OURS),
     "cluster-enabled": ConfigParameter("no", _yes_no, "see --groups"),
-    "aclfile": ConfigParameter("", str, "users are in the log; see ACL SETUSER"),
     "acl-pubsub-default": ConfigParameter(
         "resetchannels", _one_of("resetchannels"), "this is fixed"
     ),
     "acllog-max-len": ConfigParameter(str(DENIALS_MAX), _number(0), "this limit is fixed"),
-    "proto-max-bulk-len": ConfigParameter(str(BULK_BYTES_MAX), _bytes, "this limit is fixed"),
     "hash-max-listpack-entries": ConfigParameter("512", _number(0)),
     "hash-max-listpack-value": ConfigParameter("64", _bytes),
     "zset-max-listpack-entries": ConfigParameter("128", _number(0)),

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from pyraft_fast._commands.acl.configured import has_user_lines
 from pyraft_fast._commands.admin import log_level
 from pyraft_fast._config.address import (
     ANYWHERE,
@@ -25,8 +26,8 @@ from pyraft_fast._config.address import (
     read_address,
 )
 from pyraft_fast._config.files import redis_only
-from pyraft_fast._config.files.syntax import Directive, read_directives
 from pyraft_fast._config.settings import SETTINGS, Settings, number, one_of
+from pyraft_fast._config.syntax import Directive, read_directives
 from pyraft_fast._storage import names
 from pyraft_fast.errors import ConfigError
 
@@ -42,9 +43,13 @@ OWN: Final = {
     **{name: name for name in ("load", "loglevel", "logfile", "port")},
     "tls-replication": "tls_cluster",
 }
-LISTS: Final = ("ensemble", "bind", "group_seeds")
+LISTS: Final = ("ensemble", "bind", "group_seeds", "output_limits", "tls_protocols")
+RESTRICTIONS: Final = ("user", "rename-command", "acl-pubsub-default")  # see `_commands.acl`
+# An unknown directive with one of these in its name may be meant to keep somebody out.
+PROTECTIVE: Final = re.compile("acl|allow|auth|bind|deny|disable|pass|protect|secret|ssl|tls|user")
 # Two ways to give one thing. A flag for either overrides both directives.
 PAIRS: Final = (("password", "password_file"), ("tls_key_file_pass", "tls_key_pass_file"))
+CHANNELS: Final = ("allchannels", "resetchannels")
 STANDARD_OUTPUT: Final = ("", "stdout", "/dev/stdout", "/dev/stderr")
 TYPO_LIKENESS_MIN: Final = 0.87  # `cluster-secret-fil` is a typo, `cluster-config-file` is not
 
@@ -72,20 +77,33 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
     if not directives:  # perhaps its template has failed
         found.warnings.append("the file has no directives, so all settings have their defaults")
     folder = next((one.value() for one in reversed(directives) if one.name == "dir"), "")
+    values = found.values
     for directive in directives:
         name = OWN.get(directive.name)
-        if name is None:
-            _check_name(directive)
+        if name == "output_limits" and name in values:  # each class has a line of its own
+            directive = directive._replace(words=[values[name], *directive.words])
+        if name is not None:
+            values[name], found.lines[name] = _read(directive, name, folder), directive
+        elif directive.name in RESTRICTIONS:
+            if directive.name == "acl-pubsub-default" and directive.value() not in CHANNELS:
+                raise directive.error(f"acl-pubsub-default is {' or '.join(CHANNELS)}")
+            values.setdefault("restrictions", []).append(directive)
+        elif _is_known(directive):
             found.others.append(directive)
         else:
-            found.values[name], found.lines[name] = _read(directive, name, folder), directive
-    values = found.values
+            found.warnings.append(
+                f"line {directive.line}: {directive.name} is unknown, and is ignored; it may "
+                "belong to a newer release of Redis or Valkey"
+            )
+    if values.get("logfile"):
+        folder = os.path.expanduser(flags.get("folder", folder))
+        values["logfile"] = os.path.join(folder, os.path.expanduser(values["logfile"]))
     # Redis has separate switches for replicas and for its cluster bus.
     switches = {one.name: one for one in directives if OWN.get(one.name) == "tls_cluster"}
     if any(_read(one, "tls_cluster", folder) for one in switches.values()):
         values["tls_cluster"] = True
     for directive in found.others:
-        redis_only.check(directive, values.get("password"))
+        redis_only.check(directive, any(map({**values, **flags}.get, ("tls_port", "tls_cluster"))))
     if found.other("appendonly").lower() == "no" and "fsync" in values:
         del values["fsync"]  # it has no effect in Redis either, so nobody has chosen it
         found.others.append(found.lines["fsync"])
@@ -97,18 +115,24 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
     return found
 
 
-def _check_name(directive: Directive) -> None:
-    """Raise ConfigError for a directive that nobody has. A lone word may be a password."""
+def _is_known(directive: Directive) -> bool:
+    """Whether Redis or Valkey has a directive that we lack. False if a newer release may have it.
+
+    Raises ConfigError for a misspelt one, and for one that is too risky to skip. A lone word may be
+    a password, so it is not quoted.
+    """
     name = directive.name
     is_typo = difflib.get_close_matches(name, OWN, 1, TYPO_LIKENESS_MIN)
     if name in redis_only.IGNORED or (redis_only.is_known(name) and not is_typo):
-        return
+        return True
     word = re.split(r"[=:]", name.lstrip("-"))[0].replace("_", "-")
-    if close := difflib.get_close_matches(
-        word, [*OWN, *redis_only.IGNORED, *redis_only.REFUSED], 1, 0.8
-    ):
+    is_name = directive.words and re.fullmatch(r"[a-z][a-z0-9-]{1,60}", name)
+    may_be_new = is_name and "-" in name and not PROTECTIVE.search(name)
+    known = [*OWN, *RESTRICTIONS, *redis_only.REFUSED, *(() if may_be_new else redis_only.IGNORED)]
+    if close := difflib.get_close_matches(word, known, 1, 0.8):
         raise directive.error(f"unknown directive; did you mean `{close[0]} VALUE`?")
-    is_name = directive.words and re.fullmatch(r"[a-z][a-z-]{1,60}", name)
+    if may_be_new:
+        return False
     shown = f"unknown directive {name}" if is_name else "this is not a directive"
     raise directive.error(f"{shown}; each line is `NAME VALUE`, or a comment after #")
 
@@ -121,9 +145,9 @@ def _read(directive: Directive, name: str, folder: str) -> Any:
     setting = SETTINGS.get(name)
     if name == "logfile" and text in STANDARD_OUTPUT:
         return None
-    if not text and getattr(Settings, name, "") is None:
-        return None  # as in `requirepass ""`
-    if name in ("load", "logfile") or (setting is not None and setting.value == "FILE"):
+    if not text and (getattr(Settings, name, "") is None or name == "tls_protocols"):
+        return getattr(Settings, name)  # as in `requirepass ""`
+    if name == "load" or (setting is not None and setting.value == "FILE"):
         text = text and directive.locate(text, folder)
     rules: dict[str, Callable[[str], Any]] = {
         "port": number(0, 65534, "a port"), "loglevel": one_of(*log_level.LEVELS),
@@ -188,7 +212,8 @@ def protect_peer_port(found: Configuration, settings: Settings) -> str | None:
     secret that nobody knows. Raises ConfigError for one that needs other nodes.
     """
     values = found.values
-    has_login = values.get("password") or values.get("password_file")
+    has_login = values.get("password") or values.get("password_file") or values.get("acl_file")
+    has_login = has_login or has_user_lines(settings)
     has_tls = values.get("tls_port") == settings.port
     is_fenced = settings.protected and not is_loopback(settings.bind_host)
     if (

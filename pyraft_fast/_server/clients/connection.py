@@ -24,7 +24,6 @@ from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_each
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._config.address import address_of
-from pyraft_fast._limits import SUBSCRIBER_BYTES_MAX
 from pyraft_fast._native._resp import Parser, drain, encode_into
 from pyraft_fast._server.clients import monitor, transactions
 from pyraft_fast._server.clients.front import Front
@@ -63,7 +62,7 @@ class Connection(Origin):
         self.read_mode = front.reader.read_queue.default
         self.offset = 0  # selects the database; see `_commands.state.databases`
         self.known = front.rows.known  # cached rows of that database
-        self.parser = Parser()
+        self.parser = front.limits.new_parser()
         self.transport: Transport | None = None  # None once the connection is gone
         self.socket: socket.socket | None = None
         self.proto = 2
@@ -170,9 +169,10 @@ class Connection(Origin):
 
     def _limit_input(self) -> None:
         """Refuse a client that sends too much ahead, and discard its input until it reads that."""
-        if not self.closing and self.parser.pending > bounds.input_bytes_max:
+        bytes_max = min(bounds.input_bytes_max, self.front.limits.input_bytes_max)
+        if not self.closing and self.parser.pending > bytes_max:
             error = CommandError(
-                f"more than {bounds.input_bytes_max:,} bytes of commands are waiting; this command "
+                f"more than {bytes_max:,} bytes of commands are waiting; this command "
                 "and all after it were not executed: read the answers, or send shorter pipelines"
             )
             self.held, self.closing = [], True
@@ -234,6 +234,8 @@ class Connection(Origin):
         available = min(available, TAKE_MAX)
         commands = self.parser.take(available)
         self.has_input = len(commands) == available
+        if self.front.translate is not None:
+            self.front.translate(commands)
         return commands
 
     def run(self, commands: list[list[str]]) -> int:
@@ -255,7 +257,7 @@ class Connection(Origin):
                     break
                 continue
             sent = words
-            if self.caller.is_restricted:
+            if self.caller.is_restricted or front.translate is not None:
                 row, words = front.permissions.signed(self, row, words)
             if row.waits_if is not None:
                 row = row.chosen_by(words)
@@ -491,7 +493,7 @@ class Connection(Origin):
         """Like `receive`, for messages that are already encoded."""
         out = self.out
         out += messages
-        if not self.dirty or len(out) > SUBSCRIBER_BYTES_MAX:
+        if not self.dirty or len(out) > self.front.subscriber_bytes_max:
             self._schedule_push(len(out))
 
     def _schedule_push(self, unread: int) -> None:
@@ -501,7 +503,7 @@ class Connection(Origin):
             return
         if self.writing_paused:
             unread += self.transport.get_write_buffer_size()
-        if unread > SUBSCRIBER_BYTES_MAX:
+        if unread > self.front.subscriber_bytes_max:
             self.cut()
         elif not self.dirty:
             self.wake(self.front.proposer.dirty)
@@ -568,7 +570,7 @@ class Connection(Origin):
             return True
         if not self.writing_paused:
             return False
-        if transport.get_write_buffer_size() > bounds.output_bytes_max:
+        if front.limits.is_exceeded(self):
             self.cut()
         else:
             front.memory.grew(size)

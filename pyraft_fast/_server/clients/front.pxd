@@ -27,6 +27,9 @@ cdef class Front:
     cdef public dict clients
     cdef public Py_ssize_t clients_max
     cdef public object memory
+    cdef public object limits
+    cdef public Py_ssize_t subscriber_bytes_max
+    cdef public object translate
     cdef public dict held
     cdef public dict monitors
     cdef public dict promised

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._limits import CLIENTS_MAX
+from pyraft_fast._limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
 from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.buffer_limits import BufferLimits
 from pyraft_fast._server.clients.calls import CallQueue
 from pyraft_fast._server.clients.client_memory import ClientMemory, unsent_bytes
 from pyraft_fast._server.clients.slow_log import SlowLog
@@ -64,6 +65,7 @@ class Front:
         self.monitors: dict[Connection, None] = {}
         self.promised: dict[Any, int] = {}  # keys that waiting clients are taking from
         self.permissions: Any = None  # `Permissions`
+        self.translate: Any = None  # applies `rename-command`, if there is any
         self.watching: Any = None  # `ClientWatches`
         self.stats = Stats()
         self.slow_log = SlowLog(reader.stopwatch)
@@ -71,17 +73,22 @@ class Front:
         self.clock = loop.time()  # advances once a second
         self._ids = 0
         self.clients_max = CLIENTS_MAX
+        self.limits = BufferLimits(loop)
+        self.subscriber_bytes_max = SUBSCRIBER_BYTES_MAX
         self.memory = ClientMemory(self.clients, self.stats, loop)
 
     def limit_clients(self, settings: Settings) -> None:
         """Take over the limits on the number of clients and on their memory."""
         self.clients_max = settings.clients_allowed
         self.memory.bytes_max = settings.clients_bytes_max
+        self.limits.choose(settings)
+        self.subscriber_bytes_max = self.limits.output["pubsub"].hard_bytes or OUTPUT_BYTES_MAX
 
     def second_passed(self, idle_seconds_max: int) -> None:
         """Advance the clock, and close clients that were silent for that long (0: none)."""
         self.clock = self.loop.time()
         self.stats.second_passed(self.clock)
+        self.limits.enforce(self.clients.values())
         since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
         for client in list(self.clients.values()) if idle_seconds_max else ():
             if self._is_behind(client):

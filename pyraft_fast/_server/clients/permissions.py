@@ -12,13 +12,15 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import MULTI, PASSWORD, SCRIPT, TOPLEVEL
 from pyraft_fast._commands.acl.plans import PLANS_MAX, Plan, plan_of
 from pyraft_fast._commands.acl.refusals import refused, refused_at_exec
-from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, wrapper_of
+from pyraft_fast._commands.acl.renames import translate
+from pyraft_fast._commands.acl.run_as import AS, AS_READER, WRAPPED_AT, signature_of, wrapper_of
 from pyraft_fast._commands.acl.user import COMMAND, OPTION, Denial, User
 from pyraft_fast._commands.acl.users import DEFAULT
 from pyraft_fast._commands.admin.cluster import refuse_probe
@@ -68,12 +70,15 @@ class Permissions:
     def __init__(
         self, front: Front, startup_guard: StartupGuard, applier: Applier,
         refuse_stranger: Callable[[bool, str, str], RaftException | None],
+        need_level: Callable[[int, str], RaftException | None],
     ) -> None:  # fmt: skip
         self.users = users = front.host.store.databases.users
         self._front = front
         self._startup_guard = startup_guard
         self._applier = applier
         self._refuse_stranger = refuse_stranger  # in protected mode
+        self._need_level = need_level
+        front.translate = partial(translate, users.renames) if users.renames else None
         self._catalogue = Catalogue(front.host.worker_map[0].table)
         users.on_change, users.on_denied = self._changed, self._denied_to_script
 
@@ -131,6 +136,8 @@ class Permissions:
 
     def review(self) -> None:
         """The users are current now: undo what was granted under rules that have changed."""
+        if self.users.configured or self.users.renames:  # so that the first script need not wait
+            self._front.loop.call_soon(self._need_level, rules.CARRIED_RULES, AS)
         for connection in list(self._front.clients.values()):
             caller = connection.caller
             granted, caller.provisional = caller.provisional, None
@@ -180,7 +187,7 @@ class Permissions:
         if words[0].lower() == ONCE:
             words = words[ONCE_WRAPPED_AT:]
         if words[0].lower() in (AS, AS_READER) and len(words) > WRAPPED_AT:
-            if words[1] != user.name:
+            if words[1] != signature_of(self.users, user):
                 return Denial(COMMAND, 0, words[0].lower())
             words = words[WRAPPED_AT:]
         spec = self._catalogue.find(words)
@@ -200,7 +207,12 @@ class Permissions:
         wrapper = wrapper_of(words[at].lower())
         if not wrapper:
             return row, words
-        words = [*words[:at], wrapper, connection.caller.user.name, *words[at:]]
+        user = connection.caller.user
+        signature = signature_of(self.users, user)
+        error = None if signature == user.name else self._need_level(rules.CARRIED_RULES, row.name)
+        if error is not None:
+            return row.failing(error), words
+        words = [*words[:at], wrapper, signature, *words[at:]]
         found = connection.rows.find(words[0], row.offset)
         return found or row.failing(refused(Denial(COMMAND, 0, row.name))), words
 

@@ -21,6 +21,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
+from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.state import rules
@@ -280,7 +282,8 @@ class Engine:
             raise StartError(str(error)) from None
 
     def _acquire_resources(self) -> None:
-        settings = self.settings
+        settings, users = self.settings, self._host.store.databases.users
+        restrict(users, settings, Catalogue(self._host.worker_map[0].table))
         startup.make_folder(settings.folder)
         self._lock_fd = self.lock() if self.lock else lock_folder(settings.folder, settings.nid)
         startup.clean_folder(settings.folder, settings.nid)
@@ -291,7 +294,7 @@ class Engine:
         self._listeners.extend(startup.listen_for_node(settings))  # each as soon as it is open
         self.where = Address(*self._listeners[0].getsockname()[:2])
         self.port = self.where.port
-        for line in exposure(settings):
+        for line in exposure(settings, users.lets_in):
             self._host.log_warn(line)
 
     def _start_thread(self) -> None:

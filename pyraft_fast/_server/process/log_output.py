@@ -1,4 +1,4 @@
-"""Writes log lines without ever waiting for the program that reads them.
+"""Writes log lines to a file, or to a reader without ever waiting for it.
 
 A pipe to journald or to a container runtime fills up when its reader stalls. A plain write would
 then block the serving thread, while the consensus process keeps the node's leadership alive.
@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import io
 import logging
+import logging.handlers
 import os
 import select
 import stat
@@ -20,9 +21,12 @@ import time
 from typing import Final, TextIO
 
 from pyraft_fast._limits import MIB
+from pyraft_fast._storage.lock import leads_to
 
 BACKLOG_BYTES_MAX: Final = MIB
 RETRY_SECONDS: Final = 0.02
+FILE_BYTES_MAX: Final = MIB
+FILES_KEPT: Final = 10
 EXIT_SECONDS_MAX: Final = 1.0  # that an exiting process waits for the reader
 
 
@@ -33,6 +37,25 @@ def handler_for(stream: TextIO) -> logging.Handler:
         if is_plain and not stat.S_ISREG(os.fstat(stream.fileno()).st_mode):
             return NonBlockingHandler(stream)
     return logging.StreamHandler(stream)
+
+
+def file_handler(name: str) -> logging.Handler:
+    """A handler for the file of this name. Raises OSError."""
+    if os.path.exists(name) and not os.path.isfile(name):  # a pipe, such as /dev/stdout
+        return handler_for(open(name, "w", encoding="utf-8"))
+    return ReopeningHandler(name, "a", FILE_BYTES_MAX, FILES_KEPT, "utf-8")
+
+
+class ReopeningHandler(logging.handlers.RotatingFileHandler):
+    """Also follows the name when logrotate or another worker has moved the file."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Write a line. If no new file can be made, it goes to the old one."""
+        with contextlib.suppress(OSError):
+            if (old := self.stream) is not None and not leads_to(self.baseFilename, old.fileno()):
+                self.stream = self._open()
+                old.close()
+        super().emit(record)
 
 
 class NonBlockingHandler(logging.Handler):

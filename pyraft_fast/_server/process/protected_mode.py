@@ -8,7 +8,7 @@ from pyraft_fast._server.process.startup import host_of, resolve_host
 from pyraft_fast.errors import Denied
 
 
-def exposure(settings: Settings) -> list[str]:
+def exposure(settings: Settings, lets_in: bool = True) -> list[str]:
     """Return a warning for each way that strangers could access the node."""
     warnings = []
     if settings.has_peer_auth and settings.accept_unproven:
@@ -18,7 +18,7 @@ def exposure(settings: Settings) -> list[str]:
         )
     if all(_is_private(host.removeprefix(OPTIONAL)) for host in settings.binds):
         return warnings
-    if _lets_anyone_in(settings) and not settings.protected:
+    if lets_in and _lets_anyone_in(settings) and not settings.protected:
         warnings.append(
             f"other machines can reach port {settings.port}, and it needs no password, so anyone "
             "can read and change all data. Set one with --requirepass, or keep other machines out "

@@ -80,7 +80,9 @@ class NodeService:
         shard.memory.evict_clients = front.memory.enforce
         front.watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
-        front.permissions = Permissions(front, self.startup_guard, shard.applier, stranger)
+        front.permissions = Permissions(
+            front, self.startup_guard, shard.applier, stranger, shard.versions.need
+        )
         self.grouping = GroupReplica(self)
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pyraft_fast._config.address import ANYWHERE, OPTIONAL, is_loopback
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._limits import BULK_BYTES_MAX, MIB
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import is_in_use
 from pyraft_fast._storage.snapshot import remove_leftovers
@@ -59,9 +60,17 @@ def doubts(settings: Settings) -> list[str]:
             f"the limit of open files lowers maxclients from {settings.clients_max:,} to "
             f"{settings.clients_allowed:,}; raise it with `ulimit -n` or LimitNOFILE"
         )
+    if (
+        settings.acl_file
+        and os.path.isfile(file := settings.acl_file)
+        and not os.stat(file).st_size
+    ):
+        warnings.append(f"{file} is empty, so it restricts nobody")
+    if settings.bulk_bytes_max > BULK_BYTES_MAX:
+        warnings.append(f"proto-max-bulk-len stays at {BULK_BYTES_MAX // MIB}mb, its maximum here")
     folder, nid = settings.folder, settings.nid
     try:
-        files = os.listdir(folder)
+        files = os.listdir(folder) if os.path.exists(folder) else []
     except OSError as error:
         raise StartError(f"cannot list {folder}: {error.strerror}") from None
     if names.segments(files, nid):

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import argparse
 import hashlib
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyraft_fast import raft
+from pyraft_fast import cli, raft
 from pyraft_fast._config.files.directives import OWN, SHORT_FLAGS
-from pyraft_fast._config.files.syntax import read_directives
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._config.settings import SETTINGS, Settings
+from pyraft_fast._config.syntax import read_directives
 from pyraft_fast._server.sharding.launcher import flags_of
 from pyraft_fast.errors import ConfigError
 from tests.support.setting_values import GOOD, SWITCHES
@@ -145,14 +146,13 @@ def test_the_address_follows_from_bind_and_port(
         ("address 127.0.0.1:5010\nport 6379", "line 2: the address has another port"),
         ("REDIS0011\0\0", "pyraft-fast import"),
         # Skipping any of these would leave the node less protected than the file asks.
-        ('rename-command FLUSHALL ""', "ACL SETUSER default -flushall"),
-        ("aclfile users.acl", "not safe to ignore"),
-        ("user default off", "not safe to ignore"),
-        ("user default on >sesame ~* &* +@all", "not safe to ignore"),
-        ("user default on ~* &* +@all", "not safe to ignore"),
-        ("user default on nopass ~* &* +@all -flushall", "not safe to ignore"),
-        ("user shop on >sesame ~* &* +@all", "not safe to ignore"),
-        ("tls-protocols TLSv1.3", "not safe to ignore"),
+        ("require-password sesame", "did you mean `requirepass VALUE`?"),
+        ("client-auth-token sesame", "unknown directive client-auth-token"),
+        ("password sesame", "unknown directive"),
+        ('rename-comand FLUSHALL ""', "did you mean `rename-command VALUE`?"),
+        ("user shop on sesame", "line 1: rule 2 is wrong"),
+        (f"{TLS}tls-port 6390\ntls-ciphersuites TLS_AES_256_GCM_SHA384", "not safe to ignore"),
+        ("bind 127.0.0.1\nuser default off\nmembers 127.0.0.1:5020", "cluster-secret-file"),
         ("replicaof 10.0.0.1 6379", "not safe to ignore"),
         ("port 0\nunixsocket redis.sock", "port 0 needs a tls-port"),
         (f"{TLS}port 0\ntls-port 6390\naddress 127.0.0.1:5010", "allows only TLS"),
@@ -175,10 +175,41 @@ def test_a_bad_line_is_named_without_its_password(
         "user default on nopass sanitize-payload ~* &* +@all",
         f"requirepass sesame\nuser default on #{HASH} ~* &* +@all",
         'tls-protocols "TLSv1.2 TLSv1.3"\naclfile ""\nreplicaof no one',
+        "tls-ciphersuites TLS_AES_256_GCM_SHA384",
     ],
 )
 def test_lines_that_restrict_nothing_are_accepted(load: Load, text: str) -> None:
     assert load(f"bind 127.0.0.1\n{text}").port == 6379
+
+
+def test_a_directive_of_a_newer_release_is_named(
+    load: Load, caplog: pytest.LogCaptureFixture
+) -> None:
+    load("bind 127.0.0.1\nmatrix-tile-size 4")
+    assert "line 2: matrix-tile-size is unknown, and is ignored" in caplog.text
+
+
+def test_each_class_of_clients_has_its_own_line(load: Load) -> None:
+    text = "client-output-buffer-limit normal 1k 0 0\nclient-output-buffer-limit pubsub 3k 2k 5"
+    assert load(text).output_limits == "normal 1000 0 0 slave 0 0 0 pubsub 3000 2000 5"
+
+
+def test_a_relative_logfile_is_in_the_folder(load: Load) -> None:
+    load("dir data\nlogfile server.log")
+    args = raft.parse_default_args(FlagParser(), ["--config", "node.conf"])
+    assert args.logfile == "data/server.log" and Path("data").is_dir()
+
+
+def test_check_reports_and_changes_nothing(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("users.acl").write_text("user shop on >sesame +get\n")
+    Path("my.conf").write_text("bind 127.0.0.1\ndir data\nlogfile a\nhz 1\naclfile users.acl")
+    assert cli.main(["my.conf", "--check"]) == cli.main(["--check", "my.conf"]) == 0
+    said = capsys.readouterr().out
+    assert "do not apply to a node: hz" in said and "users: shop\nok: node 127.0.0.1:6379" in said
+    assert sorted(os.listdir()) == ["my.conf", "users.acl"]
+    Path("users.acl").write_text("\nuser shop on >sesame -flushal\n")
+    assert cli.main(["my.conf", "--check"]) == 2
+    assert "users.acl, line 2: rule 3 (-flushal) is wrong" in capsys.readouterr().err
 
 
 def test_a_password_also_closes_the_port_for_nodes(load: Load) -> None:

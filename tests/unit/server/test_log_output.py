@@ -70,3 +70,12 @@ def test_error_codes_make_no_fields_in_info_and_do_not_break_metrics(tmp_path: P
         assert [bool(re.fullmatch(r"errorstat_[^:]*:count=1", one)) for one in lines] == [True] * 2
         body, _ = expose({**node.engine.observe().get(), "age": 0.0}, "")
         assert body.count(b"\npyraft_errors_total{") == 2
+
+
+def test_a_log_file_that_was_renamed_is_made_again(tmp_path: Path) -> None:
+    file = tmp_path / "server.log"
+    handler = log_output.file_handler(str(file))
+    for text in ("before", "after"):
+        handler.emit(logging.makeLogRecord({"msg": text}))
+        assert file.rename(tmp_path / text).read_text() == f"{text}\n"
+    handler.close()

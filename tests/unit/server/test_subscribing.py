@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._server.clients import connection, subscriptions
+from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -141,11 +141,10 @@ def test_a_client_may_subscribe_without_a_leader(
 
 
 def test_a_slow_subscriber_is_disconnected_and_others_continue(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(connection, "SUBSCRIBER_BYTES_MAX", 3 << 20)
     text = "x" * 60_000
-    with running(tmp_path) as node, node.client() as client:
+    with running(tmp_path, output_limits="pubsub 3mb 0 0") as node, node.client() as client:
         slow, quick = (listening(node, "SUBSCRIBE a") for _ in range(2))
         sent = 0
         while client.ask(f"PUBLISH a {text}") == 2:
@@ -153,7 +152,7 @@ def test_a_slow_subscriber_is_disconnected_and_others_continue(
             assert quick.reply() == ["message", "a", text]
             assert sent < 1000
         assert quick.reply() == ["message", "a", text]
-        assert sent * len(text) > 3 << 20
+        assert 3 << 20 < sent * len(text) < 30 << 20
         eventually(lambda: len(service(node).front.clients) == 2)
         assert "too many unread answers" in caplog.text
         slow.close()

@@ -1,4 +1,4 @@
-"""Splits a configuration file into directives, as Redis does, and follows `include`.
+"""Splits a configuration file or an ACL file into directives, as Redis does.
 
 Any line may hold a password, so errors name the line and do not quote it.
 """
@@ -8,11 +8,11 @@ from __future__ import annotations
 import glob
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from pyraft_fast._config.passwords import BOM, read_text
-from pyraft_fast._limits import MIB
+from pyraft_fast._limits import MIB, USERS_CHARS_MAX
 from pyraft_fast.errors import ConfigError
 
 FILE_BYTES_MAX: Final = MIB
@@ -25,6 +25,7 @@ ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
 ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 # Word processors and web pages put these characters in place of quotes and spaces.
 LOOKALIKES: Final = re.compile("^[\u201c\u201e\u2018].*|.*[\u201d\u2019\xa0\u200b]$")
+INVISIBLE: Final = re.compile(r"[^\S \t]|[\u200b\ufeff]")
 
 
 class Directive(NamedTuple):
@@ -66,7 +67,7 @@ def read_directives(file: str) -> list[Directive]:
 
     def read(path: str, text: str, parents: list[str]) -> None:
         nonlocal count
-        for directive in _parse(path, text):
+        for directive in _parse(path, text, _split):
             if directive.name != "include":
                 found.append(directive)
                 continue
@@ -88,7 +89,14 @@ def read_directives(file: str) -> list[Directive]:
     return found
 
 
-def _parse(file: str, text: str) -> Iterator[Directive]:
+def read_acl_file(file: str) -> list[Directive]:
+    """Return the lines of an ACL file, in which quotes mean nothing. Raises ConfigError."""
+    return list(_parse(file, read_text(file, USERS_CHARS_MAX), _split_plainly))
+
+
+def _parse(
+    file: str, text: str, split: Callable[[str, Directive], Iterator[str]]
+) -> Iterator[Directive]:
     if "\0" in text:
         raise ConfigError(f"{file} is not a text file; to load data, use `pyraft-fast import`")
     for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
@@ -96,7 +104,7 @@ def _parse(file: str, text: str) -> Iterator[Directive]:
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         place = Directive("", [], file, number)
-        name, *words = _split(line, place)
+        name, *words = split(line, place)
         yield place._replace(name=name.lower(), words=words)
 
 
@@ -112,6 +120,12 @@ def _split(line: str, place: Directive) -> Iterator[str]:
         data = ESCAPE.sub(_unescape, double.encode("utf-8", "surrogateescape"))
         yield plain + data.decode("utf-8", "surrogateescape") + single.replace("\\'", "'")
         at = word.end()
+
+
+def _split_plainly(line: str, place: Directive) -> Iterator[str]:
+    if INVISIBLE.search(line):
+        raise place.error("the line has typographic spaces; type plain ones")
+    yield from line.split()
 
 
 def _unescape(escape: re.Match[bytes]) -> bytes:

@@ -1,0 +1,43 @@
+"""`rename-command`: other names, or none, for the commands that clients send to one node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.acl.redis_only import is_foreign
+from pyraft_fast._commands.acl.run_as import AS, AS_READER
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._config.syntax import Directive
+
+
+def read_renames(lines: Sequence[Directive], catalogue: Catalogue) -> dict[str, str]:
+    """Return what each changed name means now, or "" if it is no command. Raises ConfigError."""
+    meanings: dict[str, str] = {}
+    for line in (one for one in lines if one.name == "rename-command"):
+        if len(line.words) != 2:
+            raise line.error('rename-command takes a command and its new name, or "" to remove it')
+        old, new = (word.lower() for word in line.words)
+        meaning = meanings.get(old, old)
+        if not (meaning and (catalogue.look_up(meaning) or is_foreign(meaning))):
+            raise line.error("rename-command: there is no such command, or it is renamed already")
+        meanings[old] = ""
+        if new and (meanings[new] if new in meanings else catalogue.look_up(new)):
+            raise line.error("rename-command: the new name is taken")
+        if new:
+            meanings[new] = meaning
+    # With RAFT.AS, a client could run a script that still has the removed commands.
+    return meanings and {**meanings, AS: "", AS_READER: ""}
+
+
+def translate(meanings: dict[str, str], commands: list[list[str]]) -> None:
+    """Give a client's commands their real names, in place."""
+    for words in commands:
+        for at in (0, WRAPPED_AT):
+            name = words[at].lower()
+            if name in meanings:
+                # No command has a NUL, and the error for an unknown one ends the name there.
+                name = words[at] = meanings[name] or f"{words[at]}\0"
+            if name != ONCE or len(words) <= WRAPPED_AT:
+                break

@@ -1,0 +1,61 @@
+"""The limits on one client's input and unread output that settings choose."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pyraft_fast._config.settings import Settings, output_limits_of
+from pyraft_fast._limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
+from pyraft_fast._native._resp import Parser
+from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.clients.client_memory import unsent_bytes
+from pyraft_fast._server.replica.bounds import bounds
+
+DEFAULTS: Final = output_limits_of("")
+
+
+class BufferLimits:
+    """Loop thread only."""
+
+    def __init__(self, loop: Any) -> None:
+        self._loop = loop
+        self.output = DEFAULTS
+        self.input_bytes_max = INPUT_BYTES_MAX
+        self._bulk_bytes_max = BULK_BYTES_MAX
+        self._over_since: dict[int, float] = {}  # the clients above their soft limit, by id
+
+    def choose(self, settings: Settings) -> None:
+        """Take over the limits of the settings."""
+        self.output = output_limits_of(settings.output_limits)
+        if settings.group_number is None:  # groups move large keys through the clients' port
+            self.input_bytes_max = settings.input_bytes_max
+            self._bulk_bytes_max = min(settings.bulk_bytes_max, BULK_BYTES_MAX)
+
+    def new_parser(self) -> Parser:
+        """The parser for a new client."""
+        command_bytes_max = min(self.input_bytes_max, COMMAND_BYTES_MAX)
+        return Parser(bulk_bytes_max=self._bulk_bytes_max, command_bytes_max=command_bytes_max)
+
+    def is_exceeded(self, client: Any) -> bool:
+        """Whether a client has too much unread output, or has had much for too long."""
+        size, now = unsent_bytes(client), self._loop.time()
+        if size > bounds.output_bytes_max:
+            return True
+        if client.last_command == "raft.link":  # a node of another group
+            return False
+        limit = self.output["normal" if subscriptions.find(client) is None else "pubsub"]
+        if not 0 < limit.soft_bytes < size:
+            self._over_since.pop(client.id, None)
+        elif now - self._over_since.setdefault(client.id, now) > limit.soft_seconds:
+            return True
+        return 0 < limit.hard_bytes < size
+
+    def enforce(self, clients: Iterable[Any]) -> None:
+        """Disconnect the clients that exceed their limits. Call it every second."""
+        if self.output == DEFAULTS:  # those are checked with each write
+            return
+        behind = {one.id: one for one in clients if unsent_bytes(one)}
+        self._over_since = {key: at for key, at in self._over_since.items() if key in behind}
+        for client in filter(self.is_exceeded, behind.values()):
+            client.cut()
