@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._consensus.driver import TAIL_ENTRIES
 from pyraft_fast._tools.data.archive import Archive
 from pyraft_fast.client import Client
 from tests import ROOT
@@ -215,3 +217,25 @@ def test_handlers_need_their_program_and_a_new_cluster_needs_a_new_archive(
         assert "name a new folder" in tool("backup", new.addr, archive, "--follow", status=1)
     finally:
         new.cleanup()
+
+
+def test_a_node_keeps_entries_that_an_archive_is_about_to_fetch(node: Node) -> None:
+    redis = node.start().client(decode_responses=False)
+    eventually(lambda: redis.set("key", "value"))
+    index = redis.execute_command("RAFT.ENTRIES", 0)[1]
+    for number in range(TAIL_ENTRIES + 100):
+        redis.set("key", number)
+    redis.save()
+    assert redis.execute_command("RAFT.ENTRIES", index + 1)[3]
+    assert not redis.execute_command("RAFT.ENTRIES", index - 1)[3]
+
+
+def test_an_archive_leaves_a_node_that_has_lost_its_cluster(
+    three: Ensemble, tmp_path: Path
+) -> None:
+    archive, leader, followed = tmp_path / "archive", three.leader(), three.follower()
+    with following(followed, archive):
+        os.kill(followed.consensus_pid(), signal.SIGSTOP)
+        leader.client().set("key", "value")
+        catch_up(archive, leader)
+    assert found(archive, "^set key value")
