@@ -116,6 +116,22 @@ cdef class Message:
         self.to_incarnation = to_incarnation
         self.membership = membership
 
+    @property
+    def borrower_id(self):
+        return self.log_term
+
+    @property
+    def asked_ms(self):
+        return self.commit
+
+    @property
+    def length_ms(self):
+        return self.hint
+
+    @property
+    def horizon_ms(self):
+        return self.context
+
     def __repr__(self):
         parts = [f"{self.kind.name} {self.sender}->{self.to} t{self.term}"]
         for field in ("index", "log_term", "commit", "flag", "hint", "context"):

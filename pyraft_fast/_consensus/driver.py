@@ -59,7 +59,7 @@ from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind, merge_acks
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState, RaftWork, Role, SnapshotState, SoftState
+from pyraft_fast._raft.work import HardState, PeerSettings, RaftWork, Role, SnapshotState, SoftState
 from pyraft_fast.errors import ProtocolError, StorageError
 
 TICK_SECONDS: Final = TICK_MS / 1000
@@ -303,10 +303,13 @@ class Driver:
             self.wake()
 
     def judge(self, hello: Hello) -> Refusal | None:
-        """Check a member's greeting against its history; see `rollback_detector`."""
+        """Check a member's greeting against its history, and adopt its settings if it may link."""
         nid = hello.caller.nid
         silence = self._loop.time() - self.last_contact.get(nid, 0.0)
-        return self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
+        refusal = self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
+        if refusal is None:
+            self.raft.peer_settings[nid] = PeerSettings(hello.start_info.lease_ms)
+        return refusal
 
     def caller_up(self, caller: Identity) -> None:
         """Note that a node has connected, and dial it at the address it gave."""

@@ -25,6 +25,7 @@ from pyraft_fast._consensus.membership.control import Control
 from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, ProbeReply
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.membership.rollback_detector import number_of_start
+from pyraft_fast._consensus.promise_file import PromiseFile
 from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, RingWriter
 from pyraft_fast._consensus.serving_side import MailboxReader, ServingSide
 from pyraft_fast._consensus.status import status_of
@@ -46,6 +47,7 @@ from pyraft_fast._consensus.transport.identity import (
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
+from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
 from pyraft_fast._native._wire import Frame
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
@@ -149,8 +151,13 @@ class ConsensusNode:
         recovered = await loop.run_in_executor(
             None, recovery.open_log, settings, disk, found, start
         )
-        self._run(recovered)
+        promises = await loop.run_in_executor(
+            None, PromiseFile, settings.folder, settings.nid, recovered.identity.cluster,
+            settings.election_ms[0], disk,
+        )  # fmt: skip
+        self._run(recovered, promises)
         if self._driver is not None:
+            self._spawn(promises.lower())
             self._watch = FileWatch(
                 self._driver, recovered.wal, settings.folder, settings.nid, self._lock
             )
@@ -208,7 +215,7 @@ class ConsensusNode:
             None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
         )
 
-    def _run(self, recovered: recovery.RecoveredState) -> None:
+    def _run(self, recovered: recovery.RecoveredState, promises: PromiseFile) -> None:
         """Become a running member, now that the files have been read."""
         settings = self._settings
         for note in recovered.warnings:
@@ -221,7 +228,7 @@ class ConsensusNode:
         warn = partial(self.log, logging.WARNING)
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
         self._disk = disk
-        raft = make_raft(settings, recovered, self._rng)
+        raft = make_raft(settings, recovered, self._rng, promises.former_ms, promises.allowed_ms)
         raft.has_waiters = self._publisher.has_waiters
         parts = DriverParts(
             raft,
@@ -442,7 +449,7 @@ class ConsensusNode:
             return StartInfo()
         keeps_all = self._settings.fsync == ALWAYS
         last = driver.raft.log.last if keeps_all else ENDLESS
-        return StartInfo(recovered.start, recovered.before, last)
+        return StartInfo(recovered.start, recovered.before, last, driver.raft.config.lease_ms)
 
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
@@ -612,7 +619,13 @@ class ConsensusNode:
             self.crash(error)
 
 
-def make_raft(settings: Settings, recovered: recovery.RecoveredState, rng: random.Random) -> Raft:
+def make_raft(
+    settings: Settings,
+    recovered: recovery.RecoveredState,
+    rng: random.Random,
+    former_promise_ms: int = 0,
+    promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
+) -> Raft:
     """Build the Raft core of a recovered node."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)
@@ -623,6 +636,8 @@ def make_raft(settings: Settings, recovered: recovery.RecoveredState, rng: rando
         max(settings.heartbeat_ms // TICK_MS, 1),
         settings.election_ms[0] // TICK_MS, settings.election_ms[1] // TICK_MS,
         tick_ms=TICK_MS, commit_at_once=settings.commit_at_once,
+        former_promise_ticks=former_promise_ms // TICK_MS,
+        promise_ticks_max=promise_ms_max // TICK_MS,
     )  # fmt: skip
     clock_ms = 0 if snapshot is None else snapshot.time_ms
     return Raft(config, log, recovered.hard, recovered.snapshot_membership, rng, clock_ms)

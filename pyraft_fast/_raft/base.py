@@ -12,7 +12,7 @@ from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.progress import Progress
-from pyraft_fast._raft.work import RaftConfig, Role
+from pyraft_fast._raft.work import PeerSettings, RaftConfig, Role
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -21,8 +21,8 @@ class BaseState:
 
     __slots__ = (
         "clock_ms", "config", "incarnation", "is_voter", "known", "leader", "log", "nid",
-        "progress", "role", "send_now", "steady_ms", "term", "term_start", "ticks", "transferee",
-        "voting_peers",
+        "peer_settings", "progress", "role", "send_now", "steady_ms", "term", "term_start", "ticks",
+        "transferee", "voting_peers",
     )  # fmt: skip
 
     def __init__(self, config: RaftConfig, log: EntryLog, term: int, clock_ms: int) -> None:
@@ -38,6 +38,7 @@ class BaseState:
         self.steady_ms = 0
         self.is_voter = False
         self.known: dict[str, int] = {}  # incarnation of each current member
+        self.peer_settings: dict[str, PeerSettings] = {}  # as of each node's current link
         self.progress: dict[str, Progress] = {}  # of each peer, while leading; see `update_peers`
         self.voting_peers: list[Progress] = []
         self.term_start = 0  # index of the first entry of the term this node leads

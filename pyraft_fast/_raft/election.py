@@ -32,7 +32,7 @@ def tick(raft: RaftState) -> None:
     raft.reads.expire(raft.ticks - raft.config.election_ticks_max)
     if _is_alone(raft):
         campaign(raft, is_transfer=False)  # nobody else to wait for
-    elif raft.election_elapsed >= raft.election_timeout:
+    elif raft.election_elapsed >= raft.election_timeout and raft.ticks >= raft.lease.vote_hold:
         if _may_campaign(raft):
             start_prevote(raft)
         else:

@@ -132,7 +132,7 @@ def on_loan(raft: RaftState, message: Message) -> None:
 
 def on_loan_recall(raft: RaftState, message: Message) -> None:
     """Return the loans that the leader asks for."""
-    raft.borrower.give_back(raft, message.log_term)
+    raft.borrower.give_back(raft, message.borrower_id)
 
 
 def on_read_reply(raft: RaftState, message: Message) -> None:

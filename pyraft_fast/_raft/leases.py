@@ -12,13 +12,17 @@ early (`RaftConfig.lease_ms`). With the default settings and a network delay of 
 While a majority's answers are that recent, no other leader can have been elected, so this leader
 knows every committed entry. The margin allows clocks to drift by a fifth, and no more.
 
-Five rules keep this true:
+Six rules keep this true:
 
+- Nodes may have different settings. Each answer counts for as long as its own sender allows
+  (`PeerSettings.lease_ms`), and never for longer than the leader's setting does. A node that has
+  not said how long it promises supports no lease.
 - The majority is counted in the membership that is in force when the lease is used. Majorities of
   consecutive memberships overlap, but those further apart may not.
 - A leader that is not a voter has no lease, because a sole voter elects itself without waiting.
 - The promise binds the node regardless of term and leader. Learning of a new term does not end it.
-- A restarted node does not know what it promised, so at first it votes for nobody.
+- A restarted node does not know what it promised, so at first it votes for nobody. If its
+  timeout was longer before the restart, it waits for that long.
 - A leadership transfer asks nodes to break their promise, so it voids the lease at once. Messages
   of an aborted transfer may arrive arbitrarily late, for example at a paused process. The leader
   therefore counts aborted transfers and sends the count in heartbeats. A node that has answered
@@ -43,6 +47,7 @@ from typing import Final
 from pyraft_fast._native._quorum import commit_index
 from pyraft_fast._raft.base import BaseState
 from pyraft_fast._raft.messages import Message
+from pyraft_fast._raft.progress import Progress
 from pyraft_fast._raft.work import RaftConfig, Role
 
 TICK_LATE_MS: Final = 2  # timers have a resolution of a millisecond
@@ -70,7 +75,7 @@ class LeaderLease:
     def __init__(self, config: RaftConfig) -> None:
         self._lease_ms = config.lease_ms
         self.contact_tick = -config.election_ticks_min
-        self.vote_hold = config.election_ticks_min
+        self.vote_hold = max(config.election_ticks_min, config.former_promise_ticks)
         self.given_up = 0
         self.ticked_ms = 0
         self._promised = (0, 0)  # (term, aborted transfers) of the newest heartbeat
@@ -92,10 +97,14 @@ class LeaderLease:
             return 0
         if not raft.voting_peers:
             return self.ticked_ms + raft.config.tick_ms + TICK_LATE_MS
-        answered = [peer.answered_ms for peer in raft.voting_peers]
-        answered.append(raft.steady_ms)
-        since_ms = commit_index(answered)
-        return since_ms + self._lease_ms if since_ms > self._valid_after_ms else 0
+        ends = [self._promise_end_ms(peer) for peer in raft.voting_peers]
+        ends.append(raft.steady_ms + self._lease_ms)
+        return commit_index(ends)
+
+    def _promise_end_ms(self, peer: Progress) -> int:
+        if peer.answered_ms <= self._valid_after_ms:
+            return 0
+        return peer.answered_ms + min(peer.lease_ms, self._lease_ms)
 
     def clock_ms(self, raft: BaseState) -> int:
         """The cluster time that a majority has seen. No later leader can be behind it.
@@ -112,6 +121,10 @@ class LeaderLease:
         self.given_up += 1
         self.promise(raft.term, self.given_up)
         self._valid_after_ms = raft.steady_ms
+
+    def hold_vote(self, raft: BaseState) -> None:
+        """Vote for nobody until every lease that this node has had as the leader is over."""
+        self.vote_hold = max(self.vote_hold, raft.ticks + raft.config.election_ticks_min)
 
     # Following
 

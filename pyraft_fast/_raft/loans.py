@@ -96,7 +96,7 @@ class Lender:
             if peer is None or not self._is_eligible(raft, peer):
                 continue
             peer.next_loan_tick = raft.ticks + (raft.config.heartbeat_ticks + 1) // 2
-            self.loans.append(Loan(peer, request.log_term, until_ms, horizon_ms))
+            self.loans.append(Loan(peer, request.borrower_id, until_ms, horizon_ms))
             raft.send_now.append(
                 compose(
                     raft,
@@ -104,8 +104,8 @@ class Lender:
                     nid,
                     peer.incarnation,
                     index=raft.log.last,
-                    log_term=request.log_term,
-                    commit=request.commit,
+                    log_term=request.borrower_id,
+                    commit=request.asked_ms,
                     hint=length_ms,
                     context=horizon_ms,
                     clock_ms=clock_ms,
@@ -157,7 +157,7 @@ class Lender:
         self.loans = [
             loan
             for loan in self.loans
-            if loan.peer.nid != message.sender or loan.borrower_id != message.log_term
+            if loan.peer.nid != message.sender or loan.borrower_id != message.borrower_id
         ]
 
 
@@ -205,11 +205,11 @@ class Borrower:
 
     def on_loan(self, message: Message) -> None:
         """Hold a loan, unless it was requested before a restart or a return."""
-        if message.log_term == self._id:
+        if message.borrower_id == self._id:
             self._floor = message.index
-            self.until_ms = message.commit + message.hint * 2 // 3
+            self.until_ms = message.asked_ms + message.length_ms * 2 // 3
             self.clock_ms = message.clock_ms
-            self.horizon_ms = message.context
+            self.horizon_ms = message.horizon_ms
 
     def give_back(self, raft: BaseState, borrower_id: int) -> None:
         """Give up all loans with that id, even those still under way, and tell the leader."""

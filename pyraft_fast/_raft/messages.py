@@ -12,7 +12,7 @@ from the connection, never from the message's bytes. Fields not listed here are 
                      context: the newest read round; hint: the leader's steady clock in ms;
                      index: transfers aborted in this term
     HEARTBEAT_REPLY  context, hint: echoed; index: the sender's last entry;
-                     to ask for a loan, log_term: its borrower id; commit: its steady clock in ms
+                     to ask for a loan, borrower_id; asked_ms: its steady clock
     PREVOTE          term: the one the sender would start; index, log_term: its last entry
     PREVOTE_REPLY    flag: granted, in which case term is the requested one
     VOTE             index, log_term: the sender's last entry; flag: part of a transfer,
@@ -24,10 +24,13 @@ from the connection, never from the message's bytes. Fields not listed here are 
                      index, log_term, membership, clock_ms: those of the snapshot
     TIMEOUT_NOW      campaign at once; context: transfers aborted before this one
     REMOVED          the receiver has been removed from the cluster
-    LOAN             log_term, commit: echoed; index: the leader's last entry; hint: length in ms;
-                     context: the horizon; clock_ms: the time for reads
-    LOAN_RECALL      log_term: a borrower id
-    LOAN_RETURN      log_term: a borrower id that the sender will not use again
+    LOAN             borrower_id, asked_ms: echoed; index: the leader's last entry; length_ms;
+                     horizon_ms; clock_ms: the time for reads
+    LOAN_RECALL      borrower_id
+    LOAN_RETURN      borrower_id: one that the sender will not use again
+
+A message has ten numbers on the wire, so the fields of loans are second names: `borrower_id` is
+`log_term`, `asked_ms` is `commit`, `length_ms` is `hint`, and `horizon_ms` is `context`.
 
 Releases before 0.4.0 reject the last three kinds. They never get one, since they ignore a request
 for a loan and make none.

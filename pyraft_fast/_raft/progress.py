@@ -38,6 +38,7 @@ class Progress:
     - `answered_tick`: when it last sent a complete reply.
     - `read_round`: the newest read round that it confirmed.
     - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
+    - `lease_ms`: how long a lease may rest on that answer.
     - `clock_ms`: the cluster time it had seen at that point.
     - `commit_sent`: the last commit index that we sent it.
     - `awaits`: the highest index whose commit its clients are waiting for.
@@ -59,6 +60,7 @@ class Progress:
         "inflight_bytes",
         "is_paused",
         "is_voter",
+        "lease_ms",
         "match",
         "must_check",
         "next",
@@ -84,6 +86,7 @@ class Progress:
         self.contact_tick = self.answered_tick = tick
         self.read_round = 0
         self.answered_ms = 0
+        self.lease_ms = 0
         self.clock_ms = 0
         self.commit_sent = 0
         self.awaits = 0

@@ -92,6 +92,7 @@ class Raft(RaftState):
 
     The driver sets `steady_ms` before it passes in inputs and before `take()`. That clock must
     never go backwards and must keep running while the machine sleeps. Only leases use it.
+    It sets a node's `peer_settings` before it passes in any message from that run of the node.
     """
 
     __slots__ = ("_membership_reported", "_soft", "table")

@@ -20,6 +20,7 @@ from pyraft_fast._raft.membership import OBSERVER
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from pyraft_fast._raft.state import RaftState
+from pyraft_fast._raft.work import UNKNOWN_SETTINGS
 
 # Sending
 
@@ -358,8 +359,9 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
     peer.stalled_at = peer.match
     if peer.answered_ms < message.hint <= raft.steady_ms:
         peer.answered_ms = message.hint
+        peer.lease_ms = raft.peer_settings.get(peer.nid, UNKNOWN_SETTINGS).lease_ms
         peer.clock_ms = message.clock_ms
-    if message.log_term:
+    if message.borrower_id:
         raft.lender.requests[peer.nid] = message
     if peer.is_voter and message.context > peer.read_round:
         peer.read_round = message.context

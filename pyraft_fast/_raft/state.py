@@ -170,7 +170,7 @@ class RaftState(BaseState):
             self.set_vote(term, "")
         if self.role is Role.LEADER:
             if self.lender.loans:  # they rest on this node's vote too
-                self.lease.vote_hold = self.ticks + self.config.election_ticks_min
+                self.lease.hold_vote(self)
                 self.lender.loans = []
             self.transferee = ""
             self.progress = {}

@@ -14,6 +14,7 @@ the disk is busy. `commit`, `reads` and the remaining fields can be used at once
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -57,6 +58,9 @@ class RaftConfig(NamedTuple):
       commits their clients wait for, and the rest follow with the next entries or tick.
     - A leader with `uncommitted_bytes_max` of uncommitted entries refuses proposals until half of
       them are committed.
+    - `former_promise_ticks` is the longest promise that the node may have made before it started,
+      perhaps with other settings. `promise_ticks_max` is the longest that its next run would know
+      of. See `leases`.
     """
 
     nid: str
@@ -70,17 +74,31 @@ class RaftConfig(NamedTuple):
     tick_ms: int = 10
     uncommitted_bytes_max: int = UNCOMMITTED_BYTES_MAX
     commit_at_once: bool = False
+    former_promise_ticks: int = 0
+    promise_ticks_max: int = sys.maxsize
 
     @property
     def lease_ms(self) -> int:
-        """How long a lease lasts after the heartbeat was sent, on the leader's clock.
+        """The longest lease that may rest on this node, from when the heartbeat was sent.
 
-        Start with the followers' promise. Subtract three ticks, because ticks are coarse and a late
+        Start with its promise. Subtract three ticks, because ticks are coarse and a late
         timer counts two at once. Then subtract a fifth for clock drift. By default that gives (30 -
         3) * 10 ms * 0.8 = 216 ms.
         """
-        ticks = self.election_ticks_min
+        ticks = min(self.election_ticks_min, self.promise_ticks_max)
         return max(0, (ticks - 3) * 8) * self.tick_ms // 10
+
+
+class PeerSettings(NamedTuple):
+    """What another node has said about its settings. The defaults stand for releases before 0.5.0.
+
+    `lease_ms` is the longest lease that may rest on its answers to heartbeats.
+    """
+
+    lease_ms: int = 0
+
+
+UNKNOWN_SETTINGS: Final = PeerSettings()
 
 
 class HardState(NamedTuple):

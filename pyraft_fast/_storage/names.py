@@ -17,6 +17,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
     raft_<nid>.clock                                   the log's time, relative to this boot
+    raft_<nid>.promise                                 an election timeout above the default
     raft_<nid>.users                                   the users as the node last knew them
     raft_<nid>.recover/                                the new files that `recover` builds
     raft_<nid>.recover-out, raft_<nid>.recover-in      its progress in swapping them in
@@ -129,6 +130,11 @@ def clock_name(nid: str) -> str:
     return f"raft_{quoted(nid)}.clock"
 
 
+def promise_name(nid: str) -> str:
+    """The name of the file that records how long the node may have promised not to vote."""
+    return f"raft_{quoted(nid)}.promise"
+
+
 def program_name(nid: str) -> str:
     """The name of the file that records which program applied the log."""
     return f"raft_{quoted(nid)}.program"
@@ -151,7 +157,9 @@ def manifest_name(nid: str) -> str:
 
 def notes(nid: str) -> list[str]:
     """The names of the small files whose value starts with the id of the node's cluster."""
-    return [manifest_name(nid), clock_name(nid), program_name(nid), users_name(nid)]
+    return [
+        name(nid) for name in (manifest_name, clock_name, promise_name, program_name, users_name)
+    ]
 
 
 def load_name(nid: str) -> str:

@@ -337,7 +337,7 @@ LEASES: Final[list[Bug]] = [
     bug(
         "lease-without-quorum",
         "a leader believes in its lease whoever answers",
-        (f"{_LEASE}until_ms", "if since_ms > self._valid_after_ms else 0", "+ (1 << 61)"),
+        (f"{_LEASE}until_ms", "commit_index(ends)", "1 << 61"),
         seeds=40,
     ),
     bug(
@@ -368,8 +368,19 @@ LEASES: Final[list[Bug]] = [
     bug(
         "lease-forgotten-at-restart",
         "a restarted node votes at once and breaks what it promised before",
-        (f"{_LEASE}__init__", "self.vote_hold = config.election_ticks_min", "self.vote_hold = 0"),
+        (f"{_LEASE}__init__", "self.vote_hold = ", "self.vote_hold = 0 * "),
         seeds=300,
+    ),
+    bug(
+        "lease-by-own-timeout",
+        "a leader takes its own election timeout for what its followers promise",
+        (f"{_LEASE}_promise_end_ms", "min(peer.lease_ms, self._lease_ms)", "self._lease_ms"),
+        seeds=40,
+    ),
+    bug(
+        "former-timeout-forgotten",
+        "a node that restarts with a shorter election timeout breaks its longer promise",
+        (f"{_LEASE}__init__", "config.former_promise_ticks", "0"),
     ),
     bug(
         "lease-promise-broken",
@@ -452,7 +463,7 @@ LOANS: Final[list[Bug]] = [
     bug(
         "lender-votes",
         "a leader that has stepped down votes while its loans run",
-        (f"{_STATE}become_follower", "self.ticks + self.config.election_ticks_min", "0"),
+        (f"{_STATE}become_follower", "self.lease.hold_vote(self)", "pass"),
     ),
     bug(
         "lender-alone-at-once",

@@ -358,13 +358,11 @@ class Machine:
             overwrite_peer=self.overwrites,
             observer=self.observes,
             replace_after_seconds=self.simulation.replace_after_seconds,
-            heartbeat_ms=shape.heartbeat_ms,
-            election_ms=(shape.election_ms_min, shape.election_ms_max),
             log_max=shape.log_max,
-            reads=shape.reads,
             digests=shape.digests,
             memory_bytes_max=shape.memory_bytes,
             eviction=shape.eviction,
+            **shape.settings(f"{self.simulation.seed} {self.nid}", self.starts),
         )
         settings.ring_bytes, settings.segment_bytes = self.ring_bytes, shape.segment_bytes
         return SimHost(self), settings

@@ -19,7 +19,7 @@ class Scene:
 
     def __init__(self, nodes: int, **shape: Any) -> None:
         self.simulation = Simulation(1, Options(nodes=nodes))
-        shape = {"skew_ms": 0, "disk_delay": (0.0002, 0.001), **shape}
+        shape = {"is_mixed": False, "skew_ms": 0, "disk_delay": (0.0002, 0.001), **shape}
         self.simulation.shape = replace(self.simulation.shape, **shape)
         self.simulation.shape.loss = self.simulation.shape.repeat = 0.0
         self.simulation.shape.overtake = 0.0

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from random import Random
+from typing import Any
 
 from pyraft_fast._native._entry import HEADER_SIZE
 
@@ -24,6 +25,7 @@ class Options:
 ELECTIONS = ((120, 240), (120, 240), (400, 800))  # longer timeouts let clocks drift further apart
 KINDS_SHARE = 0.35  # of runs that have clients with connections
 SLOW_SHARE = 0.15  # of runs with long messages on a slow network
+MIXED_SHARE = 0.3  # of runs in which nodes have different settings
 DRIFT_MAX = 0.2  # the largest drift for which leases are guaranteed
 
 PLANNED = ("", "", "", "", "", "stop", "stop", "transfer", "remove")
@@ -45,6 +47,7 @@ class Shape:
     heartbeat_ms: int = 40
     election_ms_min: int = 120
     election_ms_max: int = 240
+    is_mixed: bool = False  # every start of a node draws its own timeouts and read level
     log_max: int = 1000
     segment_bytes: int = 16384
     ring_bytes: int = 65536
@@ -84,6 +87,20 @@ class Shape:
     eviction: str = "noeviction"
     planned: str = ""  # the planned event after healing
     weights: dict[str, int] = field(default_factory=dict)
+
+    def settings(self, node: str, starts: int) -> dict[str, Any]:
+        """The settings that may differ between nodes, and between the starts of one `node`."""
+        least, most, reads = self.election_ms_min, self.election_ms_max, self.reads
+        if not self.is_mixed:
+            return {"heartbeat_ms": self.heartbeat_ms, "election_ms": (least, most), "reads": reads}
+        rng = Random(f"{node} {starts}")
+        # Short timeouts win elections, so all begin with a long one, as before a rolling change.
+        elections = ELECTIONS if starts > 1 else ELECTIONS[-1:]
+        return {
+            "heartbeat_ms": rng.choice((self.heartbeat_ms // 2, self.heartbeat_ms)),
+            "election_ms": rng.choice(elections),
+            "reads": rng.choice((reads, "lease")),
+        }
 
 
 def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collection[str]) -> Shape:
@@ -136,6 +153,7 @@ def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collectio
         shape.fault_seconds = min(shape.fault_seconds, 3.0)  # these runs have extra phases
         if not shape.value_bytes:  # snapshots of long values would never catch up
             shape.tail_entries = min(shape.tail_entries, 3)  # so that nodes install snapshots
+    shape.is_mixed = rng.random() < MIXED_SHARE
     return shape
 
 

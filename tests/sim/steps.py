@@ -34,6 +34,8 @@ class Steps:
         self.heard: dict[tuple[int, str, int], float] = {}  # (node, leader, term) -> when
         self.newest: dict[int, tuple[str, float, int]] = {}  # node -> leader heard, when, its term
         self.reads: dict[tuple[int, str, int], tuple[int, bool, float]] = {}
+        self.promised_ms: dict[int, int] = {}  # the lease that each node allowed at that time
+        self.promise_ends: dict[tuple[int, str, int], float] = {}  # keyed like `heard`
         self.newest_applied = 0  # by any state machine
         self.answers: dict[tuple[int, int], dict[int, int]] = {}  # peers' last replies, per leader
         self.alone: dict[tuple[int, int], int] = {}  # the tick since which no majority has replied
@@ -49,6 +51,7 @@ class Steps:
 
     def elected(self, raft: Raft) -> None:
         """Check that a majority's votes for a new leader are on disk (thesis section 3.4)."""
+        self.electing(raft)
         voters = raft.membership.voters
         durable = self.checks.durable
         given = []
@@ -77,17 +80,21 @@ class Steps:
         """World time."""
         return self.checks.simulation.world.now
 
-    def _lease_seconds(self, raft: Raft, leader: str) -> float:
+    def _lease_seconds(self, lease_ms: int, leader: str) -> float:
         """Return a lease's duration in world time, given the clock rate of its leader."""
         rate = self.checks.simulation.machines[leader].clock.rate
-        return raft.config.lease_ms / 1000 / rate
+        return lease_ms / 1000 / rate
 
     def stepped(self, raft: Raft, message: Message) -> None:
         """Record a processed message, such as a leader's heartbeat or a read request."""
         if message.kind == MessageKind.HEARTBEAT and message.flag:
+            self.promised_ms[raft.incarnation] = raft.config.lease_ms
             if (raft.leader, raft.term) == (message.sender, message.term):
                 self.heard[raft.incarnation, raft.leader, raft.term] = self.now
                 self.newest[raft.incarnation] = (raft.leader, self.now, raft.term)
+                key = (raft.incarnation, raft.leader, raft.term)
+                end = self.now + self._lease_seconds(raft.config.lease_ms, raft.leader)
+                self.promise_ends[key] = max(end, self.promise_ends.get(key, 0.0))
         elif message.kind == MessageKind.VOTE:
             leader, _, led = self.newest.get(raft.incarnation, ("", 0.0, 0))
             if leader == message.sender and message.term > led:
@@ -97,6 +104,20 @@ class Steps:
         elif raft.role is Role.LEADER and message.term == raft.term:
             answers = self.answers.setdefault((raft.incarnation, raft.term), {})
             answers[message.incarnation] = raft.ticks
+            if message.kind == MessageKind.HEARTBEAT_REPLY and raft.voting_peers:
+                self._leasing(raft)
+
+    def _leasing(self, raft: Raft) -> None:
+        """Check that a majority allows the lease, each voter by its own settings."""
+        clock = self.checks.simulation.machines[raft.nid].clock
+        left = (raft.lease.until_ms(raft) / 1000 - clock.boottime(self.now)) / clock.rate
+        allowing = [
+            peer.nid
+            for peer in raft.voting_peers
+            if self.promise_ends.get((peer.incarnation, raft.nid, raft.term), 0.0) > self.now + left
+        ]
+        require(left <= 0 or 2 * (len(allowing) + 1) > len(raft.voting_peers) + 1,
+                "a lease rests on promises", raft.nid, left, allowing)  # fmt: skip
 
     def leading(self, raft: Raft) -> None:
         """Check that a leader steps down after an election timeout without a majority (6.2)."""
@@ -135,7 +156,7 @@ class Steps:
         if term != raft.term or raft.role is not Role.LEADER:
             return
         if by_lease:
-            since = min(since, self.now - self._lease_seconds(raft, raft.nid))
+            since = min(since, self.now - self._lease_seconds(raft.config.lease_ms, raft.nid))
         voters = raft.membership.voters
         followed = [
             member.nid
@@ -154,6 +175,15 @@ class Steps:
         require(not words or not words[2] or words[1] >= clock_ms,
                 "a lease does not show keys that another read saw expire",
                 raft.nid, words, clock_ms)  # fmt: skip
+
+    def electing(self, raft: Raft) -> None:
+        """Check that no lease of an earlier leader is running when `raft` is elected."""
+        for machine in self.checks.simulation.machines.values():
+            old = machine.raft
+            if old is not None and old.is_leader and old.term < raft.term and old.voting_peers:
+                left_ms = old.lease.until_ms(old) - machine.clock.boottime(self.now) * 1000
+                require(left_ms <= 0, "no leader is elected during a lease",
+                        raft.nid, old.nid, left_ms)  # fmt: skip
 
     def applied(self, nid: str, head: Header) -> None:
         """Check that other nodes' live leases cover an entry that clients of `nid` can now see."""
@@ -186,7 +216,7 @@ class Steps:
                 raft.nid, raft.term, vote, age_ms)  # fmt: skip
         if not leader or leader in (vote, raft.nid):
             return
-        kept = self._lease_seconds(raft, leader)
+        kept = self._lease_seconds(self.promised_ms[raft.incarnation], leader)
         require(self.now - when >= kept, "a promise to a leader is kept",
                 raft.nid, raft.term, vote, leader, self.now - when)  # fmt: skip
 

@@ -38,9 +38,7 @@ def test_an_edit_reaches_tables_that_hold_the_function() -> None:
 def test_an_edit_of_a_property_changes_what_it_gives() -> None:
     config = RaftConfig("1", 1)
     before = config.lease_ms
-    with made(
-        Edit("_raft.work:RaftConfig.lease_ms", "ticks = self.election_ticks_min", "return -1")
-    ):
+    with made(Edit("_raft.work:RaftConfig.lease_ms", "ticks = min(", "return -1 or min(")):
         assert config.lease_ms == -1
     assert config.lease_ms == before
 
@@ -48,7 +46,7 @@ def test_an_edit_of_a_property_changes_what_it_gives() -> None:
 def test_all_is_as_before_after_an_error() -> None:
     config = RaftConfig("1", 1)
     before = config.lease_ms
-    edit = Edit("_raft.work:RaftConfig.lease_ms", "ticks = self.election_ticks_min", "return -1")
+    edit = Edit("_raft.work:RaftConfig.lease_ms", "ticks = min(", "return -1 or min(")
     with pytest.raises(ZeroDivisionError), made(edit):
         _ = 1 // (config.lease_ms + 1)
     assert config.lease_ms == before

@@ -8,13 +8,14 @@ id. A link carries messages only after both sides have agreed on all of these.
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import Final, NamedTuple, Protocol
+from typing import Annotated, Final, NamedTuple, Protocol
 
-from msgspec import Struct, structs
+from msgspec import Meta, Struct, structs
 
 from pyraft_fast._consensus.transport.frames import MAGIC, Incarnation, Name, Word
 from pyraft_fast._consensus.transport.frames import Refusal as Refusal
 from pyraft_fast._consensus.transport.handshake import Authenticator
+from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
 from pyraft_fast._native._wire import VERSION, Frame
 from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast.errors import ProtocolError
@@ -45,15 +46,17 @@ class Identity(NamedTuple):
 
 
 class StartInfo(NamedTuple):
-    """One run of a node: its start number, the previous one, and its last log index.
+    """One run of a node: its start number, the previous one, its last log index, and settings.
 
     Start numbers increase and are never reused. Release 0.1 sends none of this (`start` is 0).
     `last` is ENDLESS in sync modes that may lose acknowledged entries, which disables that check.
+    The remaining fields are those of `PeerSettings`.
     """
 
     start: int = 0
     before: int = 0
     last: int = ENDLESS
+    lease_ms: int = 0
 
 
 class Hello(NamedTuple):
@@ -86,6 +89,7 @@ class _Greeting(Struct):
     start: Unsigned = 0
     before: Unsigned = 0
     last: Unsigned = ENDLESS
+    lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
 
 
 def read_hello(header: object) -> Hello:
@@ -96,7 +100,8 @@ def read_hello(header: object) -> Hello:
     if got.version != VERSION:
         raise ProtocolError(f"a peer speaks version {got.version}, this node {VERSION}")
     caller = Identity(got.cluster, got.nid, got.addr, got.incarnation)
-    return Hello(caller, got.to_nid, got.to_incarnation, StartInfo(got.start, got.before, got.last))
+    start_info = StartInfo(*(getattr(got, name) for name in StartInfo._fields))
+    return Hello(caller, got.to_nid, got.to_incarnation, start_info)
 
 
 def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal | None:

@@ -142,8 +142,7 @@ def test_a_follower_that_stops_reading_stops_holding(cluster: Cluster) -> None:
     node = cluster.follower()
     holding(cluster, node)
     cluster.run(WANTED_TICKS * TICK_SECONDS + LEASE_SECONDS)
-    cluster.kill(node)
-    assert cluster.client().send("set", "k", "new").seconds < WRITE_SECONDS
+    assert not cluster.leader().raft.lender.loans
 
 
 def test_a_holder_that_shuts_down_delays_no_write(cluster: Cluster) -> None:

@@ -21,6 +21,7 @@ from pyraft_fast._raft.reads import NO_LEASE
 from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SnapshotState
 from tests.unit.raft.disk import Job, MemoryDisk, founding_entry
 from tests.unit.raft.invariants import Invariants, require
+from tests.unit.raft.single import settings_like
 
 TICK_MS = 10
 
@@ -82,6 +83,7 @@ class Node:
             self.cluster.rng,
             self.disk.snapshot_time_ms,
         )
+        self.raft.peer_settings.update(settings_like(config))
         self.applied = self.disk.snapshot.index
         self.shown = NO_LEASE
         self.steady_from = self.cluster.rng.randint(1, 1_000_000)  # the machine has rebooted

@@ -12,7 +12,7 @@ from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork
+from pyraft_fast._raft.work import HardState, PeerSettings, RaftConfig, RaftWork
 
 CONFIG = RaftConfig("1", 1, 2, 10, 20, 1000, 4, 2000, commit_at_once=True)
 COMMANDS = 2
@@ -62,6 +62,11 @@ def log_of(terms: Sequence[int] = (), **options: Any) -> EntryLog:
     return EntryLog(shelf, 1, len(terms), terms[-1] if terms else 0, **options)
 
 
+def settings_like(config: RaftConfig) -> dict[str, PeerSettings]:
+    """What nodes "1" to "9" say in their greetings if they all have `config`."""
+    return dict.fromkeys("123456789", PeerSettings(config.lease_ms))
+
+
 def raft_of(
     terms: Sequence[int] = (),
     term: int = 0,
@@ -76,6 +81,7 @@ def raft_of(
     known = members() if membership is None else membership
     raft = Raft(config, log_of(terms), hard, known, Random(seed))
     raft.lease.vote_hold = 0
+    raft.peer_settings.update(settings_like(config))
     raft.take()
     return raft
 

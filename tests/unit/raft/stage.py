@@ -21,6 +21,7 @@ from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, Snapsh
 from tests.unit.raft.cluster import over_the_wire
 from tests.unit.raft.disk import Job, MemoryDisk, founding_entry
 from tests.unit.raft.invariants import Invariants
+from tests.unit.raft.single import settings_like
 
 TICK_MS = 10
 DELIVERIES_MAX = 2000
@@ -171,6 +172,7 @@ class Actor:
             self.timeout,
             disk.snapshot_time_ms,
         )
+        self.raft.peer_settings.update(settings_like(config))
         self.raft.steady_ms = self.now_ms
         self.is_up = True
         self.published = max(disk.snapshot.index, self.raft.log.commit)

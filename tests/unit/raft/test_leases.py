@@ -6,7 +6,7 @@ import pytest
 
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import RaftConfig, Role
+from pyraft_fast._raft.work import PeerSettings, RaftConfig, Role
 from tests.support.samples import sample
 from tests.unit.raft.cluster import Cluster, Faults
 from tests.unit.raft.lease_chaos import LeaseChaos
@@ -104,6 +104,26 @@ def test_6_4_1_a_lease_is_less_than_the_promise_by_a_fifth_and_the_grain_of_tick
     assert RaftConfig("1", 1).lease_ms == 216
     assert RaftConfig("1", 1, 1, 10, 20).lease_ms == 56
     assert RaftConfig("1", 1, 1, 3, 6).lease_ms == 0
+
+
+@pytest.mark.parametrize(("allowed_ms", "lasts_ms"), [(20, 20), (10 * LEASE_MS, LEASE_MS)])
+def test_a_lease_lasts_only_as_long_as_both_sides_allow(allowed_ms: int, lasts_ms: int) -> None:
+    raft = raft_of()
+    raft.peer_settings["2"] = PeerSettings(allowed_ms)
+    assert leased(raft).lease.until_ms(raft) == SENT_MS + lasts_ms
+
+
+def test_no_lease_rests_on_a_node_that_has_not_named_its_promise() -> None:
+    raft = raft_of()
+    del raft.peer_settings["2"]
+    assert not is_answered(leased(raft), SENT_MS)
+
+
+def test_a_longer_promise_after_a_restart_does_not_extend_an_earlier_answer() -> None:
+    raft = raft_of()
+    raft.peer_settings["2"] = PeerSettings(20)
+    leased(raft).peer_settings["2"] = PeerSettings(LEASE_MS)
+    assert not is_answered(raft, SENT_MS + 20)
 
 
 def test_6_4_1_a_majority_is_needed() -> None:
