@@ -38,8 +38,9 @@ def check_log_end(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
         case [identity.cluster, identity.incarnation, int(newest)] if newest > last.head.sequence:
             raise DamagedFile(
                 f"the log files after {last.path} are missing, and the node may have acknowledged "
-                "writes in them. Put them back if you can. Otherwise empty the folder and start "
-                "the node with -e, or run `pyraft-fast recover` if no other node has the data"
+                "writes in them. Put them back if you can. Otherwise, if the other nodes still "
+                "serve, move this node's files away and start it with -e. Run "
+                "`pyraft-fast recover` if no other node has the data"
             )
 
 

@@ -116,7 +116,7 @@ def test_a_handler_that_is_not_deterministic_is_caught(made: Made, mode: str, ha
         assert re.search(rf"since entry \d+: handler '{handler}' (\(command \d+ of|had a)", said), (
             said
         )
-        assert "delete them and start the node again" in said
+        assert "Keep this node's files" in said
 
 
 @pytest.mark.parametrize("mode", sample(1, ["sampled", "all"]))
@@ -130,7 +130,6 @@ def test_the_one_node_with_another_handler_stops_alone(made: Made, mode: str) ->
         press(steady, ["sound"], ["version", "key"], most=20)
     said = end_of(odd)
     assert "handler 'version'" in said and "than on nodes 1, 2" in said, said
-    assert "those of the majority" in said
     eventually(lambda: press(cluster.leader(), ["sound"], most=20) == 20, what=cluster.tails)
     assert all(node in cluster.running() for node in others)
     warning = re.compile(r"node 3 has differed from this node since entry \d+")
@@ -219,7 +218,7 @@ def test_a_wrong_node_stays_down_until_its_files_are_deleted(
     odd.env["HANDLER_VERSION"] = "1"  # fixed, but its snapshot still has wrong data
     odd.start()
     eventually(lambda: odd.process and odd.process.poll() == 1, what=odd.text)
-    assert "was stopped because its data were wrong" in odd.text().splitlines()[-1]
+    assert "was stopped because its data differ" in odd.text().splitlines()[-1]
     shutil.rmtree(odd.folder)
     odd.folder.mkdir()
     odd.start()

@@ -72,7 +72,7 @@ def scan_folder(settings: Settings, disk: Disk) -> FolderContents:
         raise StartError(
             f"{settings.folder} holds the snapshot {os.path.basename(snapshot.path)} but no log. "
             f"Put the raft_*.log files back, start with -l {snapshot.path} to found a new cluster "
-            "from the snapshot, or empty the folder to join one"
+            "from the snapshot, or move the snapshot away to join a cluster that has the data"
         )
     return FolderContents(log, snapshot, cluster, damaged)
 
@@ -200,8 +200,8 @@ def check_joins(
     if first > base + 1:
         raise DamagedFile(
             f"the log in {folder} begins at index {first}, but the newest valid snapshot ends at "
-            f"{base}: the entries in between are gone. Restore the snapshot, or clear the folder "
-            "to have this node start over from the others"
+            f"{base}: the entries in between are gone. Restore the snapshot. Or, if the other "
+            "nodes still serve, move this node's files away to have it start over from them"
         )
 
 

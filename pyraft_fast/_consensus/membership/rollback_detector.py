@@ -38,7 +38,7 @@ START_MAX: Final = 2**39  # caps a clock that is far ahead; release 0.1 needs < 
 GONE_SECONDS: Final = 1.0  # a process that is silent this long may have exited
 WAY_OUT: Final = (
     "That happens when files are put back from an older copy, or a virtual machine is reset. "
-    "To bring the node back, empty its folder and start it with -e: the others give it all data"
+    "If the other nodes still serve, move its files away and start it with -e to get their data"
 )
 
 

@@ -149,14 +149,14 @@ class StopReason(NamedTuple):
     """Why this node must stop.
 
     `index` is the first entry known to differ if `exact`, and otherwise the first index after
-    `agreed` at which the sums differed. `others` are the nodes that differ from us.
+    `agreed` at which the sums differed. `others` are the nodes that differ from us. They
+    need not agree with each other.
     """
 
     index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
     exact: bool
     agreed: int
     others: list[str]
-    known: bool  # they are a majority
 
 
 class Judge:
@@ -261,9 +261,7 @@ class Judge:
             return None
         first = min(voters, key=lambda nid: (not differing[nid].exact, differing[nid].differs))
         peer = differing[first]
-        return StopReason(
-            peer.differs, peer.exact, peer.agreed, sorted(voters), len(voters) >= majority
-        )
+        return StopReason(peer.differs, peer.exact, peer.agreed, sorted(voters))
 
     def is_undecided(self) -> bool:
         """Whether a voter differs from us, and no majority is known to be on our side."""

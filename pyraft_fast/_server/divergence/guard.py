@@ -27,7 +27,7 @@ from pyraft_fast._server.divergence.digests import (
     first_difference,
 )
 from pyraft_fast._server.divergence.held_replies import HeldReplies
-from pyraft_fast._server.divergence.marker import mark_diverged
+from pyraft_fast._server.divergence.marker import mark_diverged, way_on
 from pyraft_fast._server.divergence.running_digest import ALL, ENTRIES_MAX, Track
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.members import Members
@@ -43,8 +43,7 @@ NAMES_SHOWN: Final = 10
 CURE: Final = (
     "A write must not use the clock, random or the order of a set (node.now(), node.random and "
     "sorted() are there for that), and all nodes must have the same code, settings, time zone and "
-    "kind of processor. The files of this node are kept; when the cause is fixed, delete them and "
-    "start the node again: it gets its data from the others"
+    "kind of processor"
 )
 
 
@@ -273,15 +272,13 @@ class Guard:
             self._owner.fail(self._text(verdict), EXIT_DIVERGED)
 
     def _text(self, verdict: StopReason) -> str:
-        whose = (
-            "those of the majority"
-            if verdict.known
-            else f"those of {_nodes(verdict.others)}, and no majority of the voters agrees,"
-        )
         where = f"entry {verdict.index}"
         if not verdict.exact:
             where += f" or an earlier one, after entry {verdict.agreed}"
-        return f"this node's data differ from {whose} since {where}: {self._what(verdict)}. {CURE}"
+        return (
+            f"this node's data differ from those of {_nodes(verdict.others)} since {where}: "
+            f"{self._what(verdict)}. {CURE}. {way_on(self._folder, self._host.nid)}"
+        )
 
     def _what(self, verdict: StopReason) -> str:
         if self._culprit:

@@ -37,8 +37,13 @@ def refuse_diverged(folder: str, nid: str) -> None:
         return
     except OSError as error:
         raise StartError(f"cannot read {path}: {error.strerror}") from None
-    raise StartError(
-        f"node {nid} was stopped because its data were wrong ({why}); delete its files in {folder} "
-        f"and start it again to get the data of the others, or delete {path} alone to keep what "
-        "it has"
+    raise StartError(f"node {nid} was stopped because its {why}. {way_on(folder, nid)}")
+
+
+def way_on(folder: str, nid: str) -> str:
+    """The advice for a stopped node, which cannot know whether any other node has survived."""
+    return (
+        "Keep this node's files: if all nodes have stopped, they may be the best copy. Only if a "
+        f"majority still serves, move them out of {folder} and start the node to get the "
+        f"majority's data. To start it with what it has, remove {diverged_name(nid)} alone"
     )

@@ -94,7 +94,8 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path, patien
         assert status == EXIT_DIVERGED
         assert (tmp_path / "raft_1.diverged").read_text().startswith("data differ from those of")
         assert f"since entry {index}: handler '{name}' (command {place} of the entry)" in text
-        assert "than on nodes 2, 3" in text and "delete them and start the node again" in text
+        assert "than on nodes 2, 3" in text and "Keep this node's files" in text
+        assert not re.search("delete|empty|those of the majority", text), "2 and 3 may differ too"
 
 
 def test_without_an_answer_all_handlers_of_the_entry_are_named(tmp_path: Path) -> None:
@@ -176,7 +177,7 @@ def test_info_shows_the_state_of_the_digests(tmp_path: Path) -> None:
 def test_a_marked_node_does_not_start_until_the_mark_is_gone(tmp_path: Path) -> None:
     mark_diverged(str(tmp_path), "1", "data differ\nat entry 7")
     with (
-        pytest.raises(StartError, match=r"data differ at entry 7\); delete its files"),
+        pytest.raises(StartError, match=r"data differ at entry 7\. Keep this node's files"),
         running(tmp_path),
     ):
         raise AssertionError("started")
