@@ -95,6 +95,11 @@ class DiskSpace:
         """How many of the newest snapshots stay."""
         return 1 if self._is_short else SNAPSHOTS_KEPT
 
+    @property
+    def holds_up_log(self) -> bool:
+        """Whether the log has found no room, and has not grown since."""
+        return self._wal.last == self._full_at
+
     def check(self) -> None:
         """Measure free space in a thread, and reclaim some if it is running short."""
         is_news = self._is_short or self._is_full or self._wal.last != self._measured_at

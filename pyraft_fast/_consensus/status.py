@@ -40,6 +40,7 @@ def status_of(
         "learners": [member.nid for member in membership.learners],
         "peers": _peers(driver, me, is_up),
         "fsync": fsync,
+        "is_disk_full": driver.disk_space.holds_up_log,
         "wal": wal._asdict(),
         "cluster": me.cluster,
         "incarnation": me.incarnation,

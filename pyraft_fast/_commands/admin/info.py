@@ -61,6 +61,7 @@ _RAFT_LINES: Final = {
     "term": "term",
     "leader_id": "leader_nid",
     "leader_addr": "leader_addr",
+    "writes_refused": "writes_refused",
     "commit_index": "commit_index",
     "applied_index": "index",
     "last_index": "last_index",

@@ -67,6 +67,19 @@ def _statistics(service: NodeService) -> dict[str, Any]:
     }
 
 
+def _writes_refused(service: NodeService) -> str:
+    """Why a node that may well be ready takes no writes, or ""."""
+    gate = service.shard.gate
+    if service.status.get("is_disk_full"):
+        return "its disk is full; make room"
+    if gate.is_full:
+        whose = "its" if service.shard.memory.fill.is_full else "the leader's"
+        return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
+    if gate.paused_until > gate.clock():
+        return "clients are paused; CLIENT UNPAUSE ends that"
+    return ""
+
+
 def _snapshots(service: NodeService) -> dict[str, Any]:
     writer = service.shard.saving.writer
     return {
@@ -129,6 +142,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         leader_nid=role.leader_nid,
         leader_addr=role.leader_addr,
         serving=role.serving,
+        writes_refused=_writes_refused(service),
         members=members_of(service),
         voters=[member.nid for member in members if member.role == "voter"],
         learners=[member.nid for member in members if member.role != "voter"],

@@ -16,6 +16,7 @@ from typing import Final, TextIO
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._ipc.spawn import is_open
 from pyraft_fast._tools.console.members import HOST, PORT_MAX, PORT_STEP, DevMember, free_port
+from pyraft_fast._tools.console.query import DEV_PORTS
 from pyraft_fast.errors import ConfigError, StartError
 
 NODES_MAX: Final = 9
@@ -153,10 +154,9 @@ class Supervisor:
         self._print("The cluster is ready.")
         for member in self._members:
             self._print(f"  node {member.number}   {member.address}   status page {member.page}")
-        port = self._members[0].address.rpartition(":")[2]
-        self._print(
-            f"Try `redis-cli -p {port}` or `pyraft-fast status {port}` in another terminal."
-        )
+        ports = [member.address.rpartition(":")[2] for member in self._members]
+        status = f"pyraft-fast status {','.join(ports)}".removesuffix(f" {DEV_PORTS}")
+        self._print(f"Try `redis-cli -p {ports[0]}` or `{status}` in another terminal.")
         self._print(KEYS.format(len(self._members)))
         self._print(f"Ctrl-C stops everything. {self._about_data}\n")
 

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
+import re
 from typing import Any, Final
 
 from pyraft_fast._config.address import Address
-from pyraft_fast._config.flags import LOCAL_ADDRESS
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import client_options, explained
 from pyraft_fast.client.addresses import ParsedAddresses, read_members
 from pyraft_fast.client.line import Line
 from pyraft_fast.errors import NoAnswer, NoAuth, ProtocolError, RaftException, ReplyError
 
+DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
 
 
-def read_cluster(address: str, args: argparse.Namespace) -> ParsedAddresses:
-    """Combine an address, which may be a bare port, with the flags for logging in."""
-    named = read_members(f":{address}" if address.isdigit() else address, None)
+def read_cluster(address: str | None, args: argparse.Namespace) -> ParsedAddresses:
+    """Combine addresses, which may be bare ports, with the flags for logging in."""
+    address = DEV_PORTS if address is None else address
+    is_bare = re.fullmatch(r"\d+(,\d+)*", address)
+    named = read_members(re.sub(r"(\d+)", r":\1", address) if is_bare else address, None)
     options = client_options(args)
     return named._replace(
         user=named.user or options["user"], password=named.password or options["password"]
@@ -38,8 +42,7 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
             line.close()
     except (OSError, ProtocolError) as error:
         reason = getattr(error, "strerror", None) or error
-        hint = "; start a cluster with `pyraft-fast dev`" if str(member) == LOCAL_ADDRESS else ""
-        raise NoAnswer(f"no node answers at {member} ({reason}){hint}") from None
+        raise NoAnswer(f"no node answers at {member} ({reason})") from None
     if not isinstance(reply, ReplyError):
         return reply
     if not str(reply).startswith("NOAUTH"):
@@ -52,9 +55,14 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
 
 def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:
     """Return the first listed node that answers, and its reply."""
-    for member in named.members[:-1]:
-        try:
+    *earlier, last = named.members
+    for member in earlier:
+        with contextlib.suppress(NoAnswer):
             return member, ask(named, member, *words)
-        except NoAnswer:
-            continue
-    return named.members[-1], ask(named, named.members[-1], *words)
+    try:
+        return last, ask(named, last, *words)
+    except NoAnswer as error:
+        text = f"{error}, or at {', '.join(map(str, earlier))}" if earlier else str(error)
+        if ",".join(str(one.port) for one in named.members) == DEV_PORTS:
+            text += "; name a node, or start a cluster with `pyraft-fast dev`"
+        raise NoAnswer(text) from None

@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
-from pyraft_fast._config.flags import LOCAL_ADDRESS, FlagParser
+from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast.errors import RaftException
@@ -56,8 +56,8 @@ def _parser() -> FlagParser:
     parser.add_argument("machine", metavar="MACHINE", help="the machine's name")
     parser.add_argument("field", nargs="?", metavar="FIELD", help="one of its fields")
     parser.add_argument("key", nargs="?", metavar="KEY", help="a key, if the field is a dict")
-    where = f"{ADDRESS_HELP} (default: {LOCAL_ADDRESS})"
-    parser.add_argument("-a", dest="address", default=LOCAL_ADDRESS, metavar="ADDRESS", help=where)
+    where = f"{ADDRESS_HELP} (default: the nodes of `pyraft-fast dev`)"
+    parser.add_argument("-a", dest="address", metavar="ADDRESS", help=where)
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)
     return parser

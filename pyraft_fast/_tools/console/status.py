@@ -6,21 +6,24 @@ import argparse
 import contextlib
 import json
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.admin.info import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
-from pyraft_fast._config.flags import LOCAL_ADDRESS, FlagParser
+from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast.client.addresses import ParsedAddresses
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import RaftException, printable
 
 EXIT_STATUS: Final = {"healthy": 0, "unavailable": 1, "degraded": 3}
 EPILOG: Final = """\
-exit status: 0 all members are ready; 1 the node does not answer, or a group has no leader;
-2 invalid flags; 3 the cluster works, but a member is down or not ready.
+exit status: 0 all members are ready and take writes; 1 no node answers, or a group has no leader
+or takes no writes; 2 invalid flags; 3 the cluster works, but not all its members or commands do.
 """
+ASKED_AT_ONCE: Final = 32
 Info = dict[str, str]
 
 
@@ -33,8 +36,8 @@ def run(argv: Sequence[str], out: TextIO) -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
-    where = f"{ADDRESS_HELP} (default: {LOCAL_ADDRESS})"
-    parser.add_argument("address", nargs="?", default=LOCAL_ADDRESS, metavar="ADDRESS", help=where)
+    where = f"{ADDRESS_HELP} (default: the nodes of `pyraft-fast dev`)"
+    parser.add_argument("address", nargs="?", metavar="ADDRESS", help=where)
     parser.add_argument("--json", action="store_true", help="print JSON")
     add_client_flags(parser)
     args = parser.parse_args(argv)
@@ -57,7 +60,41 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
             if theirs.get("raft_cluster_id") == info["raft_cluster_id"]:
                 member, info = leader, theirs
     groups = _groups(named, member) if info.get("cluster_enabled") == "1" else []
-    return summarize(info, str(member), groups)
+    status = summarize(info, str(member), groups)
+    # Each node has its own memory and disk, so only it can say whether it takes writes.
+    own = [one["address"] for one in status["members"] if one["state"] != "down"]
+    parts = [own, *([at for at in one["members"] if at not in one["down"]] for one in groups)]
+    me = info.get("raft_node_addr", str(member))
+    others = [*{address for part in parts for address in part} - {me}]
+    with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
+        infos = dict(zip(others, pool.map(partial(_raft_info, named), others), strict=True))
+    infos[me] = info
+    for part in parts:
+        add_problems(status, {address: infos[address] for address in part if infos[address]})
+    return status
+
+
+def _raft_info(named: ParsedAddresses, address: str) -> Info:
+    """Ask one member. The result is empty if it is out of our reach."""
+    with contextlib.suppress(RaftException):
+        return _parse(ask(named, parse_address(address), "INFO", "raft"))
+    return {}
+
+
+def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
+    """Add what keeps the members of one group, given by address, from taking writes."""
+    refusing = {at: why for at, one in infos.items() if (why := one.get("raft_writes_refused"))}
+    problems = [f"{address} refuses writes: {why}" for address, why in refusing.items()]
+    for one in infos.values():
+        if names := one.get("raft_commands_refused"):
+            problems.append(
+                f"these commands are refused until all nodes run the same code: {names}"
+            )
+    status["problems"] = [*dict.fromkeys([*status["problems"], *problems])]
+    if refusing and len(refusing) == len(infos):
+        status["health"] = "unavailable"
+    elif problems and status["health"] == "healthy":
+        status["health"] = "degraded"
 
 
 def _parse(text: str) -> Info:
@@ -119,6 +156,7 @@ def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[st
         health = "healthy"
     return {
         "health": health,
+        "problems": [],
         "leader": leader if has_leader else None,
         "term": int(info["raft_term"] or 0),
         "keys": sum(int(one["keys"]) for one in _listed(info, "db")),
@@ -151,6 +189,7 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     keys = f"{status['keys']:,} key" + ("" if status["keys"] == 1 else "s")
     scope = " in this group" if status["groups"] else ""
     yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
+    yield from (f"  {printable(problem)}" for problem in status["problems"])
     members = [
         [one["id"], one["address"], "-" if one["state"] == "down" else one["role"], one["state"],
          one["lag"]]

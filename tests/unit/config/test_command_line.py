@@ -8,9 +8,11 @@ from typing import Any
 import pytest
 
 from pyraft_fast import cli, raft
+from pyraft_fast._config.address import read_address
 from pyraft_fast._tools.console import status
 from pyraft_fast.errors import StartError
 from pyraft_fast.node import RaftNode
+from tests.unit.server.fake import eventually, running
 
 
 def said(words: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str]:
@@ -108,3 +110,36 @@ def test_health_follows_from_members_and_groups(
         "raft_peer1": f"nid=3,addr=c:1,role=voter,{third}",
     }  # fmt: skip
     assert status.summarize(info, "a:1", groups)["health"] == health
+
+
+FULL = {"raft_writes_refused": "its disk is full"}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "health", "said"),
+    [
+        ({"raft_writes_refused": ""}, {}, "healthy", ""),
+        ({}, FULL, "degraded", "b:1 refuses writes: its disk is full"),
+        (FULL, FULL, "unavailable", "a:1 refuses writes"),
+        ({"raft_commands_refused": "orders.add"}, {}, "degraded", "same code: orders.add"),
+    ],
+)
+def test_healthy_means_that_writes_work(first: Any, second: Any, health: str, said: str) -> None:
+    found: dict[str, Any] = {"health": "healthy", "problems": []}
+    status.add_problems(found, {"a:1": first, "b:1": second})
+    assert found["health"] == health and said in "".join(found["problems"])
+
+
+def test_a_node_says_why_it_takes_no_writes(tmp_path: Path) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        assert node.engine.info()["writes_refused"] == ""
+        client.ask("CLIENT PAUSE 60000 WRITE")
+        assert "clients are paused" in node.engine.info()["writes_refused"]
+        client.ask("CLIENT UNPAUSE", "CONFIG SET maxmemory 1")
+        eventually(lambda: "its memory has reached" in node.engine.info()["writes_refused"])
+
+
+def test_status_tries_each_node_that_it_is_given(capsys: pytest.CaptureFixture[str]) -> None:
+    first, second = (read_address("127.0.0.1:0").rpartition(":")[2] for _ in "12")
+    code, text = said(f"status {first},{second}", capsys)
+    assert code == 1 and f"127.0.0.1:{first}" in text and f"127.0.0.1:{second}" in text
