@@ -15,7 +15,7 @@ from cpython.object cimport PyObject
 from cpython.unicode cimport PyUnicode_AsEncodedString
 from libc.math cimport floor, trunc
 from libc.stddef cimport ptrdiff_t
-from libc.stdlib cimport free, realloc
+from libc.stdlib cimport free, malloc, realloc
 from libc.string cimport memcpy, strpbrk
 
 from lupa import lua51
@@ -36,6 +36,7 @@ cdef extern from "word_text.h":
     str word_text(const char* p, Py_ssize_t size)
     str name_text(const char* p, Py_ssize_t size)
 
+include "_lua_heap.pxi"
 include "_lua_api.pxi"
 
 cdef enum:
@@ -43,6 +44,7 @@ cdef enum:
     ENDING_STEPS = 1000  # the error repeats this often, in case the script catches it
     REPLY_STEPS_MAX = 80000000  # ten million values; a table may contain itself many times
     RESULTS_MAX = 8000  # the most that fit on Lua's stack
+    BALLAST_BYTES = 393216
 
 
 @cython.final
@@ -51,7 +53,8 @@ cdef class LuaState:
 
     A script that takes more than `steps_max` steps ends with the error `too_long`. Its commands are
     answered by `journal.next(words, version of RESP)`. If `is_metered`, the script is also charged
-    `journal.steps` after each command, and for the values that it passes.
+    `journal.steps` after each command, and for the values that it passes. Only a state that
+    `has_heap` can be saved and restored (_lua_heap.pxi).
     """
 
     cdef lua_State* lua
@@ -69,6 +72,7 @@ cdef class LuaState:
         long long steps_max,
         bytes too_long not None,
         bint is_metered=False,
+        bint has_heap=False,
         /,
     ):
         self.bounds.is_metered = is_metered
@@ -81,19 +85,51 @@ cdef class LuaState:
         self.bounds.too_long = PyBytes_AS_STRING(too_long)
         self.bounds.too_long_size = PyBytes_GET_SIZE(too_long)
         self.bounds.state = <PyObject*> self
-        self.lua = lua_newstate(allocate, &self.bounds)
+        self.bounds.steps_left = steps_max
+        if has_heap:
+            open_heap(&self.bounds.heap)
+        self.lua = lua_newstate(allocate_in_heap if has_heap else allocate, &self.bounds)
         if self.lua == NULL:
             raise MemoryError("no memory for an interpreter of scripts")
-        luaL_openlibs(self.lua)
+        if has_heap:  # without `package`, which copies environment variables to the heap
+            lua_pushcclosure(self.lua, open_libraries, 0)
+            lua_call(self.lua, 0, 0)
+        else:
+            luaL_openlibs(self.lua)
 
     def __dealloc__(self):
-        if self.lua != NULL:
+        if self.bounds.heap.head != NULL:
+            clear_heap(&self.bounds.heap)
+            munmap(self.bounds.heap.head, self.bounds.heap.size)
+        elif self.lua != NULL:
             lua_close(self.lua)
+
+    def save(self):
+        """Return an image of the heap. Not after `begin`, until the heap is restored."""
+        cdef HeapHead* head = self.bounds.heap.head
+        head.used = self.bounds.used
+        return (<char*> head)[:head.top]
+
+    def restore(self, bytes image not None, /):
+        """Go back to an image that this state has saved."""
+        cdef Heap* heap = &self.bounds.heap
+        clear_heap(heap)
+        if not resize_heap(heap, max(heap.size, <size_t> len(image))):
+            raise MemoryError("no memory for an interpreter of scripts")
+        memcpy(heap.head, PyBytes_AS_STRING(image), len(image))
+        heap.is_running = False
+        self.bounds.used = heap.head.used
+        self.bounds.steps_left = self.steps_max
+
+    def clear(self):
+        """Free the memory that a script took. Only `restore` may follow."""
+        clear_heap(&self.bounds.heap)
 
     def begin(self, journal, /):
         """Prepare to run a script with this journal."""
         self.journal = journal
         self.protocol = 2
+        self.bounds.heap.is_running = True
 
     def load(self, bytes text not None, bytes name not None, dict host not None, /):
         """Run a chunk and return the functions that it returns. It gets `host` and then:
@@ -106,6 +142,7 @@ cdef class LuaState:
         - `unpack` is Lua's, with a limit.
         - `search()` returns a table of the string functions that take patterns.
         - `meter()` returns `spend`, `priced`, `shifting` and `resuming` (_lua_meter.pxi).
+        - `ballast()` is for a state with a heap, and returns a value that must be kept.
         """
         cdef lua_State* lua = self.lua
         made = []
@@ -120,7 +157,8 @@ cdef class LuaState:
             lua_pushcclosure(lua, unpack, 0)
             lua_pushcclosure(lua, make_search, 0)
             lua_pushcclosure(lua, make_meter, 0)
-            status = lua_pcall(lua, 9, LUA_MULTRET, 0)
+            lua_pushcclosure(lua, ballast, 0)
+            status = lua_pcall(lua, 10, LUA_MULTRET, 0)
         if status:
             raise ValueError(f"cannot load {name.decode()}: {read(lua, -1, 0)}")
         while lua_gettop(lua) > 0:
@@ -168,6 +206,25 @@ cdef class LuaFunction:
 
 
 # Functions that Lua calls. They must hold no Python object when they call `lua_error`.
+
+
+cdef int open_libraries(lua_State* lua) noexcept:
+    luaopen_base(lua)
+    luaopen_table(lua)
+    luaopen_string(lua)
+    luaopen_math(lua)
+    luaopen_debug(lua)
+    return 0
+
+
+cdef int ballast(lua_State* lua) noexcept:
+    """A userdata that counts as memory in use, but takes no space because nobody reads it.
+
+    The collector starts when memory use has doubled, so most scripts are over before it does.
+    """
+    lua_newuserdata(lua, BALLAST_BYTES)
+    bounds_of(lua).heap.head.top -= BALLAST_BYTES
+    return 1
 
 
 cdef int call_bounded(lua_State* lua) noexcept:

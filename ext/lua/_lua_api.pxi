@@ -41,6 +41,11 @@ cdef extern from *:
         F(int, lua_error, (lua_State *)) \\
         F(int, lua_sethook, (lua_State *, lua_Hook, int, int)) \\
         F(void, luaL_openlibs, (lua_State *)) \\
+        F(int, luaopen_base, (lua_State *)) \\
+        F(int, luaopen_table, (lua_State *)) \\
+        F(int, luaopen_string, (lua_State *)) \\
+        F(int, luaopen_math, (lua_State *)) \\
+        F(int, luaopen_debug, (lua_State *)) \\
         F(int, luaL_loadbuffer, (lua_State *, const char *, size_t, const char *)) \\
         F(int, luaL_ref, (lua_State *, int)) \\
         F(int, luaL_error, (lua_State *, const char *, ...)) \\
@@ -127,6 +132,11 @@ cdef extern from *:
     int lua_error(lua_State* lua) noexcept
     int lua_sethook(lua_State* lua, lua_Hook hook, int mask, int count) noexcept
     void luaL_openlibs(lua_State* lua) noexcept
+    int luaopen_base(lua_State* lua) noexcept
+    int luaopen_table(lua_State* lua) noexcept
+    int luaopen_string(lua_State* lua) noexcept
+    int luaopen_math(lua_State* lua) noexcept
+    int luaopen_debug(lua_State* lua) noexcept
     int luaL_loadbuffer(lua_State* lua, const char* text, size_t size, const char* name) noexcept
     int luaL_ref(lua_State* lua, int index) noexcept
     int luaL_error(lua_State* lua, const char* text, ...) noexcept
@@ -178,6 +188,7 @@ cdef struct Bounds:
     const char* too_long  # the error raised when the steps run out
     size_t too_long_size
     PyObject* state  # the State that owns these limits
+    Heap heap  # if it has one
 
 
 cdef void* allocate(void* context, void* block, size_t old_size, size_t size) noexcept nogil:

@@ -12,7 +12,6 @@ from typing import Any, Final
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.scripts import run, sha_of
-from pyraft_fast._commands.lua.engine import NEWER_LEVEL
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
@@ -213,7 +212,7 @@ def _restore(context: Context, words: Words) -> None:
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
     payload, level = raw(str(words[2])), context.store.level
-    is_blank = level >= NEWER_LEVEL and is_empty(payload)
+    is_blank = level >= rules.EMPTY_FUNCTION_DUMPS and is_empty(payload)
     codes = [] if is_blank else restore_libraries(payload, level >= rules.NEWER_DUMPS)
     together = Libraries()
     if policy != "FLUSH":

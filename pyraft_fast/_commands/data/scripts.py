@@ -22,15 +22,10 @@ from pyraft_fast._commands.data.data_commands import MODULES
 from pyraft_fast._commands.gate import signature_of
 from pyraft_fast._commands.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
 from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
-from pyraft_fast._commands.lua.engine import (
-    FLAGS,
-    METERED_LEVEL,
-    NEWER_LEVEL,
-    LuaEngine,
-    ReplyJournal,
-)
+from pyraft_fast._commands.lua.engine import FLAGS, LuaEngine, ReplyJournal
 from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
 from pyraft_fast._commands.spec import READ, Commands, CommandSpec, level_of, sub
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.databases import run_apart, select
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import ANY
@@ -98,7 +93,7 @@ class ScriptRun(ReplyJournal):
 
     def _is_too_new(self, name: str) -> bool:
         """Whether nodes of this level may not know a command. Level 3's were never hidden."""
-        return level_of(name.lower()) > max(self._store.level, METERED_LEVEL)
+        return level_of(name.lower()) > max(self._store.level, rules.METERED_SCRIPTS)
 
     def _admit(self, words: list[str]) -> ScriptRow:
         """Look up a command. Raises RaftException unless this script may run it."""
@@ -108,7 +103,7 @@ class ScriptRun(ReplyJournal):
                 raise CommandError(UNKNOWN)
             raise self._gate.admit(self._caller, None, words)
         checked = words
-        if row.has_newer_options and len(words) > 3 and not self._store.allows(NEWER_LEVEL):
+        if row.has_newer_options and len(words) > 3 and not self._store.allows(rules.NEWER_SCRIPTS):
             if row.name != "set":
                 raise self._caller.malformed(row.signature, words)  # before permissions and prices
             checked = [*words[:3], *(word for word in words[3:] if option(word) == "GET")]
@@ -226,7 +221,7 @@ def _callable() -> list[CommandSpec]:
         *(_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None),
         CommandSpec("ping", _do_ping, READ, 0, 1),
         CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),
-        CommandSpec("memory", memory_usage, READ, 1, level=METERED_LEVEL),
+        CommandSpec("memory", memory_usage, READ, 1, level=rules.METERED_SCRIPTS),
         CommandSpec("time", _do_time, READ),
         CommandSpec("select", lambda _, words: Status("OK"), READ, 1, 1),  # see `ScriptRun`
         *(

@@ -1,22 +1,27 @@
 """Runs scripts with the same outcome on every node, even when a limit stops them.
 
-Step counts are the same everywhere. Memory use is not, because an interpreter that has run other
-scripts is fuller than a new one. A script first runs in a shared interpreter. If it runs out of
-memory there, it starts over in a new one with four times the room, and the replies it has already
-received are replayed. Only this second run can fail for lack of memory.
+Each run starts from an image of the interpreter's heap, taken after the script was compiled. So it
+depends on nothing that ran before, not even in its use of memory (`ext/lua/_lua_heap.pxi`).
+
+Up to level 4, scripts share an interpreter, which is fuller on one node than on another. A script
+that runs out of memory there starts over in a new one with four times the room, and the replies it
+has already received are replayed. Only this second run can fail for lack of memory.
 """
 
 from __future__ import annotations
 
 import hashlib
 import logging
+import re
 import threading
-from functools import partial
+from functools import cache, partial
 from importlib import resources
 from typing import Any, Final
 
 from pyraft_fast._commands.lua import libraries
 from pyraft_fast._commands.lua.values import packed, unpacked
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.words import raw
 from pyraft_fast._commands.words import text as word_of
 from pyraft_fast._limits import (
     MIB,
@@ -27,14 +32,12 @@ from pyraft_fast._limits import (
 from pyraft_fast._native._lua import LuaState
 from pyraft_fast.errors import CommandError, RaftException, ReplyError
 
-REDIS_VERSIONS: Final = ((7, 0, 0), (7, 4, 0))  # as scripts see it before NEWER_LEVEL, and from it
-NEWER_LEVEL: Final = 4  # it also brought `server` in libraries, `redis.log` and a laxer cjson
 LOG_LINES_MAX: Final = 10  # for each run of a script
 LOG_CHARS_MAX: Final = 1000
 LOG_LEVELS: Final = (logging.DEBUG, logging.DEBUG, logging.INFO, logging.WARNING)
 SHARED_BYTES_MAX: Final = SCRIPT_MEMORY_BYTES_MAX // 4
-METERED_LEVEL: Final = 3  # the agreement level from which scripts pay for the work they cause
-COMPILED_MAX: Final = 1024  # scripts that an interpreter keeps
+COMPILED_MAX: Final = 1024  # scripts that a shared interpreter keeps
+IMAGES_BYTES_MAX: Final = 8 * MIB  # of recent scripts; others are compiled again
 OUT_OF_MEMORY: Final = "not enough memory"  # Lua's own message
 BAD_WORDS: Final = "Lua redis lib command arguments must be strings or integers"
 NO_WORDS: Final = "Please specify at least one argument for this redis lib call"
@@ -48,13 +51,10 @@ SOURCES: Final = {
     name: resources.files("pyraft_fast._commands.lua").joinpath(f"{name}.lua").read_bytes()
     for name in ("json", "level3", "level4", "msgpack", "sandbox")
 }
-# Redis accepts control characters in strings, and numbers such as +1, inf and NaN. A switch inside
-# json.lua would cost the scripts of earlier levels more steps.
-LAX_JSON: Final = (
-    SOURCES["json"]
-    .replace(rb"""find(text, '["\\%z\1-\31]', from)""", rb"""find(text, '["\\%z]', from)""")
-    .replace(b'find(letter, "[%d%-]")', b'find(letter, "[%d%-%+iInN]")')
-)
+# A heap is copied for each run, so it has cjson and cmsgpack only if the script could reach them.
+NEEDS_CODECS: Final = re.compile(r"cjson|cmsgpack|\b(?:_G|load|loadstring)\b")
+NO_CODEC: Final = b"return {}, {}"
+COMPILER: Final = b"return function(...) return true, string.dump(assert(loadstring(...))) end"
 
 
 class NoRoom(Exception):
@@ -80,65 +80,106 @@ def _log(running: libraries.Random, level: Any, text: bytes) -> None:
         logging.getLogger("pyraft_fast.scripts").log(LOG_LEVELS[int(level)], "script: %r", shown)
 
 
+@cache
+def _bytecode(name: str) -> bytes:
+    """One of our sources, compiled elsewhere so that the parser's garbage is in no image."""
+    (dump,) = LuaState(SHARED_BYTES_MAX, 0, b"").load(COMPILER, b"=compiler", {})
+    return raw(dump(SOURCES[name], "=" + name)[1])
+
+
+def _json_patterns(level: int) -> list[bytes]:
+    """What ends a run of plain text in a string, begins a number, and is called one in errors."""
+    if level < rules.NEWER_SCRIPTS:
+        return [b'["\\%z\x01-\x1f]', b"[%d%-]", b"[%d%-]"]
+    start = b"[%d%-%+iInN]"  # Redis accepts +1, inf and NaN, and control characters in strings
+    return [b'["\\%z]', start, b"[%d%-%+]" if level >= rules.ISOLATED_SCRIPTS else start]
+
+
+def _host(running: libraries.Random, level: int, too_long: bytes) -> dict[bytes, Any]:
+    """What the sandbox gets from Python. Its order shapes the heap, so no set may decide it."""
+    version = (7, 4, 0) if level >= rules.NEWER_SCRIPTS else (7, 0, 0)
+    is_isolated = level >= rules.ISOLATED_SCRIPTS
+    parts = {name: _bytecode(name) if is_isolated else SOURCES[name] for name in SOURCES}
+    return {
+        b"sha1hex": lambda data: hashlib.sha1(data, usedforsecurity=False).hexdigest().encode(),
+        b"random": libraries.answering(running.random),
+        b"random_seed": libraries.answering(running.seed),
+        b"bit": {name.encode(): libraries.answering(one) for name, one in libraries.BIT.items()},
+        b"struct": {name.encode(): one for name, one in libraries.STRUCT.items()},
+        b"double_bytes": libraries.double_bytes,
+        b"double_of": libraries.double_of,
+        b"may_call": libraries.answering(partial(_may_call, running)),
+        b"log": partial(_log, running),
+        b"is_isolated": is_isolated,
+        b"level3": parts["level3"] if level >= rules.METERED_SCRIPTS else None,
+        b"level4": parts["level4"] if level >= rules.NEWER_SCRIPTS else None,
+        b"json": parts["json"],
+        b"json_patterns": _json_patterns(level),
+        b"msgpack": parts["msgpack"],
+        b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
+        b"out_of_memory": OUT_OF_MEMORY.encode(),
+        b"too_long": too_long,
+        b"version": ".".join(map(str, version)).encode(),
+        b"flags": {flag.encode(): True for flag in sorted(FLAGS)},
+        b"version_number": version[0] << 16 | version[1] << 8 | version[2],
+    }
+
+
 class Interpreter:
     """One Lua state with the sandbox in it."""
 
     def __init__(self, memory_bytes_max: int, level: int = 0) -> None:
         self.level = level
-        is_metered, version = level >= METERED_LEVEL, REDIS_VERSIONS[level >= NEWER_LEVEL]
+        self._is_isolated = level >= rules.ISOLATED_SCRIPTS
         self._too_long = f"ERR the script was ended after {SCRIPT_STEPS_MAX} steps"
-        too_long = self._too_long.encode()
-        self._state = LuaState(memory_bytes_max, SCRIPT_STEPS_MAX, too_long, is_metered)
+        too_long, is_metered = self._too_long.encode(), level >= rules.METERED_SCRIPTS
+        self._state = LuaState(
+            memory_bytes_max, SCRIPT_STEPS_MAX, too_long, is_metered, self._is_isolated
+        )
         # Lua's callbacks must not refer to `self`: the cycle would keep the state's memory alive.
         self._random = libraries.Random()
-        self._compiled: set[str] = set()
-        host = {
-            b"sha1hex": lambda data: hashlib.sha1(data, usedforsecurity=False).hexdigest().encode(),
-            b"random": libraries.answering(self._random.random),
-            b"random_seed": libraries.answering(self._random.seed),
-            b"bit": {
-                name.encode(): libraries.answering(one) for name, one in libraries.BIT.items()
-            },
-            b"struct": {name.encode(): one for name, one in libraries.STRUCT.items()},
-            b"double_bytes": libraries.double_bytes,
-            b"double_of": libraries.double_of,
-            b"may_call": libraries.answering(partial(_may_call, self._random)),
-            b"level3": SOURCES["level3"] if is_metered else None,
-            b"level4": SOURCES["level4"] if level >= NEWER_LEVEL else None,
-            b"log": partial(_log, self._random),
-            b"json": LAX_JSON if level >= NEWER_LEVEL else SOURCES["json"],
-            b"msgpack": SOURCES["msgpack"],
-            b"text_bytes_max": SCRIPT_TEXT_BYTES_MAX,
-            b"out_of_memory": OUT_OF_MEMORY.encode(),
-            b"too_long": too_long,
-            b"version": ".".join(map(str, version)).encode(),
-            b"flags": {flag.encode(): True for flag in FLAGS},
-            b"version_number": version[0] << 16 | version[1] << 8 | version[2],
-        }
-        self._compile, self._run, self._run_library = self._state.load(
-            SOURCES["sandbox"], b"=sandbox", host
-        )
+        self._images: dict[str, bytes] = {}  # of compiled scripts; empty ones if they share a heap
+        self._images_bytes = 0
+        host = _host(self._random, level, too_long)
+        self._sandboxes: list[bytes] = []  # images without and with the codecs
+        if self._is_isolated:
+            blank, lean = self._state.save(), {**host, b"json": NO_CODEC, b"msgpack": NO_CODEC}
+            for one in (lean, host):
+                self._state.restore(blank)  # so both put their functions in the same places
+                functions = self._state.load(_bytecode("sandbox"), b"=sandbox", one)
+                self._sandboxes.append(self._state.save())
+        else:
+            functions = self._state.load(SOURCES["sandbox"], b"=sandbox", host)
+        self._compile, self._run, self._run_library = functions
 
     @property
     def is_full(self) -> bool:
         """Whether it has compiled so many scripts that it should be replaced."""
-        return len(self._compiled) >= COMPILED_MAX
+        return not self._is_isolated and len(self._images) >= COMPILED_MAX
 
-    def check(self, sha: str, text: str, is_library: bool = False) -> None:
-        """Compile a script. Raises CommandError if it is invalid."""
-        if sha in self._compiled:
-            return
+    def check(self, sha: str, text: str, is_library: bool = False) -> bytes:
+        """Compile a script and return its image. Raises CommandError if it is invalid."""
+        image = self._images.get(sha)
+        if image is not None:
+            return image
         name, what = b"@user_script", "script (new function)"
         if is_library:
             name, what = b"@user_function", "function"
         if text[:1] == "\x1b":
             raise CommandError(f"Error compiling {what}: bytecode is not accepted")
+        if self._is_isolated:
+            self._state.restore(self._sandboxes[1 if NEEDS_CODECS.search(text) else 0])
         ok, trouble = self._compile(sha, text, name)
         if not ok:
             if trouble == OUT_OF_MEMORY:
                 raise NoRoom
             raise CommandError(f"Error compiling {what}: {trouble}")
-        self._compiled.add(sha)
+        image = self._state.save() if self._is_isolated else b""
+        self._images_bytes += len(image)
+        while self._images and self._images_bytes > IMAGES_BYTES_MAX:
+            self._images_bytes -= len(self._images.pop(next(iter(self._images))))
+        self._images[sha] = image
+        return image
 
     def run(
         self,
@@ -150,13 +191,19 @@ class Interpreter:
         function: str | None = None,
     ) -> Any:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
+        image = self.check(sha, text, function is not None)
+        if image:
+            self._state.restore(image)
         self._state.begin(journal)
         self._random.journal = journal
-        self.check(sha, text, function is not None)
-        if function is None:
-            ok, reply = self._run(sha, keys, arguments)
-        else:
-            ok, reply = self._run_library(sha, function or None, keys, arguments)
+        try:
+            if function is None:
+                ok, reply = self._run(sha, keys, arguments)
+            else:
+                ok, reply = self._run_library(sha, function or None, keys, arguments)
+        finally:
+            if image:
+                self._state.clear()
         if ok:
             return reply
         if reply == OUT_OF_MEMORY:
@@ -170,7 +217,7 @@ class ReplyJournal:
 
     def __init__(self, level: int) -> None:
         self.level = level
-        self.is_metered = level >= METERED_LEVEL
+        self.is_metered = level >= rules.METERED_SCRIPTS
         self.lines_logged = 0
         self.is_runaway = False  # the script was stopped at the step limit
         self.steps = 0  # the cost of the last command, which `call` adds to; see `costs`
@@ -219,7 +266,8 @@ class ReplyJournal:
         except RaftException as error:
             reply = ReplyError(error.wire())
             self.steps += ERROR_STEPS
-        self._had.append((reply, self.steps))
+        if self.level < rules.ISOLATED_SCRIPTS:
+            self._had.append((reply, self.steps))
         return unpacked(reply)
 
 
@@ -229,7 +277,7 @@ def _too_large() -> CommandError:
 
 
 class LuaEngine:
-    """Keeps one shared interpreter per thread, since a process may hold several nodes."""
+    """Keeps one interpreter per thread, since a process may hold several nodes."""
 
     def __init__(self) -> None:
         self._own: Any = threading.local()
@@ -237,15 +285,23 @@ class LuaEngine:
     def _interpreter(self, level: int) -> Interpreter:
         shared: Interpreter | None = getattr(self._own, "shared", None)
         if shared is None or shared.is_full or shared.level != level:
-            shared = self._own.shared = Interpreter(SHARED_BYTES_MAX, level)
+            most = SCRIPT_MEMORY_BYTES_MAX if level >= rules.ISOLATED_SCRIPTS else SHARED_BYTES_MAX
+            shared = self._own.shared = Interpreter(most, level)
         return shared
+
+    def _give_up(self, level: int) -> None:
+        """Drop an interpreter that is out of memory. Raises CommandError if no other has more."""
+        self._own.shared = None
+        if level >= rules.ISOLATED_SCRIPTS:
+            raise _too_large() from None
 
     def check(self, sha: str, text: str, level: int) -> None:
         """Raise CommandError if a script does not compile."""
         try:
-            return self._interpreter(level).check(sha, text)
+            self._interpreter(level).check(sha, text)
+            return
         except NoRoom:
-            self._own.shared = None
+            self._give_up(level)
         try:
             Interpreter(SCRIPT_MEMORY_BYTES_MAX).check(sha, text)
         except NoRoom:
@@ -270,7 +326,7 @@ class LuaEngine:
                 sha, text, keys, arguments, journal, function
             )
         except NoRoom:
-            self._own.shared = None
+            self._give_up(journal.level)
         journal.begin_anew()
         try:
             own = Interpreter(SCRIPT_MEMORY_BYTES_MAX, journal.level)

@@ -1,5 +1,5 @@
--- cjson as Redis exposes it, with the same output and errors.
-
+-- cjson as Redis exposes it. The sandbox defines the patterns STRING_STOP and NUMBER_*.
+-- Scripts can see the line numbers and step counts of this file, so a change needs a new level.
 local null = ...
 local byte, char, find, floor, format, gsub, sub, concat =
   string.byte, string.char, string.find, math.floor, string.format, string.gsub, string.sub,
@@ -102,7 +102,7 @@ local TOKENS = { ["{"] = "T_OBJ_BEGIN", ["}"] = "T_OBJ_END", ["["] = "T_ARR_BEGI
 local function expected(what, text, at)
   local letter = sub(text, at, at)
   local word = WORDS[letter]
-  local found = TOKENS[letter] or find(letter, "[%d%-]") and "T_NUMBER" or "invalid token"
+  local found = TOKENS[letter] or find(letter, NUMBER_TOKEN) and "T_NUMBER" or "invalid token"
   if word and sub(text, at, at + #word[1] - 1) == word[1] then
     found = word[2] == null and "T_NULL" or "T_BOOLEAN"
   end
@@ -127,7 +127,7 @@ end
 local function text_at(text, at) -- `at` is just after the opening quote
   local parts, from = nil, at
   while true do
-    local stop = find(text, '["\\%z\1-\31]', from)
+    local stop = find(text, STRING_STOP, from)
     local letter = stop and sub(text, stop, stop)
     if letter == '"' then
       local rest = sub(text, from, stop - 1)
@@ -206,7 +206,7 @@ function value_at(text, at, depth)
   local word = WORDS[letter]
   if word and sub(text, at, at + #word[1] - 1) == word[1] then return word[2], at + #word[1] end
   local _, stop = find(text, "^[%w%.%+%-]+", at)
-  local number = stop and find(letter, "[%d%-]") and tonumber(sub(text, at, stop))
+  local number = stop and find(letter, NUMBER_START) and tonumber(sub(text, at, stop))
   if not number then expected("value", text, at) end
   return number, stop + 1
 end

@@ -4,7 +4,7 @@
 --
 -- A script must do the same on every node, so it never sees an address, a clock, or an order that
 -- depends on either. Instructions in this file count towards a script's steps: changing a function
--- that scripts call needs a new agreement level (see level3.lua).
+-- that scripts call needs a new agreement level (see level3.lua, and the end of this file).
 
 local host, call, set_protocol, bounded, is_over, are_empty, bounded_unpack, search, meter = ...
 local getmetatable, next, rawget, rawset, select, setfenv, setmetatable, tostring, type =
@@ -71,7 +71,7 @@ local function check_keys(values, level)
     end
   end
 end
-
+if host.is_isolated then check_keys = function() end end
 local function ordered_next(values, key)
   if key == nil and type(values) == "table" then check_keys(values) end
   return next(values, key)
@@ -309,7 +309,7 @@ local function part(name) return assert(loadstring(host[name], "=" .. name)) end
 local beneath_library = valkey_names or no_global -- no line may move; see level4.lua
 local texts = search()
 texts.rep, texts.dump = bounded_rep, false
-
+STRING_STOP, NUMBER_START, NUMBER_TOKEN = unpack(host.json_patterns) -- for json.lua
 local new_json = part("json")
 local json, json_settings, reset_json = new_json(newproxy())
 local base = {
@@ -444,4 +444,25 @@ local function run_library(library, name, keys, argv)
   return finished(reply, ok)
 end
 
-return compile, run, run_library
+if not host.is_isolated then return compile, run, run_library end
+
+-- From level 5 on, each run starts from a saved heap. Addresses and the collector are then the same
+-- on every node, and nothing needs to be cleaned up. Allocations decide where objects lie, so any
+-- change to the Lua files, or to `host`, needs a new level.
+
+base.next, base.pairs, base.setmetatable = next, pairs, setmetatable
+
+local explain = explained
+function explained(raised) return explain(type(raised) == "table" and raised or shown(raised)) end
+
+function finished(reply, ok) return ok and not stopped, stopped or reply end
+
+local function compile_and_collect(name, text, chunk_name)
+  local ok, trouble = compile(name, text, chunk_name)
+  if #text > 4096 then collectgarbage() end -- or each run would collect the parser's garbage
+  return ok, trouble
+end
+
+BALLAST = select(10, ...)()
+collectgarbage()
+return compile_and_collect, run, run_library

@@ -91,12 +91,12 @@ AROUND: list[Command] = [
 ]  # fmt: skip
 
 
-@pytest.fixture
-def ours(redis_client: Any) -> FakeNode:
+@pytest.fixture(params=[2, 5])
+def ours(redis_client: Any, request) -> FakeNode:
     redis_client.flushall()
     redis_client.function_flush()
     node = FakeNode()
-    node.store.agree(Agreement(level=2))
+    node.store.agree(Agreement(level=request.param))
     return node
 
 
@@ -128,6 +128,8 @@ def same(node: FakeNode, client: Any, command: Command) -> None:
 
 def test_libraries_are_loaded_or_refused_as_in_redis(ours: FakeNode, redis_client: Any) -> None:
     for code in CODES:
+        if ours.store.level >= 4 and code.endswith("server"):
+            continue  # Valkey has that name
         same(ours, redis_client, ["function", "load", code])
         same(ours, redis_client, ["function", "list", "withcode"])
         same(ours, redis_client, ["function", "flush"])

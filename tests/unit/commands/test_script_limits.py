@@ -46,10 +46,10 @@ def few_steps(monkeypatch) -> None:
     monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
 
 
-@pytest.fixture
-def node() -> FakeNode:
+@pytest.fixture(params=[3, 5])
+def node(request) -> FakeNode:
     made = FakeNode()
-    made.store.level = 3
+    made.store.level = request.param
     members = [f"m{n}" for n in range(2000)]
     made.run("rpush", "list", *members)
     made.run("sadd", "set", *members)

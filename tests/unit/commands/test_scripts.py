@@ -209,6 +209,11 @@ class Wire:
                 return data
 
 
+@pytest.fixture(params=[1, 5])
+def any_level(node: FakeNode, request) -> None:
+    node.store.level = request.param
+
+
 @pytest.fixture
 def wire(redis_client):
     redis_client.flushall()
@@ -218,7 +223,7 @@ def wire(redis_client):
     made.socket.close()
 
 
-@pytest.mark.parametrize("level", [2, 3])
+@pytest.mark.parametrize("level", [2, 3, 5])
 def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire, level: int) -> None:
     node.store.level = level
     differing = []
@@ -262,6 +267,7 @@ def test_the_oldest_scripts_make_room(node: FakeNode, monkeypatch) -> None:
         node.run("script", "load", "--" + 28 * "x")
 
 
+@pytest.mark.usefixtures("any_level")
 def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> None:
     """The script cannot catch this with pcall, and its earlier writes make no difference."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
@@ -275,6 +281,7 @@ def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> Non
     assert node.run("eval", "return 1", "0") == 1
 
 
+@pytest.mark.usefixtures("any_level")
 def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
     """A script that needs more memory than the shared interpreter has gets its own interpreter.
 
@@ -309,6 +316,7 @@ def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypa
         ("return ('a'):rep(300000):find(('a?'):rep(300000))", "pattern too complex"),
     ],
 )
+@pytest.mark.usefixtures("any_level")
 def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -> None:
     """With the stock Lua 5.1 library, these scripts would overflow the stack."""
     with pytest.raises(ReplyError, match=trouble):
@@ -317,6 +325,7 @@ def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -
     assert node.run("eval", long, "0", "a?" * 10_000) == 3
 
 
+@pytest.mark.usefixtures("any_level")
 def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
@@ -361,28 +370,42 @@ ESCAPES = [
     "return require",
     "return string.dump(function() end)",
     "return loadstring('\\27Lua')()",
+    "return newproxy",
+    "return debug",
+    "return STRING_STOP",
+]
+ONLY_IN_AN_OWN_HEAP = [
     "return setmetatable({}, {__mode = 'k'})",
     "return coroutine",
-    "return newproxy",
     "return collectgarbage('count')",
     "local t = {} t[{}] = 1 t[{}] = 2 for k in pairs(t) do return 1 end",
     "return table.foreach({[{}] = 1, [{}] = 2}, function() return 1 end)",
     "return cmsgpack.pack({[{}] = 1, [{}] = 2})",
-    "return debug",
 ]
 
 
+@pytest.mark.usefixtures("any_level")
 @pytest.mark.parametrize("script", ESCAPES)
 def test_nothing_leads_out_of_a_script(node: FakeNode, script: str) -> None:
     with pytest.raises(ReplyError):
         node.run("eval", script, "0")
 
 
+@pytest.mark.parametrize("script", ONLY_IN_AN_OWN_HEAP)
+def test_a_shared_interpreter_refuses_what_could_differ(node: FakeNode, script: str) -> None:
+    with pytest.raises(ReplyError):
+        node.run("eval", script, "0")
+    node.store.level = 5
+    node.run("eval", script, "0")
+
+
+@pytest.mark.usefixtures("any_level")
 def test_a_script_leaves_nothing_for_the_next(node: FakeNode) -> None:
     node.run("eval", "table.insert(redis, 'x') rawset(string, 'left', 1) return 1", "0")
     assert node.run("eval", "return {redis[1] or 0, rawget(string, 'left') or 0}", "0") == [0, 0]
 
 
+@pytest.mark.usefixtures("any_level")
 def test_no_address_is_seen(node: FakeNode) -> None:
     assert node.run("eval", "return tostring({}) .. tostring(redis.call)", "0") == "tablefunction"
 
@@ -443,10 +466,11 @@ string.format('%d', 'x')
 """.strip().splitlines()
 
 
+@pytest.mark.parametrize("level", [3, 5])
 @pytest.mark.parametrize("client", [2, 3])
 @pytest.mark.parametrize("inside", [2, 3])
-def test_values_convert_as_in_redis(node: FakeNode, wire: Wire, client: int, inside: int) -> None:
-    node.store.level = 3
+def test_values_convert_as_in_redis(node, wire: Wire, client: int, inside: int, level: int) -> None:
+    node.store.level = level
     wire.ask("hello", str(client))
     mine, theirs = {}, {}
     for script in LEVEL_3:
@@ -456,8 +480,9 @@ def test_values_convert_as_in_redis(node: FakeNode, wire: Wire, client: int, ins
     assert mine == theirs
 
 
-def test_json_settings_end_with_the_script(node: FakeNode) -> None:
-    node.store.level = 3
+@pytest.mark.parametrize("level", [3, 5])
+def test_json_settings_end_with_the_script(node: FakeNode, level: int) -> None:
+    node.store.level = level
     script = "return cjson.encode(1.125)"
     assert node.run("eval", f"cjson.encode_number_precision(2) {script}", "0") == "1.1"
     assert node.run("eval", script, "0") == "1.125"
