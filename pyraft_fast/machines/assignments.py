@@ -36,10 +36,6 @@ class AssignedDict:
             self.ttls.pop(key, None)
         self.plain[key] = value
 
-    def __ior__(self, other: Any) -> AssignedDict:
-        self.plain |= other
-        return self
-
     def __copy__(self) -> dict[Any, Any]:
         return self.plain.copy()
 
@@ -59,13 +55,17 @@ class AssignedDict:
 
 
 def _forward(name: str) -> Callable[..., Any]:
-    return lambda self, *args: getattr(self.plain, name)(*map(_unwrapped, args))
+    def method(self: AssignedDict, *args: Any) -> Any:
+        found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
+        return self if found is self.plain else found
+
+    return method
 
 
 # Python looks up operators in the class, without asking `__getattr__`.
 for _name in (
     "getitem", "delitem", "contains", "iter", "reversed", "len", "eq", "repr", "or", "ror", "add",
-    "sub", "and", "pos", "neg",
+    "sub", "and", "pos", "ior", "iadd", "isub", "iand",
 ):  # fmt: skip
     setattr(AssignedDict, f"__{_name}__", _forward(f"__{_name}__"))
 

@@ -27,6 +27,7 @@ from msgspec import ValidationError
 from msgspec import inspect as kinds
 
 from pyraft_fast.machines import models, records
+from pyraft_fast.machines.loops import TableKeys, TableValues
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
 GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
@@ -39,6 +40,7 @@ COLLECTIONS: Final = {
 }  # fmt: skip
 MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 SEQUENCES: Final = (list, tuple, set, frozenset)
+LISTED: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
 
 
 class Purpose(Enum):
@@ -122,7 +124,7 @@ class Scalar(Codec):
             return _lower_decimal(value, use)
         if isinstance(value, float):
             return value + 0.0 if use is Purpose.KEY else value  # -0.0 becomes 0.0
-        if isinstance(value, SEQUENCES):
+        if isinstance(value, LISTED):
             return _lower_items(self, value, use)
         if isinstance(value, abc.Mapping):
             return {key: self.lower(item, use) for key, item in value.items()}
@@ -226,7 +228,7 @@ class ItemsCodec(Codec):
         return data
 
     def lower(self, value: Any, use: Purpose) -> Any:
-        return _lower_items(self.item, value, use) if isinstance(value, SEQUENCES) else value
+        return _lower_items(self.item, value, use) if isinstance(value, LISTED) else value
 
     def lift(self, data: Any, use: Purpose) -> Any:
         _expect(data, SEQUENCES, "array")
@@ -573,7 +575,7 @@ class Choice(Codec):
     def member(self, data: Any) -> Codec:
         """The alternative that a value or its data belong to. Raises ValidationError."""
         alike: list[Any] = self._scalars
-        if isinstance(data, (*SEQUENCES, abc.Mapping, deque)):
+        if isinstance(data, (*LISTED, abc.Mapping, deque)):
             alike = self._maps if isinstance(data, abc.Mapping) else self._arrays
         if len(alike) < 2:
             return (alike or self.members)[0]

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
+from functools import partialmethod
 from typing import Any
 
 from pyraft_fast._commands.state import leases, rules
@@ -28,6 +29,11 @@ class DefaultTable(StoredDict):
         if self.work.is_write:
             self[key] = value
         return value
+
+    def copy(self) -> dict[Any, Any]:
+        """A defaultdict with the same items."""
+        items = super().copy()
+        return defaultdict(self.default_factory, items) if self.acts_like_dict() else items
 
 
 class CounterTable(StoredDict):
@@ -79,6 +85,15 @@ class CounterTable(StoredDict):
 
     def __pos__(self) -> Counter[Any]:
         return +self.copy()
+
+    def _in_place(self, operator: Callable[[Any, Any], Any], other: Any) -> Any:
+        return operator(self, other) if self.acts_like_dict() else NotImplemented
+
+    __iadd__ = partialmethod(_in_place, Counter.__iadd__)
+    __isub__ = partialmethod(_in_place, Counter.__isub__)
+    __iand__ = partialmethod(_in_place, Counter.__iand__)
+    __ior__ = partialmethod(_in_place, Counter.__ior__)
+    _keep_positive = vars(Counter)["_keep_positive"]  # which those operators call
 
 
 class LeaseTable(StoredDict):

@@ -21,6 +21,7 @@ from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines.commands import Machines, changed_key
 from pyraft_fast.machines.feed import BufferedChange, Position, StateCopy, field_of
 from pyraft_fast.machines.frozen import LazyItems, key_of
+from pyraft_fast.machines.loops import TableKeys, TableValues
 from pyraft_fast.machines.machine import Machine
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import StoredDict, StoredFields
@@ -272,6 +273,8 @@ def until(
 
     def until(machine: M) -> Any:
         found = condition(machine) or machine.wait(seconds, LATE)
+        if isinstance(found, TableKeys | TableValues):
+            return [*found]
         return found.copy() if isinstance(found, StoredDict) else found
 
     return Condition(read("until", machines.reading(kind, until, (seconds, LATE))), seconds)

@@ -11,6 +11,7 @@ cdef class Form:
     cdef public list classes
     cdef public bint is_simple
     cdef public bint is_fixed
+    cdef public bint is_opaque
     cdef public bint is_parted
     cdef public bint has_spellings
     cdef public bint needs_codec

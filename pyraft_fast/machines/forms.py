@@ -15,9 +15,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from itertools import compress
-from operator import ne
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import msgspec
@@ -37,6 +35,7 @@ from pyraft_fast.machines.codecs import (
 )
 from pyraft_fast.machines.constraints import check_of
 from pyraft_fast.machines.gaps import gaps_of
+from pyraft_fast.machines.loops import TableKeys, TableValues
 from pyraft_fast.machines.models import is_model
 from pyraft_fast.machines.table import Table
 
@@ -75,7 +74,7 @@ def _as_dict(value: Any) -> Any:
         return value.copy()
     if is_model(type(value)):
         return dict(value)
-    if isinstance(value, deque):
+    if isinstance(value, deque | TableKeys | TableValues):
         return list(value)
     raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
 
@@ -106,6 +105,7 @@ class Form:
         infos = {type(one) for part in parts if isinstance(part, Scalar) for one in part.infos}
         self.is_simple: bool = self.inexact.kind in _SIMPLE
         self.is_fixed: bool = self.inexact is self and not any(part.is_mutable for part in parts)
+        self.is_opaque = False  # changes inside a value show only when it is encoded
         self.is_parted = not isinstance(self.codec, Scalar)
         self.has_spellings = bool(infos & {kinds.DecimalType, kinds.DateTimeType, kinds.FloatType})
         self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType})
@@ -347,13 +347,6 @@ class Form:
             with contextlib.suppress(msgspec.ValidationError):
                 return list(map(self._decode, stored))
         return list(map(self.fetch, stored))
-
-    def suspects(self, values: dict[str, Any], stored: list[Any]) -> Iterable[str]:
-        """The names of values that may differ from what is stored, found in one quick pass."""
-        if not self._lowers:
-            with contextlib.suppress(TypeError, ValueError, OverflowError):  # `keep` reports them
-                return list(compress(values, map(ne, map(self._encode, values.values()), stored)))
-        return values
 
 
 def _equal(one: Any, other: Any) -> bool:

@@ -54,7 +54,6 @@ cdef class Part:
     cdef public dict deadlines
     cdef public set removed
     cdef public set updated
-    cdef public list scanned
     cdef public list views
     cdef public object conversion
     cdef public bint is_incomplete
@@ -104,10 +103,13 @@ cdef class StoredDict(Part):
     cdef public bint has_texts
     cdef public object kind
     cdef public object spellings
+    cdef public bint is_iterated
+    cdef public Py_ssize_t resizes
 
     @cython.locals(names=Form)
     cpdef str name_of(self, key)
     cpdef check_write(self, str name)
+    cpdef remove(self, str name)
     cpdef walk(self)
     cpdef bint has(self, str name) except -1
     cpdef bint was_there(self, str name) except -1

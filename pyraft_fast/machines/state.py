@@ -11,8 +11,7 @@ encoded again, and stored because its bytes differ.
 
 from __future__ import annotations
 
-import gc
-from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from decimal import Decimal
 from enum import Enum
@@ -26,6 +25,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._native._digest import asked, lying, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
+from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, guarded
 from pyraft_fast.machines.table import Table
 from pyraft_fast.machines.views import Spellings, View
 
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
 GONE: Final = object()  # in place of a value that was removed
 NONE: Final = object()  # in place of an argument that was not given
 NUMBERS: Final = (int, float, Decimal)
-RAW_VALUES: Final[Any] = vars(dict)["values"]  # `dict.values` takes only exact dicts in Cython
-MANY_ITEMS: Final = 1000
 
 
 class TooManyItems(BaseException):
@@ -156,7 +154,6 @@ class Part:
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # if they are set again, they move to the end
         self.updated: set[str] = set()  # read first, so that setting them keeps their expiry
-        self.scanned: list[Any] | None = None  # what `held` was made from, if that is all items
         self.views = work.views.setdefault(title, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
         # The items may lack a field whose default is generated; see `versions.completion`.
@@ -182,7 +179,6 @@ class Part:
     def forget(self) -> None:
         """Drop the finished command's copies and changes."""
         self.is_used = False
-        self.scanned = None
         if self.held:
             self.held.clear()
             self.set_names.clear()
@@ -296,10 +292,7 @@ class Part:
 
     def settle(self) -> None:
         """Add the held values that have changed to `changes`. Raises CommandError."""
-        held = self.held
-        if self.scanned is not None and not (self.changes or self.set_names):
-            held = {name: held[name] for name in self.form_of("").suspects(held, self.scanned)}
-        for name, value in held.items():
+        for name, value in self.held.items():
             is_set = name in self.set_names
             before = None if is_set else self.before(name)
             form = self.form_of(name)
@@ -443,6 +436,8 @@ class StoredDict(Part):
         self.is_simple = form.is_simple
         self.kind = None if form.has_rules else form.kind  # of values that need no check
         self.spellings = Spellings(self) if names.has_spellings else None
+        self.is_iterated = False  # by the running command
+        self.resizes = 0  # changes whenever its iterators become invalid
 
     def form_of(self, name: str) -> Form:
         """The same for all items."""
@@ -451,6 +446,8 @@ class StoredDict(Part):
     def check_write(self, name: str) -> None:
         """Also check a new key against its constraints."""
         Part.check_write(self, name)
+        if self.is_iterated and not self.has(name):
+            self.resizes += 1
         if self.names.check is not None and self.work.is_complete and not self.has(name):
             try:
                 self.names.check(self.key_of(name))
@@ -458,6 +455,11 @@ class StoredDict(Part):
                 raise CommandError(
                     f"{self.work.command} cannot use {name!r} as a key of {self.title}: {error}"
                 ) from None
+
+    def remove(self, name: str) -> None:
+        """Also end the loops over the table."""
+        Part.remove(self, name)
+        self.resizes += 1
 
     def name_of(self, key: Any) -> str:
         """The string under which a key is stored."""
@@ -536,8 +538,10 @@ class StoredDict(Part):
         self.remove(name)
 
     def forget(self) -> None:
-        """Also drop the key spellings that the command used."""
+        """Also end the command's loops, and drop the key spellings that it used."""
         Part.forget(self)
+        self.is_iterated = False
+        self.resizes += 1
         if self.spellings is not None:
             self.spellings.asked.clear()
 
@@ -580,11 +584,17 @@ class StoredDict(Part):
             return names
         return map(partial(self.names.key, is_exact=self.work.is_exact), names)
 
+    def acts_like_dict(self) -> bool:
+        """False at the levels where loops go through a copy, and operators are missing."""
+        return bool(self.work.store.level >= rules.PYTHON_DICTS)
+
     def __iter__(self) -> Iterator[Any]:
-        return self.keys_of(self.in_order())
+        keys = self.keys_of(self.in_order())
+        return guarded(self, keys) if self.acts_like_dict() else keys
 
     def __reversed__(self) -> Iterator[Any]:
-        return self.keys_of(self.in_order(backwards=True))
+        keys = self.keys_of(self.in_order(backwards=True))
+        return guarded(self, keys) if self.acts_like_dict() else keys
 
     def __len__(self) -> int:
         self.walk()
@@ -593,34 +603,18 @@ class StoredDict(Part):
             count += int(self.changes.get(name, GONE) is not None) - int(self.was_there(name))
         return count
 
-    def keys(self) -> KeysView[Any]:
+    def keys(self) -> Any:
         """All keys."""
-        return dict.fromkeys(self).keys()
+        return TableKeys(self) if self.acts_like_dict() else dict.fromkeys(self).keys()
 
-    def values(self) -> list[Any]:
+    def values(self) -> Any:
         """All values."""
-        names = list(self.in_order())
-        is_touched = self.held or self.changes or self.conversion is not None or self.is_incomplete
-        if is_touched or len(names) < MANY_ITEMS or not self.work.is_exact:
-            return [self.fetch(name) for name in names]
-        if self.is_simple or len(names) < len(self.data):  # strings may be packed; some are due
-            stored = [lying(self.data, name) for name in names]
-        else:
-            stored = list(RAW_VALUES(self.data))
-        collects = gc.isenabled()
-        gc.disable()  # the collector would walk the growing list again and again
-        try:
-            values = self.form.fetch_all(stored)
-        finally:
-            if collects:
-                gc.enable()
-        if not self.form.is_fixed:
-            self.held.update(zip(names, values, strict=True))
-            self.scanned = stored
-        return values
+        return TableValues(self) if self.acts_like_dict() else [*map(self.fetch, self.in_order())]
 
-    def items(self) -> list[tuple[Any, Any]]:
+    def items(self) -> Any:
         """All keys with their values."""
+        if self.acts_like_dict():
+            return TableItems(self)
         if not self.work.is_exact:
             return [(key, self[key]) for key in self]
         return list(zip(self, self.values(), strict=True))
@@ -666,6 +660,20 @@ class StoredDict(Part):
     def copy(self) -> dict[Any, Any]:
         """A dict with the same items."""
         return dict(self.items())
+
+    def __or__(self, other: Any) -> Any:
+        if not self.acts_like_dict():
+            return NotImplemented
+        return self.copy() | (other.copy() if isinstance(other, Table) else other)
+
+    def __ror__(self, other: Any) -> Any:
+        return other | self.copy() if self.acts_like_dict() else NotImplemented
+
+    def __ior__(self, other: Any) -> Any:
+        if not self.acts_like_dict():
+            return NotImplemented
+        self.update(other)
+        return self
 
     def __copy__(self) -> dict[Any, Any]:
         return self.copy()

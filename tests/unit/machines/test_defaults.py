@@ -99,10 +99,10 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     written = second(7)
     run(lambda m: m.t.update(b=written))  # between the leader's look and its log entry
     run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))
-    values = run(lambda m: m.t.values())
+    values = run(lambda m: [*m.t.values()])
     assert values[1] == written
     assert run(lambda m: m.by_id.keys(values[0].id, values[0].id)) == ["a"]
-    assert run.migrate()(lambda m: (m.t.values(), m.t.is_incomplete)) == (values, False)
+    assert run.migrate()(lambda m: ([*m.t.values()], m.t.is_incomplete)) == (values, False)
 
 
 def test_migrate_sees_the_generated_defaults_that_are_stored() -> None:

@@ -3,6 +3,7 @@
 import dataclasses
 import datetime as dt
 import enum
+from collections.abc import ItemsView
 from decimal import Decimal
 from typing import Any, Literal, NamedTuple, TypedDict
 from uuid import UUID
@@ -108,6 +109,7 @@ TYPES = st.recursive(
 
 def exactly(value: Any) -> Any:
     """Compares equal only if types, order, zones and digits are the same."""
+    value = [*value] if isinstance(value, ItemsView) else value
     if isinstance(value, set | frozenset):
         return type(value), sorted(repr(exactly(one)) for one in value)
     if isinstance(value, list | tuple | dict):
@@ -173,7 +175,7 @@ def test_values_survive_commands_and_connections(key: Typed, item: Typed, data: 
         words = put.words((entry,), {})
         run.command(put.pinned, written(put, words)[1].decode() if at else words[1])
     wanted = exactly(([*dict(entries).items()], [value for _, value in entries]))
-    assert exactly(run(lambda box: box.get())) == wanted
+    assert run(lambda box: exactly(box.get())) == wanted
     answer = run.command("box.get")
     assert exactly(get.answer.take(answer)) == wanted
     assert exactly(get.answer.take(get.answer.received(over_the_wire(answer, 3)))) == wanted

@@ -177,7 +177,7 @@ def test_a_table_behaves_like_a_dict(kind: Any) -> None:
 
     for _ in range(500):
         run(command)
-        assert run(lambda m: m.t.items()) == [*model.items()]
+        assert run(lambda m: [*m.t.items()]) == [*model.items()]
 
 
 def test_only_items_that_are_used_are_decoded() -> None:

@@ -159,7 +159,7 @@ def test_the_releases_of_the_manual(tmp_path: Path, monkeypatch: pytest.MonkeyPa
             )
             cluster.upgrade(v3.Seats)
             cluster[v3.Seats].cancel("a")
-            seats = Bench(v3.Seats, before=cluster.node)(lambda m: m.seats.values())
+            seats = Bench(v3.Seats, before=cluster.node)(lambda m: [*m.seats.values()])
             assert seats == [v1.Seat(9.5), v1.Seat(9.5, "bob")]
     finally:
         for name in names:
