@@ -16,6 +16,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast._consensus.driver import Driver
+from pyraft_fast._consensus.log_export import LogExport
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
 from pyraft_fast._consensus.node import ConsensusNode
 from pyraft_fast._consensus.parent import ParentPipe
@@ -175,6 +176,7 @@ class Chief(Driver):
         self.raft = rules
         self._links = links
         self.snapshot, self._damaged = snapshot, ""
+        self.log_export = LogExport(rules.log, loop.time)
         self.last_contact = {}
         self.readiness = PeerReadiness({})
         self.intake = BatchIntake(process.mailbox_taken, self._me.incarnation, self.propose)
