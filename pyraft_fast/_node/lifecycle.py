@@ -156,7 +156,9 @@ class Lifecycle(DataView):
         for offset, worker in self.worker_map.items():
             self._review.watch(offset, worker)
         is_shared = self.is_shared and self.engine.uses_folder
-        run = self._this_run = _Run(SharedNode(self, self._serve) if is_shared else None)
+        run = self._this_run = _Run()
+        if is_shared:
+            run.sharing = SharedNode(self, self._serve, self._hand_over, run.has_started)
         self.shutdown_event.clear()
         self._stopped.clear()
         self._exit.begin()
@@ -199,6 +201,25 @@ class Lifecycle(DataView):
             self.shutdown()
             raise
         self._supervisor.start()
+
+    def _stop_serving(self, withdraw: Callable[[], None]) -> None:
+        """Undo `_serve`. `withdraw` is called once our tasks and services need the node no more."""
+        try:
+            self._supervisor.stop()
+            self._this_run.services.stop()
+            withdraw()
+            extra = [worker for offset, worker in self.worker_map.items() if offset]
+            for worker in extra:
+                worker.shutdown()
+            self.engine.stop()
+            for worker in extra:
+                worker.join(JOIN_SECONDS)
+        finally:
+            self._stop_web()
+
+    def _hand_over(self, withdraw: Callable[[], None]) -> None:
+        self._stop_serving(withdraw)
+        self._this_run.services = Services()  # the node may come back
 
     def _start_web(self) -> None:
         """Serve `--http`. This comes first, so that probes can see that the node is starting."""
@@ -270,18 +291,8 @@ class Lifecycle(DataView):
                     self.engine.stop()  # it may have a long way to go
                     run.has_started.wait()
                 sharing.stop_takeover()
-            self._supervisor.stop()
-            run.services.stop()
-            if sharing is not None:
-                sharing.withdraw()
-            extra = [worker for offset, worker in self.worker_map.items() if offset]
-            for worker in extra:
-                worker.shutdown()
-            self.engine.stop()
-            for worker in extra:
-                worker.join(JOIN_SECONDS)
+            self._stop_serving(sharing.withdraw if sharing is not None else lambda: None)
         finally:
-            self._stop_web()
             if sharing is not None:
                 sharing.close((self._exit.status, self._exit.reason) if run.is_for_all else None)
             self._feed.end()

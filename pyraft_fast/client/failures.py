@@ -62,10 +62,16 @@ def failures_with(own: Iterable[type[Exception]]) -> Failures:
     return failures
 
 
-def failure_of(reply: ReplyError, known: Failures, module: str = "") -> RaftException:
+def failure_of(
+    reply: ReplyError,
+    known: Failures,
+    module: str = "",
+    failed_as: type[HandlerError] = HandlerFailed,
+) -> RaftException:
     """Turn an error reply into an exception. Without a class for its code it stays a ReplyError.
 
-    `module` is where the machine that replied is defined.
+    `module` is where the machine that replied is defined. A handler's exception is also a
+    `failed_as`.
     """
     reply, details = read_details(reply)
     message = str(reply)[len(reply.code) + 1 :]
@@ -76,9 +82,9 @@ def failure_of(reply: ReplyError, known: Failures, module: str = "") -> RaftExce
     kinds = [] if details is None else _classes(details.classes, known, module)
     if failed is not None and details is None:  # only the name of the class is known
         kinds = _classes([("builtins", failed[1])], known, module)
-        return blend(HandlerFailed, message, kinds, [failed[2]])
+        return blend(failed_as, message, kinds, [failed[2]])
     if details is not None and failed is not None:
-        error = blend(HandlerFailed, message, kinds, details.args)
+        error = blend(failed_as, message, kinds, details.args)
     elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
         error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
     else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import logging
 import multiprocessing
 import os
@@ -75,6 +76,7 @@ def shared_node(folder: Path, port: int, **settings: Any) -> Node:
 
 def _work(pipe: Connection, folder: Path, port: int, settings: dict[str, Any]) -> None:
     logging.basicConfig(level=logging.INFO)
+    importlib.import_module(os.environ.get("SHOP_IMPORTS", "os"))
     node = shared_node(folder, port, **settings)
     node.start()
     pipe.send(os.getpid())

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from subprocess import PIPE
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -220,6 +221,40 @@ def test_a_write_whose_answer_was_lost_is_not_repeated(server: Server) -> None:
     assert node.sync[Shop].up() == 3
 
 
+EMPTY = {"items": {}, "jobs": {}}
+
+
+def count_up(node: Node) -> tuple[int, bool]:
+    return node.sync[Shop].up(), node.engine.running
+
+
+@pytest.mark.long
+def test_the_node_moves_to_newer_code_and_the_old_worker_goes_on(
+    server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    release = ModuleType("release")
+    release.__file__ = str(tmp_path / "release.py")
+    monkeypatch.setitem(sys.modules, "release", release)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("SHOP_IMPORTS", "release")
+    Path(release.__file__).write_text("'old'")
+    node = server.node()
+    changes = node.changes(Shop)
+    next(changes)
+    sibling = server.worker()
+    assert sibling.run(count_up) == (1, False), "the same code takes nothing over"
+    for count in (2, 4):  # the second time, the node has come back to us in between
+        Path(release.__file__).write_text(f"'release {'.' * count}'")
+        newer = server.worker()
+        assert newer.run(count_up) == (count, True)
+        assert count_up(node) == (count + 1, False)
+        while (change := next(changes)).value not in (count + 1, {**EMPTY, "count": count + 1}):
+            assert not change.is_gone
+        sibling.kill()
+        newer.kill()
+        eventually(lambda: node.engine.running and node.engine.remote is None)
+
+
 def test_relay_clients_need_no_password_and_others_cannot_use_the_socket(
     server: Server, tmp_path: Path
 ) -> None:
@@ -256,6 +291,15 @@ shared_node(sys.argv[1], int(sys.argv[2])).start()
 """
 
 
+def test_a_worker_of_the_last_release_is_asked_to_stop_its_node(tmp_path: Path) -> None:
+    with rendezvous.listen(str(tmp_path), "1") as listener, ThreadPoolExecutor(1) as pool:
+        connecting = pool.submit(rendezvous.connect, str(tmp_path), "1", 7)
+        with listener.accept()[0] as old:
+            old.sendall(rendezvous.GREETING.pack(b"relay 1\n", 7))
+            assert old.recv(100)[8:] == b"\x91\xa6resign"
+        assert isinstance(connecting.exception(), TimeoutError), "it is worth waiting for the lock"
+
+
 def test_an_unrelated_program_is_refused(server: Server) -> None:
     server.node()
     command = [sys.executable, "-c", UNRELATED, server.folder, str(server.port)]
@@ -263,6 +307,7 @@ def test_an_unrelated_program_is_refused(server: Server) -> None:
     assert f"is in use by node 1 in process {os.getpid()}" in done.stderr
 
 
+@pytest.mark.long
 def test_a_second_container_is_refused_and_stops_nothing(server: Server) -> None:
     """Both programs are process 1, and neither can see the other."""
     container = ["unshare", "-r", "-p", "-f", "--kill-child", "--mount-proc"]

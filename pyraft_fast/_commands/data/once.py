@@ -57,6 +57,8 @@ ANSWERS: Final = "sessions.answers"  # the store with each session's latest answ
 NAME: Final = "raft.once"
 END: Final = "raft.end"
 WRAPPED_AT: Final = 4  # position of the wrapped command's name
+# Starts the session names of a web server's workers. Their first answer is not turned into RESP.
+IN_PROCESS: Final = "\x01"
 
 MINUTE_MS: Final = 60_000
 KNOWN_MS: Final = 60 * MINUTE_MS  # how long a session outlives its last write's deadline
@@ -114,7 +116,7 @@ class Once:
         encoded = _encoded(value)
         self._keep(name, encoded)
         if not isinstance(value, RaftException):
-            return {"bypass": encoded}
+            return {IN_PROCESS: value} if name.startswith(IN_PROCESS) else {"bypass": encoded}
         details = details_of(value)
         if details:
             self._details.pop(name, None)

@@ -1,7 +1,8 @@
-"""The connection between the owner and a client: lists in msgpack, each after its length.
+"""The connection between the owner and a client: lists (see `values`), each after its length.
 
 From a client:
 
+    hello FILES TIME                  its `CodeStamp`; the node moves if that is newer code
     submit ID PREFIX WORDS OFFSET     run a command; WORDS are packed, and PREFIX goes before them
     catch_up ID                       answer once the node has every acknowledged write
     sync ID                           the same for the client's copy of the machines
@@ -14,7 +15,7 @@ From the owner:
     status INFO                        the node's role and members
     begin, items, history, loaded     a new copy of the machines; see `journal`
     updates CLOCK UPDATES             changes to that copy
-    leaving                           the node is about to stop, so that a client can take over
+    leaving OUTDATED                  the node is about to stop; OUTDATED: let others take over
     ended STATUS REASON               the node has failed or was shut down, and stays down
 """
 
@@ -25,11 +26,11 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._resp import encode
+from pyraft_fast._server.relay.values import pack, unpack
 from pyraft_fast.client.failures import OURS, failure_of
 from pyraft_fast.client.retrier import answer_of
-from pyraft_fast.errors import HandlerError, RaftException, ReplyError
+from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError
 from pyraft_fast.protocol.failures import with_details
 
 LENGTH: Final = struct.Struct("!Q")
@@ -37,20 +38,20 @@ PLAIN, RESP, ERROR = range(3)  # kinds of answers
 
 
 def frame(*message: Any) -> bytes:
-    """Encode a message. Raises CommandError for values that the log could not hold either."""
-    data = packb(message)
+    """Encode a message. Raises CommandError."""
+    data = pack([*message])
     return LENGTH.pack(len(data)) + data
 
 
 def answer_frame(number: int, value: Any) -> bytes:
-    """Encode an answer. What msgpack cannot hold travels in RESP3, as it does to a client."""
+    """Encode an answer. What `pack` cannot take travels in RESP3, as it does to a client."""
     if isinstance(value, BaseException) and not isinstance(value, RaftException):
         value = HandlerError(f"{type(value).__name__}: {value}")
     value = with_details(value)
     if isinstance(value, RaftException):
         return frame("answer", number, ERROR, value.wire())
     try:
-        return frame("answer", number, PLAIN, value)
+        return frame("answer", number, PLAIN, pack(value))
     except RaftException:
         return frame("answer", number, RESP, encode(value, 3))
 
@@ -58,8 +59,11 @@ def answer_frame(number: int, value: Any) -> bytes:
 def read_answer(kind: int, data: Any) -> Any:
     """Decode an answer. An error is returned, not raised."""
     if kind == ERROR:
-        return failure_of(ReplyError(data), OURS)
-    return answer_of({"bypass": data}) if kind == RESP else data
+        return failure_of(ReplyError(data), OURS, failed_as=HandlerError)
+    try:
+        return answer_of({"bypass": data}) if kind == RESP else unpack(data)
+    except RaftException as error:
+        return CommandError(f"the command ran, but its answer is lost: {error}")
 
 
 def soon(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *given: Any) -> bool:
@@ -104,7 +108,7 @@ class Channel(asyncio.Protocol):
             end = LENGTH.size + LENGTH.unpack_from(pending)[0]
             if len(pending) < end:
                 return
-            name, *fields = unpackb(pending[LENGTH.size : end])
+            name, *fields = unpack(pending[LENGTH.size : end])
             del pending[:end]
             handle: Callable[..., None] = getattr(self, f"on_{name}")
             handle(*fields)

@@ -12,10 +12,10 @@ from itertools import count
 from typing import Any, Protocol
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.relay.channel import Channel, frame, read_answer, soon
 from pyraft_fast._server.relay.mirror import Mirror
+from pyraft_fast._server.relay.values import unpack
 from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
 
@@ -58,7 +58,7 @@ class LocalLink:
 
     def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
         """See `Link`."""
-        return self._engine.submit_here([*prefix, *unpackb(words)], offset)
+        return self._engine.submit_here([*prefix, *unpack(words)], offset)
 
     def catch_up(self) -> Future:
         """See `Link`."""
@@ -96,7 +96,7 @@ class OwnerLink(Channel):
 
     def __init__(self, mirror: Mirror, on_status: Callable[[dict[str, Any]], None]) -> None:
         super().__init__()
-        self.is_leaving = False
+        self.is_leaving = self.is_outdated = False
         self.closed = Future(("owner",))
         self.on_status = on_status
         self.on_begin, self.on_items = mirror.begin, mirror.add_items
@@ -120,8 +120,8 @@ class OwnerLink(Channel):
         request = self._requests.pop(number)
         request.set(read_answer(*answer))
 
-    def on_leaving(self) -> None:
-        self.is_leaving = True
+    def on_leaving(self, is_outdated: bool) -> None:
+        self.is_leaving, self.is_outdated = True, is_outdated
 
     def on_ended(self, status: int, reason: str) -> None:
         self._ended = status, reason

@@ -8,12 +8,14 @@ import socket
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
+from pyraft_fast._server.relay.code_stamp import CodeStamp
 from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._server.relay.journal import Follower, Journal
 from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL, peer_of
+from pyraft_fast._server.relay.values import unpack
+from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.future import Future
 
 STATUS_SECONDS: Final = 0.2
@@ -25,17 +27,23 @@ INFO_FIELDS: Final = (
 
 
 class Owner:
-    """Serves clients from now on. Relay loop only. `resign` stops the node in this process."""
+    """Serves clients from now on. Relay loop only.
+
+    `resign` stops the node in this process for good. `hand_over` leaves it to a client whose code
+    replaces `code`.
+    """
 
     def __init__(
-        self, journal: Journal, listener: socket.socket, server_pid: int, resign: Callable[[], None]
-    ) -> None:
+        self, journal: Journal, listener: socket.socket, server_pid: int,
+        resign: Callable[[], None], code: CodeStamp, hand_over: Callable[[], object],
+    ) -> None:  # fmt: skip
         self.journal = journal
         self.engine = journal.engine
         self.greeting = GREETING.pack(PROTOCOL, server_pid)
-        self.resign = resign
+        self.resign, self.code, self.hand_over = resign, code, hand_over
         self.clients: set[ClientChannel] = set()
         self.is_leaving = False
+        self.successor: CodeStamp | None = None  # the newer code to which the node moves
         self._port = ClientPort(asyncio.get_running_loop(), listener, lambda: ClientChannel(self))
         self._timer: asyncio.TimerHandle | None = None
 
@@ -57,7 +65,7 @@ class Owner:
         """Tell the clients that the errors from now on are worth a retry with the next owner."""
         self.is_leaving = True
         for client in self.clients:
-            client.send(frame("leaving"))
+            client.announce_leave()
 
     async def close(self, ended: tuple[int, str] | None) -> None:
         """Disconnect the clients. With `ended`, an exit status and its reason, they stop too."""
@@ -82,6 +90,12 @@ class ClientChannel(Channel):
         self._owner = owner
         self._calls: dict[int, ClientCall] = {}
         self._follower: Follower | None = None
+        self._code = owner.code
+
+    def announce_leave(self) -> None:
+        """Tell the client that the node stops, and whether another one has newer code."""
+        successor = self._owner.successor
+        self.send(frame("leaving", successor is not None and successor.replaces(self._code)))
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
@@ -92,8 +106,6 @@ class ClientChannel(Channel):
         transport.write(self._owner.greeting)
         self._owner.clients.add(self)
         self._owner.report()
-        if self._owner.is_leaving:
-            self.send(frame("leaving"))
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
@@ -103,8 +115,23 @@ class ClientChannel(Channel):
         if self._follower is not None:
             self._follower.close()
 
+    def on_hello(self, files: dict[str, str], taken_at: float) -> None:
+        owner, code = self._owner, CodeStamp(files, taken_at)
+        self._code = code
+        if owner.is_leaving:
+            self.announce_leave()
+        elif code.replaces(owner.code):
+            owner.successor = code
+            owner.leave()  # before this client's first call, which must not meet the old code
+            owner.hand_over()
+
     def on_submit(self, number: int, prefix: list[Any], words: bytes, offset: int) -> None:
-        self._begin(number, self._owner.engine.submit_here([*prefix, *unpackb(words)], offset))
+        try:
+            command = [*prefix, *unpack(words)]
+        except CommandError as error:
+            self.send(answer_frame(number, error))
+        else:
+            self._begin(number, self._owner.engine.submit_here(command, offset))
 
     def on_catch_up(self, number: int) -> None:
         self._begin(number, self._owner.engine.catch_up_here())
@@ -122,12 +149,18 @@ class ClientChannel(Channel):
         self._owner.resign()
 
     def _begin(self, number: int, future: Future) -> None:
-        future.add_done_callback(lambda _: soon(self.loop, self._answer, number, future.value))
+        future.add_done_callback(lambda _: soon(self.loop, self._answer, number, future))
         self._calls[number] = ClientCall()
         self._calls[number].depend_on(future)
 
-    def _answer(self, number: int, value: Any) -> None:
+    def _answer(self, number: int, future: Future) -> None:
         del self._calls[number]
+        value = future.value
+        if isinstance(value, RaftException) and not isinstance(value, HandlerError):
+            try:
+                future.get(0)
+            except RaftException as raised:  # only this one has the command's traceback
+                value = raised
         self.send(answer_frame(number, value))
 
 

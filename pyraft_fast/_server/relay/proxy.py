@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import secrets
 import threading
 import time
@@ -17,25 +18,27 @@ from itertools import count
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import PendingRead, Wait
-from pyraft_fast._commands.data.once import END, NAME, WRAPPED_AT
+from pyraft_fast._commands.data.once import END, IN_PROCESS, NAME, WRAPPED_AT
 from pyraft_fast._limits import CALLS_MAX
-from pyraft_fast._native._entry import packb
 from pyraft_fast._server.clients.calls import too_many_calls
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.relay.channel import soon
 from pyraft_fast._server.relay.links import Link, OwnerLink, value_of
 from pyraft_fast._server.relay.mirror import Mirror
+from pyraft_fast._server.relay.values import pack
 from pyraft_fast.client.retrier import answer_of
 from pyraft_fast.client.rules import ENDED_AT_ONCE, ClientSession
-from pyraft_fast.errors import SURELY_NOT, RaftException, TryAgain, Uncertain
+from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.commands import Machines
+from pyraft_fast.protocol.replies import NilArray
 
 TAKEOVER_SECONDS_MAX: Final = 8.0  # that a call waits for a node; less than `Answer.get` does
 AGAIN_SECONDS: Final = 0.05
 CLOCK_SECONDS: Final = 60.0  # between two readings of the cluster's clock
 WRITE_MS_MAX: Final = 600_000  # a write's deadline; long, so that the clock need not be precise
 FAREWELL_SECONDS_MAX: Final = 0.5
+WORD: Final = re.compile(r"word (\d+)")  # starts the error for one that the log cannot hold
 NOT_RUNNING: Final = "the node is not running; the command was not executed"
 
 
@@ -86,7 +89,9 @@ class Proxy:
         self._is_closed = False
         self._tasks: dict[Future, asyncio.Task[None] | None] = {}
         self._ahead_ms = 0.0  # of the cluster's clock, compared with ours
-        self._names = (f"{token}.{at}" for token in [secrets.token_urlsafe(12)] for at in count())
+        self._names = (
+            f"{token}.{at}" for token in [IN_PROCESS + secrets.token_urlsafe(12)] for at in count()
+        )
         self._sessions: list[ClientSession] = []  # idle ones
 
     # From any thread
@@ -96,7 +101,7 @@ class Proxy:
         answer = RelayedReply(words, offset)
         answer.loop, answer.news = self._loop, asyncio.Event()
         try:
-            packed = packb(words)
+            packed = pack(words)
         except RaftException as error:
             answer.set(error)
             return answer
@@ -179,6 +184,10 @@ class Proxy:
             session.until_ms = int(self._ahead_ms + time.monotonic() * 1000) + WRITE_MS_MAX
             prefix = [NAME, session.name, session.number, session.until_ms]
             reply = await value_of(link.submit(prefix, words, offset), answer)
+            if isinstance(reply, dict) and IN_PROCESS in reply:
+                return None if isinstance(value := reply[IN_PROCESS], NilArray) else value
+            if type(reply) is CommandError and (word := WORD.match(str(reply))):
+                return CommandError(f"word {int(word[1]) - len(prefix)}{str(reply)[word.end() :]}")
             method = self._method(row)
             value = answer_of(reply, "" if method is None else method.function.__module__)
             if method is None or value is reply or isinstance(value, BaseException):
@@ -280,7 +289,7 @@ class Proxy:
         while not link.is_leaving:
             clock_ms = await value_of(link.catch_up())
             if not isinstance(clock_ms, BaseException):
-                clock_ms = await value_of(link.submit([], packb(["raft.clock"]), 0))
+                clock_ms = await value_of(link.submit([], pack(["raft.clock"]), 0))
             if isinstance(clock_ms, BaseException):
                 self.trouble = str(clock_ms).partition(";")[0]
                 await asyncio.sleep(AGAIN_SECONDS)
@@ -309,5 +318,5 @@ class Proxy:
             ended = self._sessions[:ENDED_AT_ONCE]  # any others expire on their own
             words = [END, max(one.until_ms for one in ended), *(one.name for one in ended)]
             with contextlib.suppress(asyncio.TimeoutError):
-                farewell = value_of(link.submit([], packb(words), 0))
+                farewell = value_of(link.submit([], pack(words), 0))
                 await asyncio.wait_for(farewell, FAREWELL_SECONDS_MAX)

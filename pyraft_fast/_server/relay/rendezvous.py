@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
+from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._storage.lock import ELSEWHERE
 from pyraft_fast._storage.names import socket_name
@@ -21,7 +22,8 @@ from pyraft_fast.errors import StartError
 
 CREDENTIALS: Final = struct.Struct("iII")  # pid, uid and gid
 GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
-PROTOCOL: Final = b"relay 1\n"
+PROTOCOL: Final = b"relay 2\n"
+OLD_PROTOCOL: Final = b"relay 1\n"  # up to release 0.4; it has the same `resign`
 GREETING_SECONDS: Final = 1.0
 
 
@@ -60,6 +62,14 @@ def remove(folder: str, nid: str) -> None:
         os.unlink(os.path.join(folder, socket_name(nid)))
 
 
+def dismiss(connection: socket.socket) -> None:
+    """Make the owner stop its node for good, and give it a moment to do that."""
+    with connection, contextlib.suppress(OSError):
+        connection.sendall(frame("resign"))
+        while connection.recv(4096):
+            continue
+
+
 def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
     """Connect to the owner. Returns None unless it is another process of this server.
 
@@ -80,6 +90,9 @@ def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
                     f"folder {folder} is in use by node {nid} in another container; {ELSEWHERE}"
                 )
             greeting = connection.recv(GREETING.size)
+            if greeting == GREETING.pack(OLD_PROTOCOL, server_pid):  # a reload has upgraded us
+                dismiss(connection)
+                raise TimeoutError
         except PermissionError:
             raise StartError(
                 f"folder {folder} is in use by node {nid} of another user; processes that share a "

@@ -1,8 +1,10 @@
-"""The lifecycle of a shared node in one process: as a client, as the owner, or first one and then
-both.
+"""The lifecycle of a shared node in one process: as a client, as the owner, or each in turn.
 
-Two threads do the work. One runs an event loop for the sockets. The other exists only in a client:
-it waits for the owner to end, and then races the other clients for the folder's lock.
+Two threads do the work. One runs an event loop for the sockets. In a client, the other waits for
+the owner to end, and then races the other clients for the folder's lock.
+
+When a client has newer code, as after a reload, the owner's second thread stops the node and makes
+the process a client. An old worker may live on for long, for example while it serves a stream.
 
 A forked child of a process that had started the node is a client from its first call on. It never
 takes over, since it has inherited the node in whatever state the fork found it.
@@ -11,13 +13,13 @@ takes over, since it has inherited the node in whatever state the fork found it.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import inspect
 import os
 import socket
 import threading
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import LoopThread
@@ -26,6 +28,7 @@ from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine
 from pyraft_fast._server.relay import family, rendezvous
 from pyraft_fast._server.relay.channel import Channel, frame
+from pyraft_fast._server.relay.code_stamp import stamp_code
 from pyraft_fast._server.relay.journal import Journal
 from pyraft_fast._server.relay.links import LocalLink, OwnerLink
 from pyraft_fast._server.relay.owner import Owner
@@ -37,6 +40,7 @@ from pyraft_fast.machines.commands import Machines
 
 BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
 PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop
+OUTDATED_SECONDS: Final = 3.0  # that processes with old code leave the lock to those with new code
 STARTS_MAX: Final = 3  # in a takeover; the last owner's ports may still be closing
 
 
@@ -54,16 +58,25 @@ class SharingHost(Host, Protocol):
 
 
 class SharedNode:
-    """One run of a shared node, from `enter` to `close`. `serve` starts the node itself."""
+    """One run of a shared node, from `enter` to `close`.
 
-    def __init__(self, node: SharingHost, serve: Callable[[], None]) -> None:
+    `serve` starts the node itself. `stop_serving` stops it, and calls its argument as soon as the
+    node's own tasks and services have ended.
+    """
+
+    def __init__(
+        self, node: SharingHost, serve: Callable[[], None],
+        stop_serving: Callable[[Callable[[], None]], None], has_started: threading.Event,
+    ) -> None:  # fmt: skip
         self._node = node
         self._engine = node.engine
-        self._serve = serve
+        self._serve, self._stop_serving = serve, stop_serving
+        self._code = stamp_code()
         self._folder = node.engine.settings.folder
         self._server_pid = family.server_pid()
         self._forsaken: list[object] = []  # what a fork has left us; it must never be finalized
         self._is_child = False
+        self._has_started = has_started
         self._reset()
         forks.watch(self)
 
@@ -77,6 +90,9 @@ class SharedNode:
         self._owner: Owner | None = None
         self._proxy: Proxy | None = None
         self._link: OwnerLink | None = None
+        self._local: LocalLink | None = None
+        self._is_outdated = Future(("outdated",))  # False once we stop anyway
+        self._defers_until = 0.0  # see `OUTDATED_SECONDS`
 
     @property
     def is_relay_client(self) -> bool:
@@ -115,6 +131,8 @@ class SharedNode:
         try:
             if self._is_child:
                 raise StartError("no process has it")
+            if time.monotonic() < self._defers_until:
+                raise StartError("it is moving to a worker with newer code")
             self._lock_fd = lock_folder(self._folder, self._node.nid, 0.0)
         except StartError:
             connection = rendezvous.connect(self._folder, self._node.nid, self._server_pid)
@@ -137,21 +155,13 @@ class SharedNode:
                     raise StartError(
                         f"the process that has node {self._node.nid} in {self._folder} is silent"
                     ) from None
+                until = time.monotonic() + LOCK_SECONDS
             else:
-                if connection is None or not self._dismiss_reloader(connection):
+                if connection is None or rendezvous.peer_of(connection)[0] != family.reloader_pid():
                     return connection
+                rendezvous.dismiss(connection)  # our reloader would keep the old code forever
                 until = time.monotonic() + LOCK_SECONDS
             time.sleep(LOCK_POLL_SECONDS)
-
-    def _dismiss_reloader(self, connection: socket.socket) -> bool:
-        """If our reloader has the node, make it stop: it would keep the old code forever."""
-        if rendezvous.peer_of(connection)[0] != family.reloader_pid():
-            return False
-        with connection, contextlib.suppress(OSError):
-            connection.sendall(frame("resign"))
-            while connection.recv(4096):
-                continue
-        return True
 
     def _own(self) -> None:
         """Serve clients. We keep the lock until they are told to look for a new owner."""
@@ -167,9 +177,50 @@ class SharedNode:
 
         def serve() -> None:
             journal = Journal(engine, node.machines, node.store, asyncio.get_running_loop())
-            self._owner = Owner(journal, listener, self._server_pid, node.shutdown)
+            self._owner = Owner(
+                journal, listener, self._server_pid, node.shutdown, self._code, hand_over
+            )
 
+        self._is_outdated = Future(("outdated",))
+        hand_over = partial(self._is_outdated.set, True)
         self._run(serve)
+        self._start_standby(self._hand_over, self._is_outdated)
+
+    def _start_standby(self, function: Callable[..., None], *given: Any) -> None:
+        name = f"pyraft-standby-{self._node.nid}"
+        self._standby = threading.Thread(target=function, args=given, name=name, daemon=True)
+        self._standby.start()
+
+    def _hand_over(self, is_outdated: Future) -> None:
+        """Once a client has newer code, stop the node here and work through that one."""
+
+        def hold_calls() -> None:
+            if self._local is not None:
+                self._local.is_leaving = True
+            self._run(self._use_proxy().use, None)
+
+        if not is_outdated.get(None):
+            return
+        self._has_started.wait()
+        with self._joining:
+            if self._is_ending.is_set():
+                return
+            self._node.log_info(f"process {os.getpid()} leaves the node to one with newer code")
+            self._stop_serving(hold_calls)
+            self._disown(None)
+            self._defers_until = time.monotonic() + OUTDATED_SECONDS
+            self._become_client(None)
+
+    def _disown(self, ended: tuple[int, str] | None) -> None:
+        """Disconnect the clients and release the lock, after the node has stopped."""
+        if self._listener is not None:
+            rendezvous.remove(self._folder, self._node.nid)
+        if self._owner is not None:
+            self._run(self._owner.close, ended)
+        self._node.machines.feed.listener = self._engine.lock = None
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+        self._listener, self._owner, self._lock_fd = None, None, -1
 
     def _run(self, function: Callable[..., Any], *given: Any) -> Any:
         """Call a function or a coroutine function in the loop, and wait for its result."""
@@ -190,20 +241,19 @@ class SharedNode:
 
     # As a client
 
-    def _become_client(self, connection: socket.socket | None) -> Proxy:
+    def _use_proxy(self) -> Proxy:
         def make() -> Proxy:
             return Proxy(self._node, self._node.machines, asyncio.get_running_loop())
 
+        proxy = self._proxy = self._proxy or self._run(make)
+        self._engine.remote = lambda: proxy
+        return proxy
+
+    def _become_client(self, connection: socket.socket | None) -> Proxy:
         self._node.machines.feed.listener = None
         self._node.machines.feed.has_ended = False
-        proxy: Proxy = self._run(make)
-        self._proxy = proxy
-        self._engine.remote = lambda: proxy
-        name = f"pyraft-standby-{self._node.nid}"
-        self._standby = threading.Thread(
-            target=self._stand_by, args=(proxy, connection), name=name, daemon=True
-        )
-        self._standby.start()
+        proxy = self._use_proxy()
+        self._start_standby(self._stand_by, proxy, connection)
         return proxy
 
     def _stand_by(self, proxy: Proxy, connection: socket.socket | None) -> None:
@@ -232,6 +282,7 @@ class SharedNode:
             link = self._link = OwnerLink(proxy.mirror, proxy.report)
             loop = asyncio.get_running_loop()
             await loop.connect_accepted_socket(lambda: link, connection)
+            link.send(frame("hello", *self._code))
             proxy.use(link)
             if self._is_ending.is_set():
                 self._disconnect()
@@ -240,7 +291,10 @@ class SharedNode:
         pid = rendezvous.peer_of(connection)[0]
         self._node.log_info(f"process {os.getpid()} works through the node in process {pid}")
         connection.setblocking(False)
-        ended = self._run(connect).closed.get()
+        link = self._run(connect)
+        ended = link.closed.get()
+        if link.is_outdated:
+            self._defers_until = time.monotonic() + OUTDATED_SECONDS
         self._run(proxy.use, None)
         if ended is not None:
             self._is_ending.set()
@@ -263,11 +317,13 @@ class SharedNode:
                     node.fail(str(error), 1)
                 if not left or self._is_ending.wait(LOCK_SECONDS / STARTS_MAX):
                     return
-        self._run(proxy.use, LocalLink(self._engine), self._step_aside)
+        self._local = LocalLink(self._engine)
+        self._run(proxy.use, self._local, self._step_aside)
 
     def _step_aside(self) -> None:
         """Our own node is ready, so new calls need no proxy."""
-        self._engine.remote = None
+        if self._local is not None and not self._local.is_leaving:
+            self._engine.remote = None
 
     def _disconnect(self) -> None:
         if self._link is not None and self._link.transport is not None:
@@ -286,6 +342,7 @@ class SharedNode:
         if self._proxy is not None:
             self._run(self._proxy.close)
             self._run(self._disconnect)
+        self._is_outdated.set(False)
         if self._standby is not None:
             self._standby.join()
         if self._owner is not None:
@@ -293,16 +350,11 @@ class SharedNode:
 
     def close(self, ended: tuple[int, str] | None) -> None:
         """Release everything, after the node has stopped. See `Owner.close` for `ended`."""
-        if self._listener is not None:
-            rendezvous.remove(self._folder, self._node.nid)
-        if self._owner is not None:
-            self._run(self._owner.close, ended)
-        self._node.machines.feed.listener = None
-        self._engine.remote = self._engine.lock = None
+        self._is_outdated.set(False)
+        self._disown(ended)
+        self._engine.remote = None
         if self._thread is not None:
             self._thread.stop()
-        if self._lock_fd >= 0:
-            os.close(self._lock_fd)
         self._reset()
         self._is_child = False
 

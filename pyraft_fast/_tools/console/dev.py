@@ -155,8 +155,8 @@ class Supervisor:
         for member in self._members:
             self._print(f"  node {member.number}   {member.address}   status page {member.page}")
         ports = [member.address.rpartition(":")[2] for member in self._members]
-        status = f"pyraft-fast status {','.join(ports)}".removesuffix(f" {DEV_PORTS}")
-        self._print(f"Try `redis-cli -p {ports[0]}` or `{status}` in another terminal.")
+        command = f"pyraft-fast status {','.join(ports)}".removesuffix(f" {DEV_PORTS}")
+        self._print(f"Try `redis-cli -p {ports[0]}` or `{command}` in another terminal.")
         self._print(KEYS.format(len(self._members)))
         self._print(f"Ctrl-C stops everything. {self._about_data}\n")
 

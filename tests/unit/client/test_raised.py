@@ -26,7 +26,7 @@ from pyraft_fast.protocol.failures import CODE
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
 from tests.unit.client.raising import Closed, Final, Frozen, Full, Overdrawn, Raiser
-from tests.unit.client.ways import WAYS
+from tests.unit.client.ways import WAYS, second_worker
 
 Call = Callable[[str], Any]
 
@@ -34,7 +34,9 @@ Call = Callable[[str], Any]
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     folder = tmp_path_factory.mktemp("raiser")
-    with Node("1", f"127.0.0.1:{free_port()}", folder=folder, machines=[Raiser]) as running:
+    made = Node("1", f"127.0.0.1:{free_port()}", folder=folder, machines=[Raiser])
+    made.is_shared = True
+    with made as running:
         yield running
 
 
@@ -42,7 +44,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     scope="module",
     params=[
         f"{way} {name}"
-        for way in ("sync", "await", "retrying", "test", *WAYS)
+        for way in ("sync", "await", "retrying", "test", "worker", *WAYS)
         for name in ("change", "look")
     ],
 )
@@ -51,6 +53,9 @@ def call(node: Node, request: pytest.FixtureRequest) -> Iterator[Call]:
     if way in WAYS:
         with WAYS[way](node.addr) as client:
             yield lambda how: client.call(Raiser, name, how)
+    elif way == "worker":
+        with second_worker(node) as worker:
+            yield getattr(worker.sync[Raiser], name)
     elif way == "await":
         yield lambda how: asyncio.run(getattr(node[Raiser], name)(how))
     elif way == "test":

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
 import threading
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterator
 from typing import Any, Final, TypeVar
+from unittest import mock
 
 from typing_extensions import Self
 
+from pyraft_fast import Node
+from pyraft_fast._server.relay import rendezvous
 from pyraft_fast.client import AsyncClient, Client
 
 T = TypeVar("T")
@@ -70,6 +75,19 @@ class Threads(Client):
 
     def end(self) -> None:
         self.close()
+
+
+@contextlib.contextmanager
+def second_worker(owner: Node) -> Iterator[Node]:
+    """A node that works through a shared one, as it would in another process of the same server."""
+    settings = owner.settings
+    node = Node(owner.nid, owner.addr, folder=settings.folder, machines=settings.machines)
+    node.is_shared = True
+    with mock.patch.object(rendezvous, "peer_of", lambda _: (1, os.geteuid())):
+        node.start()
+    with node:
+        assert not node.engine.running
+        yield node
 
 
 WAYS: Final = {"threads": Threads, "coroutines": Coroutines}

@@ -156,7 +156,9 @@ def test_a_log_without_room_waits_while_a_snapshot_is_written_and_not_for_ever(m
     world.written = 0
     world.wal.last += 1
     world.check()
+    assert not world.keeper.holds_up_log
     assert world.full() is None, "the log has got further"
+    assert world.keeper.holds_up_log
     world.loop.now += disk_space.WAIT_SECONDS
     ending = world.full()
     assert isinstance(ending, StorageError)
