@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._consensus.distance_watch import DistanceWatch
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, WriteJob
@@ -137,6 +138,7 @@ class Driver:
         self._has_released = False  # freed memory could be returned to the system
         self._notice = LeaseNotice(self.raft, self.publisher.post)
         self._scheduler = Scheduler(self.raft.log, parts.system.set_batch)
+        self._distances = DistanceWatch(self.raft, host.log)
         self.transfers = Transfers(self.raft, self._links)
         self.rollback_detector = RollbackDetector(self.raft)
         self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
@@ -204,12 +206,14 @@ class Driver:
             self.rollback_detector.record_progress()
             self.readiness.expire(self._loop.time())
             self.disk_space.check()
+            self._distances.check()
             self._release_old()
         self._notice.tick(count)
         self._scheduler.tick(count)
 
     def _catch_up_ticks(self) -> None:
-        """Deliver the ticks that the timer has slept through, before handling an event."""
+        """Read the clock before an event, and deliver the ticks that the timer slept through."""
+        self.raft.steady_ms = self._steady_ms()
         if self._ticks.is_asleep:
             count = self._due()
             if count:
@@ -308,7 +312,8 @@ class Driver:
         silence = self._loop.time() - self.last_contact.get(nid, 0.0)
         refusal = self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
         if refusal is None:
-            self.raft.peer_settings[nid] = PeerSettings(hello.start_info.lease_ms)
+            said = hello.start_info
+            self.raft.peer_settings[nid] = PeerSettings(said.lease_ms, said.priority)
         return refusal
 
     def caller_up(self, caller: Identity) -> None:

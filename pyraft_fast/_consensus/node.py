@@ -449,7 +449,8 @@ class ConsensusNode:
             return StartInfo()
         keeps_all = self._settings.fsync == ALWAYS
         last = driver.raft.log.last if keeps_all else ENDLESS
-        return StartInfo(recovered.start, recovered.before, last, driver.raft.config.lease_ms)
+        config = driver.raft.config
+        return StartInfo(recovered.start, recovered.before, last, config.lease_ms, config.priority)
 
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
@@ -635,7 +636,7 @@ def make_raft(
         recovered.identity.incarnation,
         max(settings.heartbeat_ms // TICK_MS, 1),
         settings.election_ms[0] // TICK_MS, settings.election_ms[1] // TICK_MS,
-        tick_ms=TICK_MS, commit_at_once=settings.commit_at_once,
+        tick_ms=TICK_MS, commit_at_once=settings.commit_at_once, priority=settings.priority,
         former_promise_ticks=former_promise_ms // TICK_MS,
         promise_ticks_max=promise_ms_max // TICK_MS,
     )  # fmt: skip

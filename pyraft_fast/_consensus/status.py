@@ -66,6 +66,8 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
             "up": is_up(member.nid),
             "contact_ms": -1 if last_contact is None else int((now - last_contact) * 1000),
         }
+        if member.nid in raft.peer_settings:
+            peer["priority"] = raft.peer_settings[member.nid].priority
         if member.nid in raft.ready:
             peer["ready"] = raft.ready[member.nid] and is_up(member.nid)
         progress = raft.progress.get(member.nid)
@@ -73,6 +75,8 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
             peer["match"] = progress.match
             if progress.match or progress.state != PROBE:  # else it has not answered this leader
                 peer["lag"] = max(raft.log.last - progress.match, 0)
+            if progress.answered_ms:
+                peer["round_trip_ms"] = progress.round_trip_ms
             peer["state"] = progress.state
             peer["inflight_bytes"] = progress.inflight_bytes
             peer["queued_bytes"] = driver.queued_bytes(member.nid)

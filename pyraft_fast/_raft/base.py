@@ -12,7 +12,7 @@ from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.progress import Progress
-from pyraft_fast._raft.work import PeerSettings, RaftConfig, Role
+from pyraft_fast._raft.work import UNKNOWN_SETTINGS, PeerSettings, RaftConfig, Role
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -44,6 +44,10 @@ class BaseState:
         self.term_start = 0  # index of the first entry of the term this node leads
         self.transferee = ""
         self.send_now: list[Message] = []
+
+    def settings_of(self, nid: str) -> PeerSettings:
+        """What node `nid` has said about its settings."""
+        return self.peer_settings.get(nid, UNKNOWN_SETTINGS)
 
 
 def compose(

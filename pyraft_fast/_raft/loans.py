@@ -88,13 +88,17 @@ class Lender:
         requests, self.requests = self.requests, {}
         until_ms = min(until_ms, raft.steady_ms + LOAN_MS_MAX)
         length_ms = until_ms - raft.steady_ms - 1  # the clock is rounded down
-        if length_ms <= 0 or _must_recall(raft):
+        if _must_recall(raft):
             return
         horizon_ms = raft.clock_ms + length_ms * 5 // 4 + 2 * raft.config.tick_ms
         for nid, request in requests.items():
             peer = raft.progress.get(nid)
             if peer is None or not self._is_eligible(raft, peer):
                 continue
+            usable_ms = _held_ms(length_ms) - peer.round_trip_ms
+            peer.lacks_loan = usable_ms < raft.config.heartbeat_ticks * raft.config.tick_ms
+            if usable_ms <= 0:
+                continue  # it would be over when it arrives, and only hold up writes
             peer.next_loan_tick = raft.ticks + (raft.config.heartbeat_ticks + 1) // 2
             self.loans.append(Loan(peer, request.borrower_id, until_ms, horizon_ms))
             raft.send_now.append(
@@ -161,6 +165,11 @@ class Lender:
         ]
 
 
+def _held_ms(length_ms: int) -> int:
+    """The part of a loan that its holder uses, counted from its request."""
+    return length_ms * 2 // 3
+
+
 def _must_recall(raft: BaseState) -> bool:
     return bool(raft.transferee) or raft.log.config_index > raft.log.commit
 
@@ -207,7 +216,7 @@ class Borrower:
         """Hold a loan, unless it was requested before a restart or a return."""
         if message.borrower_id == self._id:
             self._floor = message.index
-            self.until_ms = message.asked_ms + message.length_ms * 2 // 3
+            self.until_ms = message.asked_ms + _held_ms(message.length_ms)
             self.clock_ms = message.clock_ms
             self.horizon_ms = message.horizon_ms
 

@@ -40,10 +40,12 @@ class Progress:
     - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
     - `lease_ms`: how long a lease may rest on that answer.
     - `clock_ms`: the cluster time it had seen at that point.
+    - `round_trip_ms`: how long it takes to answer a heartbeat; see `measure`.
     - `commit_sent`: the last commit index that we sent it.
     - `awaits`: the highest index whose commit its clients are waiting for.
     - `has_waiters`: its clients also wait for other nodes' entries.
     - `next_loan_tick`: it gets no new loan before this tick.
+    - `lacks_loan`: the lease was too short for the last loan that it asked for to be of full use.
     - `round_end`, `round_tick`: a learner's catch-up round (thesis section 4.2.1).
     """
 
@@ -60,6 +62,7 @@ class Progress:
         "inflight_bytes",
         "is_paused",
         "is_voter",
+        "lacks_loan",
         "lease_ms",
         "match",
         "must_check",
@@ -69,6 +72,7 @@ class Progress:
         "read_round",
         "round_end",
         "round_tick",
+        "round_trip_ms",
         "stalled_at",
         "state",
     )
@@ -88,10 +92,12 @@ class Progress:
         self.answered_ms = 0
         self.lease_ms = 0
         self.clock_ms = 0
+        self.round_trip_ms = 0
         self.commit_sent = 0
         self.awaits = 0
         self.has_waiters = False
         self.next_loan_tick = 0
+        self.lacks_loan = False
         self.round_end = next_index - 1
         self.round_tick = tick
         self._inflight: deque[tuple[int, int]] = deque()  # (last index, bytes) of each message
@@ -114,6 +120,13 @@ class Progress:
             self.next = self.match + 1
         elif state == REPLICATE:
             self.next = max(self.next, self.match + 1)
+
+    def measure(self, took_ms: int) -> None:
+        """Record a round trip. The estimate falls at once and rises slowly, to ignore stalls."""
+        if took_ms < self.round_trip_ms or not self.answered_ms:
+            self.round_trip_ms = took_ms
+        else:
+            self.round_trip_ms += (took_ms - self.round_trip_ms + 7) // 8
 
     def sent(self, last: int, size: int) -> None:
         """Record that `size` bytes of entries were sent, ending at index `last`."""

@@ -29,6 +29,7 @@ from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import REPLIES, Message, MessageKind
+from pyraft_fast._raft.placement import Placement
 from pyraft_fast._raft.progress import SNAPSHOT
 from pyraft_fast._raft.state import RaftState, is_full
 from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SoftState
@@ -95,7 +96,7 @@ class Raft(RaftState):
     It sets a node's `peer_settings` before it passes in any message from that run of the node.
     """
 
-    __slots__ = ("_membership_reported", "_soft", "table")
+    __slots__ = ("_membership_reported", "_placement", "_soft", "table")
 
     def __init__(
         self,
@@ -108,6 +109,7 @@ class Raft(RaftState):
     ) -> None:
         super().__init__(config, log, hard, membership, rng, clock_ms)
         self.table = TABLE[Role.FOLLOWER]
+        self._placement = Placement()
         self._soft: SoftState | None = None
         self._membership_reported: Membership | None = None
         self.restart_election_timer()
@@ -131,6 +133,8 @@ class Raft(RaftState):
             replication.tick(self)
             transfer.tick(self)
             membership_change.tick(self)
+            if self.is_leader and not self.heartbeat_elapsed:
+                self._placement.on_heartbeat_due(self)
             if self.lender.loans:
                 replication.expire_loans(self)
         elif self.role is not Role.REMOVED:

@@ -20,7 +20,6 @@ from pyraft_fast._raft.membership import OBSERVER
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from pyraft_fast._raft.state import RaftState
-from pyraft_fast._raft.work import UNKNOWN_SETTINGS
 
 # Sending
 
@@ -358,8 +357,9 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
         peer.must_check = peer.must_check or is_stalled or message.index < peer.match
     peer.stalled_at = peer.match
     if peer.answered_ms < message.hint <= raft.steady_ms:
+        peer.measure(raft.steady_ms - message.hint)
         peer.answered_ms = message.hint
-        peer.lease_ms = raft.peer_settings.get(peer.nid, UNKNOWN_SETTINGS).lease_ms
+        peer.lease_ms = raft.settings_of(peer.nid).lease_ms
         peer.clock_ms = message.clock_ms
     if message.borrower_id:
         raft.lender.requests[peer.nid] = message

@@ -189,6 +189,8 @@ class RaftState(BaseState):
         self.election_timeout = self.rng.randint(
             self.config.election_ticks_min, self.config.election_ticks_max
         )
+        if not self.config.priority:  # let the others go first, but win if only this node can
+            self.election_timeout += self.config.election_ticks_max
 
     def commit_to(self, index: int) -> None:
         """Advance the commit index, and act on any membership that this commits."""

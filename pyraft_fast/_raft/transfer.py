@@ -8,12 +8,16 @@ how late messages of an aborted transfer are handled.
 
 from __future__ import annotations
 
+from typing import Final
+
 from pyraft_fast._raft.base import compose
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import REPLICATE, Progress
 from pyraft_fast._raft.state import RaftState
 from pyraft_fast._raft.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
+
+SAME_DISTANCE_MS: Final = 5  # round trips that differ by no more than this count as equal
 
 
 def start(raft: RaftState, nid: str) -> None:
@@ -46,7 +50,26 @@ def _chosen(raft: RaftState, nid: str) -> Progress:
         raise MembershipError(f"node {nid} is not a voter")
     if not is_alive(raft, peer):
         raise TryAgain(f"node {nid} does not answer")
+    _check_priority(raft, nid)
     return peer
+
+
+def _check_priority(raft: RaftState, nid: str) -> None:
+    """Refuse a transfer that `placement` would undo."""
+    ready = [peer.nid for peer in raft.voting_peers if is_ready(raft, peer)]
+    ranks = [(raft.settings_of(other).priority, other) for other in ready]
+    highest, preferred = max([(raft.config.priority, raft.nid), *ranks])
+    priority = raft.settings_of(nid).priority
+    if priority < highest:
+        raise MembershipError(
+            f"node {nid} has priority {priority}, so leadership would return to node {preferred}; "
+            f"restart node {nid} with --priority {highest} first"
+        )
+
+
+def is_ready(raft: RaftState, peer: Progress) -> bool:
+    """Whether the peer answers, and has said that it can serve clients."""
+    return is_alive(raft, peer) and raft.ready.get(peer.nid, False)
 
 
 def is_alive(raft: RaftState, peer: Progress) -> bool:
@@ -63,7 +86,7 @@ def is_unready(raft: RaftState, nid: str) -> bool:
 
 
 def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | None:
-    """Choose among the voters that answer: a ready one first, then the longest log.
+    """Choose among the voters that answer: by readiness, priority, distance and length of log.
 
     A voter that has not said whether it is ready ranks above one that has said no. If there is no
     time to catch up, the longest log comes first, because a shorter one might lose the election.
@@ -74,7 +97,14 @@ def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | Non
         alive = [peer for peer in alive if peer.match == longest]
     ready = [peer for peer in alive if raft.ready.get(peer.nid, False)]
     unknown = [peer for peer in alive if peer.nid not in raft.ready]
-    return max(ready or unknown or alive, key=lambda peer: (peer.match, peer.nid), default=None)
+    candidates = ready or unknown or alive
+    if not candidates:
+        return None
+    highest = max(raft.settings_of(peer.nid).priority for peer in candidates)
+    candidates = [peer for peer in candidates if raft.settings_of(peer.nid).priority == highest]
+    near_ms = min(peer.round_trip_ms for peer in candidates) + SAME_DISTANCE_MS
+    near = [peer for peer in candidates if peer.round_trip_ms <= near_ms]
+    return max(near, key=lambda peer: (peer.match, peer.nid))
 
 
 def prompt_successor(raft: RaftState) -> None:

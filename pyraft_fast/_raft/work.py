@@ -14,7 +14,6 @@ the disk is busy. `commit`, `reads` and the remaining fields can be used at once
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -29,6 +28,8 @@ from pyraft_fast._limits import (
 from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message
+
+DEFAULT_PRIORITY: Final = 1
 
 
 class Role(str, Enum):
@@ -61,6 +62,7 @@ class RaftConfig(NamedTuple):
     - `former_promise_ticks` is the longest promise that the node may have made before it started,
       perhaps with other settings. `promise_ticks_max` is the longest that its next run would know
       of. See `leases`.
+    - Leadership moves to the ready voter with the highest `priority`; see `placement`.
     """
 
     nid: str
@@ -75,7 +77,8 @@ class RaftConfig(NamedTuple):
     uncommitted_bytes_max: int = UNCOMMITTED_BYTES_MAX
     commit_at_once: bool = False
     former_promise_ticks: int = 0
-    promise_ticks_max: int = sys.maxsize
+    promise_ticks_max: int = 2**32
+    priority: int = DEFAULT_PRIORITY
 
     @property
     def lease_ms(self) -> int:
@@ -96,6 +99,7 @@ class PeerSettings(NamedTuple):
     """
 
     lease_ms: int = 0
+    priority: int = DEFAULT_PRIORITY
 
 
 UNKNOWN_SETTINGS: Final = PeerSettings()

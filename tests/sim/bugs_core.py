@@ -432,7 +432,7 @@ LOANS: Final[list[Bug]] = [
     bug(
         "loan-without-margin",
         "a loan leaves no room for clocks that differ",
-        (f"{_BORROWER}on_loan", " * 2 // 3", ""),
+        ("_raft.loans:_held_ms", " * 2 // 3", ""),
     ),
     bug(
         "loan-outlasts-lease",

@@ -489,6 +489,11 @@ class Cluster:
                 yield inside, outside
                 yield outside, inside
 
+    def delay(self, *nodes: Node, round_trip_seconds: float) -> None:
+        """Put these nodes at a distance from the others."""
+        for one, other in self._paths(nodes):
+            self.simulation.network.way(one.host_ip, other.host_ip).delay = round_trip_seconds / 2
+
     def heal(self) -> None:
         """End all cuts."""
         network = self.simulation.network

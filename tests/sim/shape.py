@@ -47,7 +47,7 @@ class Shape:
     heartbeat_ms: int = 40
     election_ms_min: int = 120
     election_ms_max: int = 240
-    is_mixed: bool = False  # every start of a node draws its own timeouts and read level
+    is_mixed: bool = False  # every start of a node draws its own timeouts, read level and priority
     log_max: int = 1000
     segment_bytes: int = 16384
     ring_bytes: int = 65536
@@ -100,6 +100,7 @@ class Shape:
             "heartbeat_ms": rng.choice((self.heartbeat_ms // 2, self.heartbeat_ms)),
             "election_ms": rng.choice(elections),
             "reads": rng.choice((reads, "lease")),
+            "priority": rng.choice((0, 1, 1, 1, 2)),
         }
 
 

@@ -17,6 +17,7 @@ from pyraft_fast._consensus.transport.frames import Refusal as Refusal
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
 from pyraft_fast._native._wire import VERSION, Frame
+from pyraft_fast._raft.work import DEFAULT_PRIORITY
 from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast.errors import ProtocolError
 
@@ -57,6 +58,7 @@ class StartInfo(NamedTuple):
     before: int = 0
     last: int = ENDLESS
     lease_ms: int = 0
+    priority: int = DEFAULT_PRIORITY
 
 
 class Hello(NamedTuple):
@@ -90,6 +92,7 @@ class _Greeting(Struct):
     before: Unsigned = 0
     last: Unsigned = ENDLESS
     lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
+    priority: Annotated[int, Meta(ge=0, lt=2**31)] = DEFAULT_PRIORITY
 
 
 def read_hello(header: object) -> Hello:

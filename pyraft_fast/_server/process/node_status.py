@@ -34,7 +34,7 @@ def members_of(service: NodeService) -> list[dict[str, Any]]:
     for member in known_members(service):
         shown: dict[str, Any] = {"nid": member.nid, "addr": member.addr, "role": member.role}
         progress = peers.get(member.nid, {})
-        for name in (*PROGRESS, "ready"):
+        for name in (*PROGRESS, "ready", "priority", "round_trip_ms"):
             if name in progress:
                 shown[name] = progress[name]
         listed.append(shown)
