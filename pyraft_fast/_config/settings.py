@@ -597,6 +597,17 @@ class Settings:
             "hold all data and serve clients, but never vote or count towards a majority",
         ),
     ] = False
+    priority: Annotated[
+        int,
+        Setting(
+            "--priority",
+            "N",
+            "leadership moves to the ready voter with the highest; with 0, a node leads only until "
+            "it can hand over",
+            number(0, 1000, "points"),
+            "raft-priority",
+        ),
+    ] = 1
     replace_after_seconds: Annotated[
         int,
         Setting(

@@ -313,7 +313,9 @@ class Driver:
         refusal = self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
         if refusal is None:
             said = hello.start_info
-            self.raft.peer_settings[nid] = PeerSettings(said.lease_ms, said.priority)
+            self.raft.peer_settings[nid] = PeerSettings(
+                said.lease_ms, said.priority, said.commits_alone
+            )
         return refusal
 
     def caller_up(self, caller: Identity) -> None:

@@ -13,11 +13,10 @@ from typing import Final
 
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.reads import NO_LEASE, PublishedLease
+from pyraft_fast._raft.reads import LEASE_WANTED_TICKS, NO_LEASE, PublishedLease
 
-# How long to keep publishing after a read came through the pipe. The process cannot sleep through
-# ticks meanwhile, so the default level, which any health check uses, asks for less.
-WANTED_TICKS: Final = 1000
+# The process cannot sleep through ticks while it publishes. So the default level, which any health
+# check uses, keeps a lease published for less time than a lease read does.
 SOLE_WANTED_TICKS: Final = 100
 
 
@@ -38,7 +37,7 @@ class LeaseNotice:
     def asked(self, by_lease: bool) -> None:
         """Record a read that came through the pipe."""
         if by_lease:
-            self._ticks_left = WANTED_TICKS
+            self._ticks_left = LEASE_WANTED_TICKS
         elif self._raft.is_leader and not self._raft.voting_peers:
             self._ticks_left = max(self._ticks_left, SOLE_WANTED_TICKS)
 

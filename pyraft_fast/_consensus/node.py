@@ -53,7 +53,7 @@ from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.transfer import is_unready
-from pyraft_fast._raft.work import RaftConfig, Role
+from pyraft_fast._raft.work import PeerSettings, RaftConfig, Role
 from pyraft_fast._serialization import convert
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast.errors import (
@@ -450,7 +450,8 @@ class ConsensusNode:
         keeps_all = self._settings.fsync == ALWAYS
         last = driver.raft.log.last if keeps_all else ENDLESS
         config = driver.raft.config
-        return StartInfo(recovered.start, recovered.before, last, config.lease_ms, config.priority)
+        said = PeerSettings(config.lease_ms, config.priority, commits_alone=True)
+        return StartInfo(recovered.start, recovered.before, last, *said)
 
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""

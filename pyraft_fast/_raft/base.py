@@ -20,9 +20,9 @@ class BaseState:
     """A node's identity, log, clocks and peers. It starts as a follower without a leader."""
 
     __slots__ = (
-        "clock_ms", "config", "incarnation", "is_voter", "known", "leader", "log", "nid",
-        "peer_settings", "progress", "role", "send_now", "steady_ms", "term", "term_start", "ticks",
-        "transferee", "voting_peers",
+        "clock_ms", "config", "delegated", "incarnation", "is_voter", "known", "leader", "log",
+        "nid", "peer_settings", "progress", "role", "send_now", "steady_ms", "term", "term_start",
+        "ticks", "transferee", "voting_peers",
     )  # fmt: skip
 
     def __init__(self, config: RaftConfig, log: EntryLog, term: int, clock_ms: int) -> None:
@@ -42,6 +42,7 @@ class BaseState:
         self.progress: dict[str, Progress] = {}  # of each peer, while leading; see `update_peers`
         self.voting_peers: list[Progress] = []
         self.term_start = 0  # index of the first entry of the term this node leads
+        self.delegated = 0  # in this term, a follower of three may commit up to here by itself
         self.transferee = ""
         self.send_now: list[Message] = []
 

@@ -108,6 +108,9 @@ def on_heartbeat(raft: RaftState, message: Message) -> None:
     commit = min(message.commit, raft.log.last)
     if commit > raft.log.commit:
         raft.commit_to(commit)
+    if message.log_term > raft.delegated:
+        raft.delegated = message.log_term
+        commit_delegated(raft)
     if message.flag:
         borrower_id = raft.borrower.request_id(raft)
         raft.send_now.append(
@@ -125,6 +128,16 @@ def on_heartbeat(raft: RaftState, message: Message) -> None:
         )
 
 
+def commit_delegated(raft: RaftState) -> None:
+    """Commit what is on our disk and on the leader's, if it allows; see `replication._delegate`.
+
+    Only the leader makes entries of its term. So if we have one there, the logs match up to it.
+    """
+    index = min(raft.delegated, raft.log.stable)
+    if index > raft.log.commit and raft.log.term(index) == raft.term:
+        raft.commit_to(index)
+
+
 def on_loan(raft: RaftState, message: Message) -> None:
     """Hold the loan that the leader has granted."""
     raft.borrower.on_loan(message)
@@ -139,6 +152,9 @@ def on_read_reply(raft: RaftState, message: Message) -> None:
     """Handle the leader's answer to READ. A granted index is always in the leader's own term."""
     if message.flag and message.index <= raft.log.commit:
         commit_check.check_term(raft, message.index, message.term)
+    elif message.hint:
+        raft.reads.postponed.append(message)
+        return
     elif message.flag and raft.leader and raft.log.term(message.index) == message.term:
         raft.commit_to(message.index)  # or the read would wait for this node's own disk
     raft.reads.on_reply(message)

@@ -95,6 +95,8 @@ class LeaderLease:
         """
         if raft.transferee or not raft.is_voter or raft.log.commit < raft.term_start:
             return 0
+        if raft.log.commit < raft.delegated:
+            return 0  # a follower may have committed more
         if not raft.voting_peers:
             return self.ticked_ms + raft.config.tick_ms + TICK_LATE_MS
         ends = [self._promise_end_ms(peer) for peer in raft.voting_peers]

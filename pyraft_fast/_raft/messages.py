@@ -10,7 +10,8 @@ from the connection, never from the message's bytes. Fields not listed here are 
                      if not, index: the rejected one; hint, log_term: the last possible match
     HEARTBEAT        commit: capped at what the receiver is known to hold; flag: reply wanted;
                      context: the newest read round; hint: the leader's steady clock in ms;
-                     index: transfers aborted in this term
+                     index: transfers aborted in this term;
+                     log_term: the receiver may commit up to here once its own disk has that much
     HEARTBEAT_REPLY  context, hint: echoed; index: the sender's last entry;
                      to ask for a loan, borrower_id; asked_ms: its steady clock
     PREVOTE          term: the one the sender would start; index, log_term: its last entry
@@ -19,7 +20,8 @@ from the connection, never from the message's bytes. Fields not listed here are 
                      in which case context is that of the TIMEOUT_NOW
     VOTE_REPLY       flag: granted
     READ             context: the sender's id for a bundle of reads; flag: a lease is enough
-    READ_REPLY       flag: granted; index: apply up to here before reading; context: echoed
+    READ_REPLY       flag: granted; index: apply up to here before reading; context: echoed;
+                     hint: 1 if that index may not be committed yet
     SNAPSHOT         local only: the driver has a complete snapshot file on disk
                      index, log_term, membership, clock_ms: those of the snapshot
     TIMEOUT_NOW      campaign at once; context: transfers aborted before this one

@@ -43,6 +43,7 @@ class Progress:
     - `round_trip_ms`: how long it takes to answer a heartbeat; see `measure`.
     - `commit_sent`: the last commit index that we sent it.
     - `awaits`: the highest index whose commit its clients are waiting for.
+    - `delegated`: the last index that we allowed it to commit by itself.
     - `has_waiters`: its clients also wait for other nodes' entries.
     - `next_loan_tick`: it gets no new loan before this tick.
     - `lacks_loan`: the lease was too short for the last loan that it asked for to be of full use.
@@ -57,6 +58,7 @@ class Progress:
         "clock_ms",
         "commit_sent",
         "contact_tick",
+        "delegated",
         "has_waiters",
         "incarnation",
         "inflight_bytes",
@@ -95,6 +97,7 @@ class Progress:
         self.round_trip_ms = 0
         self.commit_sent = 0
         self.awaits = 0
+        self.delegated = 0
         self.has_waiters = False
         self.next_loan_tick = 0
         self.lacks_loan = False

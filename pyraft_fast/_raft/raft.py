@@ -258,8 +258,12 @@ class Raft(RaftState):
 
     def persisted(self, index: int, term: int) -> None:
         """Report that the Work ending at (index, term) and all earlier ones are on disk."""
-        if self.log.persisted(index, term) and self.role is Role.LEADER:
+        if not self.log.persisted(index, term):
+            return
+        if self.role is Role.LEADER:
             replication.on_own_disk(self)
+        else:
+            follower.commit_delegated(self)
 
     def compact(self, index: int) -> None:
         """Forget the entries up to `index`, which a snapshot covers, as far as that is safe."""
@@ -306,6 +310,8 @@ class Raft(RaftState):
         if self.wants_snapshot:
             work.wants_snapshot, self.wants_snapshot = self.wants_snapshot, []
         reads = self.reads
+        if reads.postponed:
+            reads.resume(self)
         if reads.done:
             work.reads, reads.done = reads.done, []
         if reads.failed:

@@ -5,6 +5,9 @@ has applied that index may answer the read. All waiting reads share one such rou
 may be in flight, and confirming one confirms all earlier ones. A new leader must first commit an
 entry of its own term, because until then it may not know what its predecessors committed.
 
+A follower of three may commit entries before the leader does (`replication._delegate`). Reads then
+get the index of the last such entry, and are held until it is committed.
+
 A lease read skips the round while the leader holds a lease (see `leases`). Followers bundle their
 reads and ask the leader. Among three voters, that request is a majority's confirmation in itself
 (`Reads.answer_voters`). A read that cannot get an index is reported as failed, so no read is
@@ -27,6 +30,7 @@ from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.work import ReadState, Role
 
 ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
+LEASE_WANTED_TICKS: Final = 1000  # how long a lease stays published after a read asked for it
 
 
 class PublishedLease(NamedTuple):
@@ -78,7 +82,9 @@ class Reads:
         "clock_ms",
         "done",
         "failed",
+        "lease_wanted_until_tick",
         "number",
+        "postponed",
         "waiting",
     )
 
@@ -92,6 +98,8 @@ class Reads:
         self.by_lease: list[tuple[str, int, int]] = []  # like `waiting`, but a lease is enough
         self.done: list[ReadState] = []
         self.failed: list[int] = []
+        self.postponed: list[Message] = []  # the leader's answers whose index is not committed
+        self.lease_wanted_until_tick = 0
         self.number = 0  # of the newest round
         self.clock_ms = 0  # the latest cluster time handed out that a majority has seen
         self._unconfirmed_ms = 0  # the latest one handed out before a majority was known to have it
@@ -102,7 +110,7 @@ class Reads:
     # Leading
 
     def _cap(self, raft: BaseState, clock_ms: int) -> int:
-        """Cap the time of a read at the loans' horizon, and at the first uncommitted entry.
+        """Cap the time of a read at the loans' horizon, and at the first entry after its index.
 
         Suppose a key expires at 100, and that entry is a PERSIST stamped 99. A read at 101 would
         see the key as expired, and a later read would see it again.
@@ -112,7 +120,8 @@ class Reads:
         if allowed_ms < clock_ms:  # holders have the committed entries, and so their time
             newest = log.read(log.commit, log.commit + 1, 1)
             clock_ms = max(allowed_ms, newest[0].time_ms) if newest else allowed_ms
-        following = log.read(log.commit + 1, log.commit + 2, 1)
+        index = _read_index(raft)
+        following = log.read(index + 1, index + 2, 1)
         return min(clock_ms, following[0].time_ms) if following else clock_ms
 
     def lend(self, raft: BaseState) -> None:
@@ -125,6 +134,7 @@ class Reads:
     def answer_by_lease(self, raft: BaseState) -> None:
         """Answer lease reads at once, or queue them for a round if there is no valid lease."""
         asks, self.by_lease = self.by_lease, []
+        self.lease_wanted_until_tick = raft.ticks + LEASE_WANTED_TICKS
         shown = self.by_lease_now(raft)
         if raft.steady_ms < shown.until_ms:
             self._finish(raft, _Round(self.number, shown.commit, shown.clock_ms, asks))
@@ -159,11 +169,12 @@ class Reads:
         asks, self.waiting = self.waiting, []
         for nid, incarnation, context in asks:
             peer = raft.progress.get(nid)
-            if peer is None or not peer.is_voter or peer.incarnation != incarnation:
+            can_wait = raft.delegated <= raft.log.commit or raft.settings_of(nid).commits_alone
+            if peer is None or not peer.is_voter or peer.incarnation != incarnation or not can_wait:
                 self.waiting.append((nid, incarnation, context))
                 continue
             clock_ms = self._unconfirmed_ms = self._cap(raft, raft.clock_ms)
-            done = _Round(self.number, raft.log.commit, clock_ms, [])
+            done = _Round(self.number, _read_index(raft), clock_ms, [])
             self._answer(raft, nid, incarnation, context, done)
 
     def begin_round(self, raft: BaseState) -> bool:
@@ -173,7 +184,7 @@ class Reads:
         self.number += 1
         asks, self.waiting = self.waiting, []
         clock_ms = self._cap(raft, raft.clock_ms)
-        self._rounds.append(_Round(self.number, raft.log.commit, clock_ms, asks))
+        self._rounds.append(_Round(self.number, _read_index(raft), clock_ms, asks))
         if raft.voting_peers:
             return True
         self.confirm(raft)
@@ -187,7 +198,10 @@ class Reads:
         if raft.is_voter:
             confirmed.append(self.number)
         upto = commit_index(confirmed)
-        while self._rounds and self._rounds[0].number <= upto:
+        while self._rounds:
+            oldest = self._rounds[0]
+            if oldest.number > upto or oldest.commit > raft.log.commit:
+                return
             self._finish(raft, self._rounds.popleft())
 
     def _finish(self, raft: BaseState, done: _Round) -> None:
@@ -212,6 +226,7 @@ class Reads:
                 incarnation,
                 index=done.commit if done else 0,
                 flag=done is not None,
+                hint=done is not None and done.commit > raft.log.commit,
                 context=context,
                 clock_ms=done.clock_ms if done else raft.clock_ms,
             )
@@ -263,6 +278,15 @@ class Reads:
         for context in bundle.contexts:
             self.done.append(ReadState(context, message.index, message.clock_ms))
 
+    def resume(self, raft: BaseState) -> None:
+        """Complete the postponed answers whose index is committed now."""
+        messages, self.postponed = self.postponed, []
+        for message in messages:
+            if message.index <= raft.log.commit:
+                self.on_reply(message)
+            elif message.context in self._bundles:
+                self.postponed.append(message)
+
     def expire(self, before_tick: int) -> None:
         """Fail bundles sent before `before_tick`, whose request or reply may have been lost."""
         while self._bundles:
@@ -292,3 +316,8 @@ class Reads:
         for bundle in self._bundles.values():
             self.failed += bundle.contexts
         self._bundles.clear()
+
+
+def _read_index(raft: BaseState) -> int:
+    """The highest index that any node may have committed, if this node still leads."""
+    return max(raft.log.commit, raft.delegated)

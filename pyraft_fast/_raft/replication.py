@@ -76,12 +76,35 @@ def replicate(raft: RaftState) -> None:
         if state == REPLICATE:
             if peer.next <= log.last or peer.must_check:
                 _fill_window(raft, peer)
-            sent = peer.commit_sent
-            is_awaited = notifies_all or peer.has_waiters or sent < peer.awaits
-            if is_awaited and sent < commit and sent < peer.match:
+            if max(commit, peer.delegated) < min(peer.awaits, log.stable):
+                _delegate(raft, peer)
+            known = peer.commit_sent if notifies_all else max(peer.commit_sent, peer.delegated)
+            is_awaited = notifies_all or peer.has_waiters or known < peer.awaits
+            if is_awaited and known < commit and known < peer.match:
                 send_heartbeat(raft, peer, False)
         elif state == PROBE and not peer.is_paused:
             _probe(raft, peer)
+
+
+def _delegate(raft: RaftState, peer: Progress) -> None:
+    """Let a follower commit what is on the leader's disk, as soon as its own disk has it too.
+
+    Among three voters those two disks are a majority. A write from that follower's clients then
+    takes one round trip instead of two, because its acknowledgement needs no answer.
+
+    The follower may now be ahead of the leader, so reads must wait for `raft.delegated`, and the
+    lease is void until then. That would slow down lease reads, so they take precedence.
+    """
+    log = raft.log
+    if len(raft.voting_peers) > 2 or not (raft.is_voter and peer.is_voter):
+        return
+    if log.commit < max(raft.term_start, log.config_index):
+        return
+    if raft.lender.loans or raft.ticks < raft.reads.lease_wanted_until_tick:
+        return
+    if raft.settings_of(peer.nid).commits_alone:
+        raft.delegated = peer.delegated = log.stable
+        send_heartbeat(raft, peer, False)
 
 
 def part_from(raft: RaftState, peer: Progress) -> None:
@@ -186,6 +209,7 @@ def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
             peer.nid,
             peer.incarnation,
             index=raft.lease.given_up,
+            log_term=peer.delegated,
             commit=commit,
             flag=must_answer,
             hint=raft.steady_ms,
@@ -341,6 +365,7 @@ def advance_commit(raft: RaftState) -> None:
     index = raft.lender.limit_commit(raft, commit_index(matches))
     if index > raft.log.commit and index >= raft.term_start:
         raft.commit_to(index)
+        raft.reads.confirm(raft)  # a round may have waited for delegated entries
 
 
 def on_heartbeat_reply(raft: RaftState, message: Message) -> None:

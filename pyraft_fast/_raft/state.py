@@ -147,6 +147,8 @@ class RaftState(BaseState):
         if term == self.term:
             check(self.vote in ("", vote), "one vote in a term", self.nid, term, self.vote, vote)
         check(term >= self.term, "terms never fall", self.nid, self.term, term)
+        if term != self.term:
+            self.delegated = 0
         self.term = term
         self.vote = vote
         self._is_saved = False
@@ -172,6 +174,7 @@ class RaftState(BaseState):
             if self.lender.loans:  # they rest on this node's vote too
                 self.lease.hold_vote(self)
                 self.lender.loans = []
+            self.delegated = 0  # that was meant for the followers
             self.transferee = ""
             self.progress = {}
             self.voting_peers = []

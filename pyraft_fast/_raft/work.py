@@ -95,11 +95,13 @@ class RaftConfig(NamedTuple):
 class PeerSettings(NamedTuple):
     """What another node has said about its settings. The defaults stand for releases before 0.5.0.
 
-    `lease_ms` is the longest lease that may rest on its answers to heartbeats.
+    `lease_ms` is the longest lease that may rest on its answers to heartbeats. `commits_alone`
+    means that it can commit entries before the leader does; see `replication._delegate`.
     """
 
     lease_ms: int = 0
     priority: int = DEFAULT_PRIORITY
+    commits_alone: bool = False
 
 
 UNKNOWN_SETTINGS: Final = PeerSettings()

@@ -260,6 +260,45 @@ REPLICATION: Final[list[Bug]] = [
     ),
 ]
 
+DELEGATION: Final[list[Bug]] = [
+    bug(
+        "delegated-before-sync",
+        "a follower may commit entries that the leader's disk does not have",
+        (f"{_REPLICATION}replicate", "min(peer.awaits, log.stable)", "peer.awaits"),
+        (f"{_REPLICATION}_delegate", "= log.stable", "= log.last"),
+        seeds=40,
+    ),
+    bug(
+        "follower-counts-unsynced",
+        "a follower commits delegated entries before its own disk has them",
+        (f"{_FOLLOWING}commit_delegated", "raft.log.stable", "raft.log.last"),
+        seeds=40,
+    ),
+    bug(
+        "delegated-among-many",
+        "a follower commits with the leader alone although they are no majority",
+        (f"{_REPLICATION}_delegate", "len(raft.voting_peers) > 2 or ", ""),
+        seeds=40,
+    ),
+    bug(
+        "read-behind-follower",
+        "a read gets the leader's commit index although a follower has committed more",
+        ("_raft.reads:_read_index", "raft.delegated", "0"),
+        seeds=40,
+    ),
+    bug(
+        "uncommitted-read-index-committed",
+        "a follower commits up to a read index that the leader has not committed",
+        (f"{_FOLLOWING}on_read_reply", "elif message.hint:", "elif False:"),
+        seeds=40,
+    ),
+    bug(
+        "lease-behind-delegate",
+        "a leader reads by its lease although a follower has committed more",
+        (f"{_LEASE}until_ms", "raft.log.commit < raft.delegated", "False"),
+    ),
+]
+
 READS: Final[list[Bug]] = [
     bug(
         "read-without-quorum",
@@ -610,5 +649,5 @@ LONG_MESSAGES: Final[list[Bug]] = [
 ]
 
 CORE: Final[list[Bug]] = [
-    *ELECTION, *REPLICATION, *READS, *LEASES, *LOANS, *MEMBERSHIP, *LONG_MESSAGES,
+    *ELECTION, *REPLICATION, *DELEGATION, *READS, *LEASES, *LOANS, *MEMBERSHIP, *LONG_MESSAGES,
 ]  # fmt: skip

@@ -21,6 +21,7 @@ from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native import _entry
+from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftWork, Role
@@ -198,9 +199,9 @@ class Checks:
         if commit > self.commit_times[-1][1]:
             self.commit_times.append((self.simulation.world.now, commit))
 
-    def _on_majority(self, raft: CheckedRaft, index: int, term: int) -> None:
-        """Check that a leader commits only what a majority of the current voters has on disk."""
-        voters = raft.membership.voters
+    def _on_majority(self, raft: CheckedRaft, index: int, term: int, members: Membership) -> None:
+        """Check that a node commits only what a majority of the voters has on disk."""
+        voters = members.voters
         holders = []
         for member in voters:
             durable = self.durable.get(member.incarnation)
@@ -261,7 +262,11 @@ class Checks:
         """
         self.steps.counting(raft, index)
         if raft.role is Role.LEADER and index >= raft.log.first:
-            self._on_majority(raft, index, raft.log.term(index))
+            self._on_majority(raft, index, raft.log.term(index), raft.membership)
+            self.loans.committing(raft, index)
+        elif index > self.rules.commit:
+            self.simulation.count("commit by a follower")
+            self._on_majority(raft, index, raft.log.term(index), raft.log.membership_at(index))
             self.loans.committing(raft, index)
 
     @loud

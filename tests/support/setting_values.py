@@ -18,6 +18,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "digests": [("off", "off")],
     "heartbeat_ms": [("10", 10), ("100", 100)],
     "election_ms": [("400-500", (400, 500)), ("400", (400, 800))],
+    "priority": [("0", 0), ("1000", 1000)],
     "log_max": [("1", 1), ("1_000", 1000)],
     "password": [("word", "word")],
     "idle_seconds_max": [("60", 60)],

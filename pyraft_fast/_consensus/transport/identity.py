@@ -59,6 +59,7 @@ class StartInfo(NamedTuple):
     last: int = ENDLESS
     lease_ms: int = 0
     priority: int = DEFAULT_PRIORITY
+    commits_alone: bool = False
 
 
 class Hello(NamedTuple):
@@ -71,10 +72,8 @@ class Hello(NamedTuple):
 
     def header(self) -> dict[str, object]:
         """The fields as they are sent."""
-        sent = _Greeting(
-            MAGIC, VERSION, *self.caller, self.to_nid, self.to_incarnation, *self.start_info
-        )
-        return structs.asdict(sent)
+        sent = _Greeting(MAGIC, VERSION, *self.caller, self.to_nid, self.to_incarnation)
+        return structs.asdict(sent) | self.start_info._asdict()
 
 
 class _Greeting(Struct):
@@ -93,6 +92,7 @@ class _Greeting(Struct):
     last: Unsigned = ENDLESS
     lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
     priority: Annotated[int, Meta(ge=0, lt=2**31)] = DEFAULT_PRIORITY
+    commits_alone: bool = False
 
 
 def read_hello(header: object) -> Hello:

@@ -8,8 +8,11 @@ from statistics import median
 import pytest
 
 from pyraft_fast._limits import MIB
+from pyraft_fast._raft.work import UNKNOWN_SETTINGS
+from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
+from tests.unit.raft.invariants import Broken, require
 
 
 def prefer(cluster: Cluster, node: Node, priority: int) -> Node:
@@ -116,13 +119,45 @@ def test_commands_take_the_round_trips_that_the_manual_names(
     for node, words, count in (
         (cluster.leader(), ("set", "k", "v"), 1),
         (cluster.leader(), ("get", "k"), 1),
-        (cluster.follower(), ("set", "k", "v"), 2),
+        (cluster.follower(), ("set", "k", "v"), 1),
         (cluster.follower(), ("get", "k"), 1),
     ):
         assert round(seconds(cluster, node, *words) / round_trip) == count
     large = cluster.client(cluster.follower()).send("set", "k", "x" * 4 * MIB)
     assert not large.error and large.seconds < 3 * round_trip
     assert cluster.leader().raft.term == term
+
+
+def read_behind_a_followers_write(level: str) -> None:
+    """The follower answers its client half a round trip before the leader hears from it."""
+    with Cluster() as cluster:
+        spread(cluster, 0.1)
+        writer, other = cluster.followers()
+        readers = [cluster.client(node) for node in (cluster.leader(), other)]
+        for reader in readers:
+            reader.call("client", "consistency", level)
+        assert cluster.client(writer).send("set", "k", "new").seconds < 0.15
+        assert cluster.leader().raft.log.commit < writer.raft.log.commit
+        replies = [reader.send("get", "k") for reader in readers]
+        require([reply.result() for reply in replies] == ["new", "new"], "no stale read")
+
+
+@pytest.mark.parametrize("level", ["linearizable", "lease"])
+def test_reads_see_a_write_that_only_a_follower_has_committed(level: str) -> None:
+    read_behind_a_followers_write(level)
+
+
+@pytest.mark.parametrize("bug", ["lease-behind-delegate", "read-behind-follower"])
+def test_a_scenario_catches_a_read_behind_a_follower(bug: str) -> None:
+    with named(bug).apply(), pytest.raises(Broken):
+        read_behind_a_followers_write("lease")
+
+
+def test_a_follower_of_an_older_release_waits_for_the_leaders_commit(cluster: Cluster) -> None:
+    spread(cluster, 0.1)
+    old = cluster.follower()
+    cluster.leader().raft.peer_settings[old.nid] = UNKNOWN_SETTINGS
+    assert round(seconds(cluster, old, "set", "k", "v") / 0.1) == 2
 
 
 def test_followers_have_leases_at_30_ms() -> None:

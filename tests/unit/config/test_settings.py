@@ -32,6 +32,7 @@ BAD: dict[str, list[str]] = {
     "reads": ["old", "max-age"],
     "fsync": ["sometimes"],
     "digests": ["some"],
+    "priority": ["-1", "1001", "high"],
     "heartbeat_ms": ["9", "60001", "x", "1.5", "9" * 5000],
     "election_ms": ["600000-700000", "300-300", "600-300", "x", "1-2-3", "300-600001", "300001"],
     "log_max": ["0", "-1", "x", "\u0663", "\u00b2", ""],

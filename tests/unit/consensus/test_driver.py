@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from pyraft_fast._consensus import disk_space, driver
-from pyraft_fast._consensus.lease_notice import WANTED_TICKS, LeaseNotice
+from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.resend import WAIT_SECONDS
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import REFUSED_REMOVED, Identity, Refusal
@@ -19,6 +19,7 @@ from pyraft_fast._native._mailbox import NOT_ADDED
 from pyraft_fast._native._wire import Frame, FrameReader, decode_message
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.raft import Raft
+from pyraft_fast._raft.reads import LEASE_WANTED_TICKS
 from pyraft_fast._raft.work import Role
 from tests.unit.consensus.lone_driver import Bench, leading, until
 from tests.unit.raft.lease_holder import leased
@@ -327,7 +328,7 @@ def test_a_lease_shows_for_a_while() -> None:
     notice.show()
     until_ms = raft.lease.until_ms(raft) + SOLE_VOTER
     assert [words[2] for words in shown] == [until_ms], "only what is new is posted"
-    notice.tick(WANTED_TICKS - 1)
+    notice.tick(LEASE_WANTED_TICKS - 1)
     notice.show()
     assert len(shown) == 1
     notice.tick(5)
