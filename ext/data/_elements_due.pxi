@@ -1,4 +1,4 @@
-# Counts expired keys in one pass over all deadlines. Included by _elements.pyx.
+# Counts or leaves out expired keys in one pass over all deadlines. Included by _elements.pyx.
 
 cdef extern from "dict_ahead.h":
     enum: AHEAD_MAX
@@ -60,3 +60,31 @@ def count_between(object data, object deadlines, low, high, /):
                 count += count_present(data, keys)
                 keys = []
     return count + count_present(data, keys)
+
+
+def without_due(object fields, object deadlines, now_ms, /):
+    """A plain copy of a dict, without the keys whose deadline is `now_ms` or earlier.
+
+    As in `count_between`, a key that comes next in both dicts needs no lookup.
+    """
+    cdef PyObject* key
+    cdef PyObject* value
+    cdef PyObject* listed = NULL
+    cdef PyObject* listed_deadline = NULL
+    cdef PyObject* deadline
+    cdef Py_ssize_t place = 0, listed_place = 0
+    cdef dict kept = {}
+    need_dict(fields)
+    need_dict(deadlines)
+    PyDict_Next(deadlines, &listed_place, &listed, &listed_deadline)
+    while PyDict_Next(fields, &place, &key, &value):
+        name, item = <object> key, <object> value
+        if listed == key:
+            deadline = listed_deadline
+            if not PyDict_Next(deadlines, &listed_place, &listed, &listed_deadline):
+                listed = NULL
+        else:
+            deadline = PyDict_GetItemWithError(deadlines, name)
+        if deadline == NULL or <object> deadline > now_ms:
+            kept[name] = item
+    return kept

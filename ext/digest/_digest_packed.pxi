@@ -25,7 +25,8 @@ def pack_as(kind, int code, /):
     _codes[kind] = code
     if kind in _forms:
         _kinds[code] = kind
-    _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
+    if _forms.get(kind) != FORM_TREE:
+        _forms_by_code[<unsigned char> code] = IS_DICT if kind is dict else _forms.get(kind, 0)
 
 
 @cython.binding(True)  # otherwise Python 3.13 reports a different signature
@@ -63,6 +64,8 @@ cdef object thawed(object packed):
     form = _forms[kind]
     if form == FORM_RUN:
         return kind(plain)
+    if form == FORM_TREE:  # a hash whose fields expire
+        return kind.of_flat(plain)
     value = kind.__new__(kind)
     if form == FORM_ITEMS:  # of a set, whose members are all different
         value.places = {member: at for at, member in enumerate(<list> plain)}
@@ -134,6 +137,8 @@ cdef list plain_of(object value, int form):
     """The snapshot form of one of our types, or None if a part of it is referenced elsewhere."""
     if form == FORM_RUN:
         return list(value)
+    if form == FORM_TREE:
+        return value.flat()
     if form == FORM_ITEMS:
         items, places = value.items, value.places
         return items if refs_of(<PyObject*> items) == 2 == refs_of(<PyObject*> places) else None

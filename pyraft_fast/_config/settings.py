@@ -468,6 +468,17 @@ class Settings:
             changes=True,
         ),
     ] = 0
+    export_format: Annotated[
+        str,
+        Setting(
+            "--export-format",
+            "NAME",
+            "which server can load an RDB export that has fields that expire: valkey or redis",
+            one_of("valkey", "redis"),
+            "export-format",
+            changes=True,
+        ),
+    ] = "valkey"
     clients_max: Annotated[
         int,
         Setting(

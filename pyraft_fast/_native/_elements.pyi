@@ -35,6 +35,9 @@ def draw_keys(
 def count_between(
     data: dict[Any, Any], deadlines: dict[Any, int], low: int, high: int, /
 ) -> int: ...
+def without_due(
+    fields: dict[Any, Any], deadlines: dict[Any, int], now_ms: int, /
+) -> dict[Any, Any]: ...
 def places_of(
     items: Sequence[Any], wanted: object, most: int, scan_max: int, backwards: bool, /
 ) -> list[int]: ...

@@ -75,17 +75,17 @@ def read_file(reader: RdbReader) -> Iterator[Entry]:
             _skip(reader, mark)
 
 
-def write_file(entries: Iterable[Entry]) -> Iterator[bytes]:
-    """Yield the pieces of an RDB file that Redis 7.0 and later can load."""
+def write_file(entries: Iterable[Entry], is_for_valkey: bool = False) -> Iterator[bytes]:
+    """Yield the pieces of an RDB file that Redis 7.0 and later can load, or else Valkey 9."""
     check = 0
-    for piece in _body(entries):
+    for piece in _body(entries, is_for_valkey):
         check = crc64(piece, check)
         yield piece
     yield check.to_bytes(CHECK_BYTES, "little")
 
 
-def _body(entries: Iterable[Entry]) -> Iterator[bytes]:
-    yield b"REDIS%04d" % VERSION
+def _body(entries: Iterable[Entry], is_for_valkey: bool) -> Iterator[bytes]:
+    yield b"VALKEY080" if is_for_valkey else b"REDIS%04d" % VERSION
     database = None
     for entry in entries:
         if isinstance(entry, RdbLibrary):
@@ -96,7 +96,7 @@ def _body(entries: Iterable[Entry]) -> Iterator[bytes]:
             yield bytes((DATABASE,)) + length(database)
         if entry.end_ms is not None:
             yield bytes((END_MS,)) + entry.end_ms.to_bytes(8, "little")
-        value = write_value(entry.value)
+        value = write_value(entry.value, 0, is_for_valkey)
         yield value[:1] + encode_elements([entry.name]) + value[1:]
     yield bytes((END,))
 

@@ -17,16 +17,17 @@ from pyraft_fast._rdb.values import HASH, LIST, SET, SORTED_SET, STREAM, STRING,
 
 FORMS: Final = {STRING: 0, LIST: 1, SET: 2, HASH: 4, SORTED_SET: 5, STREAM: 19}
 EXPIRING_FORM: Final = 24  # the only one that needs Redis 7.4
+VALKEY_EXPIRING_FORM: Final = 22  # the same for Valkey 9; neither reads the other's
 
 
-def write_value(value: Value, shift_ms: int = 0) -> bytes:
+def write_value(value: Value, shift_ms: int = 0, is_for_valkey: bool = False) -> bytes:
     """Encode a value with its type byte in front; the reverse of `read_value`."""
     kind, plain = value
     if kind == STREAM:
         blocks = [entries_of(block) for block in plain[2:]]
         return b"".join(write_stream(plain[:2], blocks, shift_ms))
     if isinstance(plain, ExpiringFields):
-        return _write_expiring(plain)
+        return _write_for_valkey(plain) if is_for_valkey else _write_expiring(plain)
     form = bytes((FORMS[kind],))
     if kind == STRING:
         return form + encode_elements([plain])
@@ -41,6 +42,13 @@ def _write_expiring(fields: Any) -> bytes:
     pieces = [bytes((EXPIRING_FORM,)), struct.pack("<q", first_ms), length(len(fields))]
     for pair in fields.items():
         pieces += [length(ends_ms.get(pair[0], first_ms - 1) - first_ms + 1), encode_elements(pair)]
+    return b"".join(pieces)
+
+
+def _write_for_valkey(fields: Any) -> bytes:
+    pieces = [bytes((VALKEY_EXPIRING_FORM,)), length(len(fields))]
+    for pair in fields.items():
+        pieces += [encode_elements(pair), struct.pack("<q", fields.ends_ms.get(pair[0], -1))]
     return b"".join(pieces)
 
 

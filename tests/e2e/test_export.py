@@ -32,6 +32,25 @@ def test_redis_loads_what_a_follower_exports(
     assert source.info("keyspace")["db3"]["keys"] == 1
 
 
+def test_fields_that_expire_are_exported_for_valkey_or_redis(tmp_path: Path, node: Node) -> None:
+    node.start()
+    eventually(node.answers)
+    ours, file = node.client(), tmp_path / "dump.rdb"
+
+    def exported() -> bytes:
+        words = ["redis-cli", "-p", str(node.port), "--rdb", str(file)]
+        subprocess.run(words, check=True, timeout=WAIT_SECONDS)
+        return file.read_bytes()
+
+    ours.hset("h", mapping={"dated": 1, "lasting": 2})
+    assert exported().startswith(b"REDIS0010")
+    ours.execute_command("hpexpireat", "h", 4 * 10**12, "fields", 1, "dated")
+    ours.config_set("export-format", "redis")
+    assert exported().startswith(b"REDIS0010\xfe\x00\x18")
+    ours.config_set("export-format", "valkey")
+    assert exported().startswith(b"VALKEY080\xfe\x00\x16")
+
+
 def test_transfers_are_limited_and_end_with_their_clients(node: Node) -> None:
     node.start()
     eventually(node.answers)

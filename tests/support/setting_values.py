@@ -21,6 +21,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "priority": [("0", 0), ("1000", 1000)],
     "log_max": [("1", 1), ("1_000", 1000)],
     "password": [("word", "word")],
+    "export_format": [("Redis", "redis")],
     "idle_seconds_max": [("60", 60)],
     "clients_max": [("1", 1), ("20000", 20000)],
     "notify_events": [("KEA", "AKE"), ("xg$E", "g$xE"), ("", ""), ("Amn", "Anm")],

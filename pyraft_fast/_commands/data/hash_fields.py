@@ -1,4 +1,4 @@
-"""Lifetimes of hash fields, with the replies and errors of Redis 8. See `data.field_expiry`."""
+"""Lifetimes of hash fields, with the replies and errors of Redis 8. See `state.field_expiry`."""
 
 from __future__ import annotations
 

@@ -16,6 +16,7 @@ from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.noop import has_none
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import ITERATION, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import ExpiringHash, FlatMap, Pairs, TreeNode
 from pyraft_fast._commands.words import (
@@ -177,7 +178,9 @@ def do_hvals(context: Context, words: Words) -> list[Any]:
 @COMMANDS.read("HLEN key", "2.0.0", "Counts the fields of a hash.", access="", fast=True)
 def do_hlen(context: Context, words: Words) -> int:
     value = _hash(context.store.peek(words[1]))
-    return len(value) - (len(context.store.fields.due(value)) if type(value) is ExpiringHash else 0)
+    return len(value) - (
+        context.store.fields.count_due(value) if type(value) is ExpiringHash else 0
+    )
 
 
 @COMMANDS.read(
@@ -256,7 +259,9 @@ def do_hscan(context: Context, words: Words) -> list[Any]:
     value = hash_of(store.find(words[1]))
     if not value:
         return ["0", []]
-    pattern, count, extra = read_scan(words, 3, NOVALUES if store.allows(4) else "")
+    pattern, count, extra = read_scan(
+        words, 3, NOVALUES if store.allows(rules.NEWER_SCRIPTS) else ""
+    )
     after, fields = store.scans.elements(words[1], value, cursor, count)
     matches = glob(pattern)
     if type(value) is ExpiringHash:

@@ -32,7 +32,7 @@ class KeyObservers:
         # While a run of entries is applied: the calls to make at its end, each once.
         self.deferred: dict[Callable[[], None], None] | None = None
         self.share: Callable[[dict[str, str]], Any] | None = None  # see `shared_settings`
-        self.hides_expiry: Callable[[Key], bool] | None = None  # see `_server.sharding.router`
+        self.hides_expiry: Callable[..., bool] | None = None  # see `_server.sharding.router`
         self.has_subscribers = False  # keyspace events have subscribers
         self.has_feed = False  # the program follows the changes of a machine
         self.evicted = 0  # keys evicted since this node started
@@ -105,13 +105,13 @@ class KeyObservers:
         if self._is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 
-    def fields_expired(self, key: Key, database: int, is_gone: bool) -> None:
-        """Report that fields of a hash have expired, and whether they were its last."""
-        if self.hides_expiry is not None and self.hides_expiry(key):
+    def fields_expired(self, key: Key, database: int, fields: list[Any] | None) -> None:
+        """Report that fields of a hash have expired. None stands for its last ones."""
+        if self.hides_expiry is not None and self.hides_expiry(key, database, fields):
             return
         if self.has_subscribers:
             self.events.publish(database, HASH, "hexpired", key)
-            if is_gone:
+            if fields is None:
                 self.events.publish(database, GENERIC, "del", key)
         if self._is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)

@@ -7,10 +7,12 @@ gone. It is corrected before it is believed, so its history never decides what e
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from typing import Any, Final
 
 from pyraft_fast._commands.types.hashes import ExpiringHash, Timetable
+from pyraft_fast._native._elements import without_due
 
 _SWEEP_SPARE: Final = 64
 
@@ -39,13 +41,15 @@ class FieldExpiry:
                 index.put(key, first[0])
         if sum(map(len, self._timetables)) > 2 * self._swept + _SWEEP_SPARE:
             for index in self._timetables:
-                for gone in [one for one in index if self._hash_at(one) is None]:
+                for gone in [
+                    one for one in index if self._store.data.kind(one) is not ExpiringHash
+                ]:
                     del index[gone]
             self._swept = sum(map(len, self._timetables))
 
     def _hash_at(self, key: Any) -> ExpiringHash | None:
-        value = dict.get(self._store.data, key)
-        return value if type(value) is ExpiringHash else None
+        data = self._store.data
+        return data.live(key) if data.kind(key) is ExpiringHash else None
 
     def _first(self, clock: int) -> tuple[int, Any] | None:
         """The earliest deadline on one clock, and the key of its hash."""
@@ -65,8 +69,7 @@ class FieldExpiry:
         return self._store.now_ms, self._store.wall_ms
 
     def may_have_due(self, now_ms: int, wall_ms: int) -> bool:
-        time, date = self._timetables[0].first(), self._timetables[1].first()
-        return (time is not None and time[0] <= now_ms) or (date is not None and date[0] <= wall_ms)
+        return self._timetables[0].has_due(now_ms) or self._timetables[1].has_due(wall_ms)
 
     def deadlines_ms(self) -> list[int]:
         """The earliest deadline of each clock, converted to the log's."""
@@ -79,30 +82,39 @@ class FieldExpiry:
         deadline = value.deadline(field)
         return deadline is not None and bool(self._store.is_due(deadline))
 
-    def due(self, value: ExpiringHash) -> set[Any]:
-        """The fields that have expired, but that the log has not removed yet."""
-        (times, dates), (now_ms, wall_ms) = value.timetables, self._clocks()
-        return times.due(now_ms) | dates.due(wall_ms)
+    def count_due(self, value: ExpiringHash) -> int:
+        """How many fields have expired that the log has not removed yet."""
+        return sum(map(Timetable.count_due, value.timetables, self._clocks()))
 
     def is_over(self, value: ExpiringHash) -> bool:
         """Whether all fields have expired, and with them the key."""
         if not value or sum(map(len, value.timetables)) < len(value):
             return False
-        pairs = zip(value.timetables, self._clocks(), strict=True)
-        return all(at <= now for timetable, now in pairs for at in reversed(timetable.values()))
+        return all(map(Timetable.are_all_due, value.timetables, self._clocks()))
 
-    def keys_over(self) -> set[Any]:
-        """The keys whose fields have all expired, but that the log has not removed yet."""
+    def is_key_over(self, key: Any) -> bool:
+        """Like `is_over`. A hash that is packed stays so, and is read only if it has due fields."""
         (times, dates), (now_ms, wall_ms) = self._timetables, self._clocks()
-        found = ((key, self._hash_at(key)) for key in times.due(now_ms) | dates.due(wall_ms))
-        return {key for key, value in found if value is not None and self.is_over(value)}
+        may_be = times.get(key, sys.maxsize) <= now_ms or dates.get(key, sys.maxsize) <= wall_ms
+        return may_be and self.is_over(self._store.data.get_unpacked(key))
+
+    def keys_over(self) -> list[Any]:
+        """The keys whose fields have all expired, but that the log has not removed yet."""
+        keys: set[Any] = set()
+        for index, now_ms in zip(self._timetables, self._clocks(), strict=True):
+            keys.update(index.due(now_ms, sys.maxsize) or ())
+        kind = self._store.data.kind
+        return [key for key in keys if kind(key) is ExpiringHash and self.is_key_over(key)]
 
     def visible(self, value: ExpiringHash, fields: Iterable[Any] | None = None) -> dict[Any, Any]:
         """A dict without the expired fields, which has at least the others among `fields`."""
-        due = self.due(value) if fields is None else {f for f in fields if self.is_due(value, f)}
-        if not due:
-            return value
-        return {f: value[f] for f in fields or value if f not in due and f in value}
+        if fields is not None:
+            return {f: value[f] for f in fields if f in value and not self.is_due(value, f)}
+        found: dict[Any, Any] = value
+        for timetable, now_ms in zip(value.timetables, self._clocks(), strict=True):
+            if timetable.has_due(now_ms):
+                found = without_due(found, timetable, now_ms)
+        return found
 
     # Writes
 
@@ -112,13 +124,13 @@ class FieldExpiry:
         for field in due:
             value.pop(field, None)
         if due:
-            self._report(key, is_gone=False)
+            self._report(key, due)
 
     def remove_key(self, key: Any) -> None:
         """Remove a hash whose last field has expired."""
         self._store.clear_ttl(key)
         del self._store.data[key]
-        self._report(key, is_gone=True)
+        self._report(key, None)
 
     def remove_due(self, count_max: int) -> int:
         """Remove up to `count_max` expired fields, and return how many were removed."""
@@ -132,17 +144,18 @@ class FieldExpiry:
         return count
 
     def _remove_from(self, key: Any, clock: int, now_ms: int, count_max: int) -> int:
-        value: ExpiringHash = dict.__getitem__(self._store.data, key)
-        count, timetable = 0, value.timetables[clock]
-        while count < count_max and (first := timetable.first()) and first[0] <= now_ms:
+        value: ExpiringHash = self._store.data.live(key)
+        due: list[Any] = []
+        timetable = value.timetables[clock]
+        while len(due) < count_max and (first := timetable.first()) and first[0] <= now_ms:
             value.pop(first[1], None)
-            count += 1
+            due.append(first[1])
         if value:
-            self._report(key, is_gone=False)
+            self._report(key, due)
         else:
             self.remove_key(key)
-        return count
+        return len(due)
 
-    def _report(self, key: Any, is_gone: bool) -> None:
+    def _report(self, key: Any, fields: list[Any] | None) -> None:
         self._store.watches.touched(key)
-        self._store.changes.fields_expired(key, self._store.number, is_gone)
+        self._store.changes.fields_expired(key, self._store.number, fields)

@@ -50,3 +50,4 @@ COMPUTED_WRITES: Final = 5  # the leader runs a machine's write, and the log car
 PYTHON_DICTS: Final = 5  # a machine's dict is assigned, combined and walked like Python's
 CARRIED_RULES: Final = 5  # RAFT.AS can carry the rules of a user whom only one node knows
 ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap
+FIELD_EDITS: Final = 5  # a slot move sends single fields of a hash whose fields expire

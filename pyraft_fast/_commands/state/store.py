@@ -37,6 +37,7 @@ from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.background_jobs import BackgroundJobs
 from pyraft_fast._commands.state.codes import (
     ABSENT,
+    EXPIRING_HASH,
     HASH,
     LIBRARY,
     LIST,
@@ -88,7 +89,7 @@ _digest.know(Stream, _digest.ITEMS)
 _digest.know(TreeNode, _digest.TREE)
 _digest.know(ExpiringHash, _digest.TREE)
 for _kind, _code in (
-    (str, PLAIN), (list, PLAIN), (dict, HASH),
+    (str, PLAIN), (list, PLAIN), (dict, HASH), (ExpiringHash, EXPIRING_HASH),
     (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
 ):  # fmt: skip
     _digest.pack_as(_kind, _code)
@@ -374,16 +375,16 @@ class Store:
         if key in self.deadlines and not self.check_ttl(key):
             return None
         value = self.data.get(key)  # may be packed, because mypyc compiles this to `dict.get`
-        return None if self.has_expiring_fields and self._is_over(value) else value
+        return None if self.has_expiring_fields and self._is_over(key) else value
 
-    def _is_over(self, value: Any) -> bool:
-        return type(value) is ExpiringHash and self.fields.is_over(value)
+    def _is_over(self, key: Key) -> bool:
+        return self.data.kind(key) is ExpiringHash and self.fields.is_key_over(key)
 
     def kind(self, key: Key) -> type | None:
         """The type of a key's live value, or None. Unlike `find`, this unpacks nothing."""
         if key in self.deadlines and not self.check_ttl(key):
             return None
-        if self.has_expiring_fields and self._is_over(dict.get(self.data, key)):
+        if self.has_expiring_fields and self._is_over(key):
             return None
         return self.data.kind(key)
 
@@ -427,7 +428,7 @@ class Store:
         return self.data.get_for_update(key, self.level >= rules.DIGESTED_UPDATES)
 
     def _drop_if_over(self, key: Key) -> None:
-        if self._is_over(dict.get(self.data, key)):
+        if self._is_over(key):
             self.fields.remove_key(key)
 
     def find_source(self, key: Key) -> Any:
@@ -470,7 +471,7 @@ class Store:
             if self.fields.is_over(value):
                 self.fields.remove_key(key)
             else:
-                self.fields.drop_due(key, value, self.fields.due(value))
+                self.fields.drop_due(key, value, list(value))
             return
         self.put(key, value)
         if deadline is not None:
@@ -492,7 +493,7 @@ class Store:
 
     def is_live(self, key: Key) -> bool:
         """Whether neither a key nor all of its fields have expired."""
-        if self.has_expiring_fields and self._is_over(dict.get(self.data, key)):
+        if self.has_expiring_fields and self._is_over(key):
             return False
         return self.check_ttl(key)
 
@@ -593,7 +594,7 @@ class Store:
             self.libraries.load(key, value)
         elif code == WATCH:
             self.watches.load(key, value)
-        elif code != ABSENT and not self.data.load(key, code, value):
+        elif code == EXPIRING_HASH or (code != ABSENT and not self.data.load(key, code, value)):
             self.load_thawed(key, thaw(code, value), None)
         if deadline is not None:
             self.set_deadline(key, deadline)

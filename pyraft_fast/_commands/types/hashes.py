@@ -1,6 +1,6 @@
 """A hash whose fields may have deadlines. Other hashes are plain dicts.
 
-Deadlines are as for keys: positive on the log's clock, negative on the wall clock (`data.store`).
+Deadlines are as for keys: positive on the log's clock, negative on the wall clock (`state.store`).
 """
 
 from __future__ import annotations
@@ -9,7 +9,10 @@ import heapq
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from pyraft_fast._native._elements import count_between
+
 _HEAP_SPARE: Final = 64
+_HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 
 
 def _item(time_ms: int, name: Any) -> tuple[int, bool, str, Any]:
@@ -24,12 +27,16 @@ class Timetable(dict[Any, int]):
     Each name has an item in the heap at its time or earlier, so postponing it costs nothing.
     """
 
-    __slots__ = ("_heap",)
+    __slots__ = ("_heap", "_latest_ms", "_survivor")
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, bool, str, Any]] = []
+        self._latest_ms = 0  # no time is later
+        self._survivor: Any = None  # the name that was last seen to have that time
 
     def put(self, name: Any, time_ms: int) -> None:
+        if time_ms >= self._latest_ms:
+            self._latest_ms, self._survivor = time_ms, name
         old, self[name] = self.get(name), time_ms
         if old is not None and old <= time_ms:
             return
@@ -53,17 +60,36 @@ class Timetable(dict[Any, int]):
                 heapq.heappop(heap)
         return None
 
-    def due(self, now_ms: int) -> set[Any]:
-        """The names whose time has come. Only that part of the heap is visited."""
+    def has_due(self, now_ms: int) -> bool:
+        first = self.first()
+        return first is not None and first[0] <= now_ms
+
+    def are_all_due(self, now_ms: int) -> bool:
+        """Every command on the hash asks this, so the answer rarely takes a pass over the names."""
+        if not self or self._latest_ms <= now_ms:
+            return True
+        if self.get(self._survivor, 0) > now_ms or not self.has_due(now_ms):
+            return False
+        self._survivor = max(self, key=self.__getitem__)
+        self._latest_ms = self[self._survivor]
+        return self._latest_ms <= now_ms
+
+    def count_due(self, now_ms: int) -> int:
+        few = self.due(now_ms, len(self) // _HEAP_WALK_COST)
+        return count_between(self, self, 0, now_ms) if few is None else len(few)
+
+    def due(self, now_ms: int, visits_max: int) -> set[Any] | None:
+        """The names whose time has come, or None if more items of the heap than that are due."""
         found, places = set(), [0]
-        while places:
+        while places and visits_max >= 0:
             at = places.pop()
             if at < len(self._heap) and self._heap[at][0] <= now_ms:
                 name = self._heap[at][3]
                 if self.get(name, now_ms + 1) <= now_ms:
                     found.add(name)
                 places += (2 * at + 1, 2 * at + 2)
-        return found
+                visits_max -= 1
+        return None if places else found
 
 
 class ExpiringHash(dict[Any, Any]):
@@ -86,10 +112,12 @@ class ExpiringHash(dict[Any, Any]):
         return made
 
     def add_flat(self, flat: list[Any]) -> None:
-        for field, value, deadline in zip(flat[::3], flat[1::3], flat[2::3], strict=True):
-            self[field] = value
+        """Add what `flat` returns. These fields must not have deadlines yet."""
+        times, dates = self.timetables
+        for at in range(0, len(flat), 3):
+            field, self[flat[at]], deadline = flat[at : at + 3]
             if deadline is not None:
-                self.set_deadline(field, deadline)
+                (times if deadline >= 0 else dates).put(field, abs(deadline))
 
     def flat(self) -> list[Any]:
         """Each field, followed by its value and by its deadline or None."""

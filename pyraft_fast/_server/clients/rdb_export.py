@@ -82,7 +82,7 @@ class Export(ParkedReply):
             with open(writer, "wb", PIECE_BYTES) as file, front.host.data_lock:
                 self._pid = fork()
                 if not self._pid:
-                    _write_and_exit(front.host.store, file)
+                    _write_and_exit(front.host.store, front.host.settings.export_format, file)
         except OSError as failure:
             self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
         else:
@@ -126,7 +126,7 @@ def _reap(pid: int) -> None:
             os.waitpid(pid, 0)
 
 
-def _write_and_exit(store: Store, file: Any) -> NoReturn:
+def _write_and_exit(store: Store, form: str, file: Any) -> NoReturn:
     """The child. If the node dies, the next write fails and ends it."""
     try:
         gc.disable()  # a collection would copy every page it marks
@@ -137,7 +137,9 @@ def _write_and_exit(store: Store, file: Any) -> NoReturn:
         entries = rdb_entries(store.dump_items(), store.shift_ms)
         supported = (one for one in entries if isinstance(one, RdbLibrary) or not one.trouble)
         file.write(b"$EOF:%s\r\n" % marker)
-        file.writelines(write_file(supported))
+        # Only the deadlines of fields have no format that both Redis and Valkey read.
+        must_choose = any(one.fields.deadlines_ms() for one in store.databases.selectable())
+        file.writelines(write_file(supported, must_choose and form == "valkey"))
         file.write(marker)
         file.flush()
     finally:

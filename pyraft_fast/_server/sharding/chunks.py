@@ -95,7 +95,7 @@ def _is_long(value: Any) -> bool:
         return False
     if type(value) is Stream:
         first = value.entries.blocks[0][0][1:]
-    elif type(value) is dict:
+    elif isinstance(value, dict):
         first = next(iter(value.items()))
     else:
         first = [next(iter(value.scores if type(value) is SortedSet else value))]

@@ -9,6 +9,9 @@ An edit is a packed list that starts with its verb:
 
 Such a key gets its deadline only once the slots are frozen. Otherwise its copy could expire while
 the write that extends its lifetime is still on the way.
+
+The fields of a hash travel with their deadlines, and may well expire too early in the copy. So a
+write to such a hash is not repeated. The fields that it names are sent as they are afterwards.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from pyraft_fast._commands.effects import effects_of
-from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.spec import SPECS, CommandSpec
 from pyraft_fast._commands.state.codes import STREAM, freeze, shift_clock, shifted, thaw
 from pyraft_fast._commands.state.copies import FIXED
 from pyraft_fast._commands.state.store import Store
@@ -44,7 +47,9 @@ from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import ENTRY, KEY, STORE
 from pyraft_fast.errors import CommandError, RaftException
 
-COLLECTIONS: Final = frozenset({dict, LongList, RedisList, RedisSet, SortedSet, Stream})
+COLLECTIONS: Final = frozenset(
+    {dict, ExpiringHash, LongList, RedisList, RedisSet, SortedSet, Stream}
+)
 PIECE_ITEMS = 2000  # which take a few milliseconds to add to a collection
 PIECE_BYTES = 256 * KIB
 PIECE_WEIGHT: Final = 8  # a byte of a piece takes longer to apply than others
@@ -71,6 +76,7 @@ class EditRecorder(DirtyKeys):
 
     def __init__(self) -> None:
         super().__init__()
+        self.sends_fields = False  # until both groups have that rule, hashes that expire go whole
         self.meets_busy_keys = False  # the keys that are copied now have changed more than once
         self.queued_bytes = 0
         self.queued = self.taken = 0  # counts of the items that have entered and left the queue
@@ -97,7 +103,8 @@ class EditRecorder(DirtyKeys):
             if key in store.data:
                 head = ["add", plain_key(key), store.number]
                 self._copies += 1
-                self._append(key, _pieces(head, dict.__getitem__(store.data, key)))
+                value = dict.__getitem__(store.data, key)
+                self._append(key, _pieces(head, value, self.sends_fields))
                 if self._is_frozen:
                     self._add_deadline(key, store)
 
@@ -106,18 +113,42 @@ class EditRecorder(DirtyKeys):
             super().record(store, name, words, keys, result)
             return
         for key in keys:
-            if key not in self.followed or key not in store.data or not store.check_ttl(key):
+            kind = store.data.kind(key)
+            is_gone = key not in store.data or not store.check_ttl(key)
+            goes_whole = kind is ExpiringHash and not self.sends_fields
+            if key not in self.followed or is_gone or goes_whole:
                 self.touch(key)
-            elif store.data.kind(key) is ExpiringHash:
-                self.touch(key)  # a field of its copy may expire before this write arrives
+            elif self.sends_fields and _goes_by_fields(SPECS[name], kind):
+                self._add_fields(store, key, words[2:])
+                return
         for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
             if key not in keys:
                 continue
             if command is None or not FIXED.issuperset(map(type, command)):
                 self.touch(key)
+            elif store.data.kind(key) is ExpiringHash:
+                self.touch(key)  # it has failed here, but its copy may have expired
             elif key in self.followed:
                 edit = ["run", plain_key(key), store.number, store.now_ms, store.wall_ms, command]
                 self._append(key, packb(edit))
+
+    def _add_fields(self, store: Store, key: Any, words: Words) -> None:
+        """Queue the present state of the fields that these words may name."""
+        value, names = store.data.live(key), [word for word in words if type(word) in FIXED]
+        self.expired(key, store.number, [name for name in names if name not in value])
+        if found := {name: value[name] for name in names if name in value}:
+            if type(value) is ExpiringHash:
+                found = _hash_of([(f, text, value.deadline(f)) for f, text in found.items()])
+            self._append(key, packb(["add", plain_key(key), store.number, *freeze(found)]))
+
+    def expired(self, key: Any, database: int | str, fields: list[Any] | None) -> None:
+        is_plain = fields is not None and FIXED.issuperset(map(type, fields))
+        if not (is_plain and self.sends_fields and key in self.followed):
+            self.touch(key)
+        elif fields:  # at time 0 no other field is due
+            self._append(
+                key, packb(["run", plain_key(key), database, 0, 0, ["hdel", key, *fields]])
+            )
 
     def freeze(self, stores: list[Store]) -> None:
         """No more writes will come, so queue the deadlines of followed keys."""
@@ -168,10 +199,14 @@ class EditRecorder(DirtyKeys):
         return None
 
 
-def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
+def _goes_by_fields(spec: CommandSpec, kind: type | None) -> bool:
+    return spec.group == "hash" and (kind is ExpiringHash or (kind is dict and not spec.repeatable))
+
+
+def _pieces(head: list[Any], value: Any, sends_fields: bool) -> Iterator[bytes]:
     """Take a shallow copy now, which is quick, and return an iterator that packs it bit by bit."""
     kind = type(value)
-    if kind not in COLLECTIONS:
+    if kind not in COLLECTIONS or (kind is ExpiringHash and not sends_fields):
         return iter([packb([*head, *freeze(value)])])
     if kind is Stream:
         first = packb([*head, STREAM, freeze_head(value)])
@@ -187,9 +222,18 @@ def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
         return _packed(head, pairs, SortedSet)
     if kind is dict:
         return _packed(head, iter(value.copy().items()), dict)
+    if kind is ExpiringHash:
+        times, dates = (one.copy() for one in value.timetables)
+        items = value.copy().items()
+        fields = ((f, text, -dates[f] if f in dates else times.get(f)) for f, text in items)
+        return _packed(head, fields, _hash_of)
     if kind is RedisSet:
         return _packed(head, iter(value.items.copy()), RedisSet)
     return _packed(head, iter(value.copy()), RedisList)
+
+
+def _hash_of(fields: list[Any]) -> ExpiringHash:
+    return ExpiringHash.of_flat([part for field in fields for part in field])
 
 
 def _stream_of(blocks: list[Any]) -> Stream:
@@ -254,7 +298,12 @@ def _add(key: Any, ahead_ms: int, code: int, plain: Any, store: Store) -> None:
         store.load_item(key, code, plain, None)
         return
     value, piece = store.get_for_update(key), thaw(code, plain)
-    if type(value) is Stream:
+    if type(piece) is ExpiringHash:  # `value` is None if all that has arrived has expired
+        value = value if type(value) is ExpiringHash else ExpiringHash(value or ())
+        value.persist(piece)
+        value.add_flat(piece.flat())
+        store.load_thawed(key, value, None)
+    elif type(value) is Stream:
         value.entries.blocks += piece.entries.blocks
         value.entries.size += piece.entries.size
     elif type(value) is SortedSet:

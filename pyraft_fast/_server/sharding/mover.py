@@ -123,6 +123,7 @@ class Transfer:
             level = await self._links.call(move.target, "level", kind=int)
             if level == self._router.store.level >= rules.SLOT_EDITS:
                 self._touched = self._editor
+                self._editor.sends_fields = level >= rules.FIELD_EDITS
         self._router.touched = self._touched
         try:
             await self._links.call(move.target, "import", attempt)

@@ -55,6 +55,10 @@ class DirtyKeys:
         self.keys[key] = None
         self.followed.pop(key, None)
 
+    def expired(self, key: Any, database: int | str, fields: list[Any] | None) -> None:
+        """Take note that these fields of a hash have expired, or for None the whole key."""
+        self.touch(key)
+
     def record(self, store: Store, name: str, words: Words, keys: list[Any], result: Any) -> None:
         """Take note of a write to moving keys, which has returned or raised `result`."""
         for key in keys:
@@ -316,10 +320,12 @@ class Router:
             self._gate.script_routes[name] = make_route(name, self._script_table)
         return None
 
-    def _expired(self, key: Any) -> bool:
-        """Whether clients must not hear of an expired key, because another group has it."""
+    def _expired(self, key: Any, database: int = 0, fields: list[Any] | None = None) -> bool:
+        """Whether clients must not hear of what has expired, because another group has the key."""
         status = self.table[slot_of(key)]
         touched = self.touched
         if touched is not None and (status == LEAVING or key in touched.followed):
-            touched.touch(key)  # its copy lives a little longer, and must not return
+            touched.expired(
+                key, database, fields
+            )  # its copy lives a little longer, and must not return
         return status >= ARRIVING

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import random
+import sys
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.words import text
 from pyraft_fast._native._digest import digest
-from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._entry import Packed, packb, unpackb
 from pyraft_fast._rdb.files import Key, read_file, write_file
 from pyraft_fast._rdb.payload import restore_value
 from pyraft_fast._rdb.reader import RdbReader
@@ -167,11 +168,12 @@ def test_digests_cover_deadlines(node: FakeNode) -> None:
     assert digest(node.data["h"]) != before
 
 
-def test_dump_export_and_import_keep_deadlines(node: FakeNode) -> None:
+@pytest.mark.parametrize("is_for_valkey", [False, True])
+def test_dump_export_and_import_keep_deadlines(node: FakeNode, is_for_valkey: bool) -> None:
     ends = [START_MS + 1000, DATE_MS, -1]
     payload = node.run("dump", "h")
     assert node.run("restore", "restored", "0", text(payload)) == "OK"
-    file = b"".join(write_file(rdb_entries(node.store.dump_items(), 0)))
+    file = b"".join(write_file(rdb_entries(node.store.dump_items(), 0), is_for_valkey))
     scratch = Scratch()
     for entry in read_file(RdbReader(file)):
         scratch.load(entry)
@@ -260,3 +262,53 @@ def test_listings_hide_a_hash_whose_fields_have_all_expired(node: FakeNode) -> N
     node.clock_ms += 1000
     assert (run(node, "exists h"), run(node, "keys *"), run(node, "dbsize")) == (0, [], 0)
     assert run(node, "randomkey") is None
+
+
+def test_small_hash_is_packed_and_still_expires(node: FakeNode) -> None:
+    before = digest(node.data["h"])
+    for one in (node, restarted(node)):
+        for key in ("a", "b"):
+            run(one, f"hsetex {key} px 500 fields 1 f v")
+        assert {type(dict.get(one.data, key)) for key in ("h", "a")} == {Packed}
+        assert digest(one.data.get_unpacked("h")) == before
+        one.clock_ms += 1000
+        assert (run(one, "exists a h"), run(one, "dbsize"), run(one, "hlen h")) == (1, 1, 2)
+        tick(one, 0)
+        assert one.data == {"h": {"dated": "2", "lasting": "3"}}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_counts_and_walks_hide_exactly_the_due_fields(seed: int) -> None:
+    rng, node, ends = random.Random(seed), upgraded(FakeNode()), {}
+    for _ in range(1500):
+        field, end_ms = str(rng.randrange(600)), START_MS + rng.randint(1, 200)
+        time = rng.choice([f"pxat {end_ms}", f"px {end_ms - START_MS}"])
+        run(node, f"hsetex h {time} fields 1 {field} v")
+        ends[field] = end_ms
+    for field in [field for field, end_ms in ends.items() if end_ms > START_MS + 190]:
+        run(node, f"hdel h {field}")
+        del ends[field]
+    for node.clock_ms in range(START_MS, START_MS + 200):
+        left = [field for field, end_ms in ends.items() if end_ms > node.clock_ms]
+        answers = [run(node, f"{name} h") for name in ("exists", "hlen", "hkeys")]
+        assert answers == [bool(left), len(left), left]
+
+
+@pytest.mark.parametrize("line", ["exists h", "hget h 7", "hlen h", "hgetall h", "hrandfield h"])
+def test_many_due_fields_cost_the_interpreter_nothing(line: str) -> None:
+    node, steps = upgraded(FakeNode()), []
+    run(node, "hsetex h px 9000 fields 1 survivor v")
+    run(node, "hsetex h px 5 fields 5000 " + " ".join(f"{n} v" for n in range(5000)))
+    node.clock_ms += 10
+
+    def trace(*_: Any) -> Any:
+        steps.append(1)
+        return trace
+
+    before = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        run(node, line)
+    finally:
+        sys.settrace(before)
+    assert len(steps) < 1500

@@ -37,6 +37,7 @@ BAD: dict[str, list[str]] = {
     "election_ms": ["600000-700000", "300-300", "600-300", "x", "1-2-3", "300-600001", "300001"],
     "log_max": ["0", "-1", "x", "\u0663", "\u00b2", ""],
     "password": ["", "\n"],
+    "export_format": ["rdb"],
     "idle_seconds_max": ["-1", "x"],
     "clients_max": ["0", "x"],
     "notify_events": ["a", "KEQ"],

@@ -163,6 +163,51 @@ def test_a_field_outlives_its_deadline_while_the_extension_is_on_its_way(groups)
     assert "kept" not in target.store.data["{a}H0"]
 
 
+FIELDS = """
+hsetex H px #1 fields 2 @ # @ #|hpexpire H #0# fields 2 @ @|hpersist H fields 1 @|hset H @ #
+hgetex H px 900 fields 1 @|hgetdel H fields 1 @|hincrby H @ 1|hdel H @|hsetnx H @ #
+hpexpireat H 4000000000000 fields 1 @|hpexpire H 5# GT fields 1 @|pexpire H 90000
+""".replace("\n", "|").strip("|").split("|")  # fmt: skip
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_hash_with_lifetimes_is_copied_once_and_arrives_as_it_is(groups, monkeypatch, seed):
+    (source, target), rng = groups, Random(seed)
+    monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
+    source.router.touched.sends_fields = True
+    fill(source)
+    source.run("hpexpire {a}H0 100 fields 120 " + " ".join(f"m{at}" for at in range(120)))
+    source.run("hset {a}H0 lasting 1")
+    while source.router.touched.keys:
+        send(source, target)
+    for _ in range(600):
+        write(source, rng, FIELDS)
+        assert set(source.router.touched.keys) <= {"a"}
+        target.store.begin(source.store.now_ms + AHEAD_MS)
+        if rng.random() < 0.03:  # by now, fields whose lifetime was extended are gone in the copy
+            send(source, target)
+    finish(source, target)
+    for key in ("{a}H0", "{a}H1"):
+        sent, arrived = source.store.find(key), target.store.find(key)
+        assert arrived == sent
+        ends = [edits.shifted(sent.deadline(field), AHEAD_MS) for field in sent]
+        assert [arrived.deadline(field) for field in sent] == ends
+
+
+def test_a_hash_returns_after_all_fields_of_its_copy_have_expired(groups):
+    source, target = groups
+    source.router.touched.sends_fields = True
+    source.run("hsetex {a}h px 10 fields 60 " + " ".join(f"m{at} 1" for at in range(60)))
+    while send(source, target):
+        pass
+    source.run("hpexpire {a}h 5000 fields 1 m7")
+    source.store.begin(source.store.now_ms + 20)
+    target.store.begin(target.store.now_ms + 20)
+    assert not target.store.has("{a}h")
+    finish(source, target)
+    assert (target.run("hkeys {a}h"), target.run("hpttl {a}h fields 1 m7")) == (["m7"], [4980])
+
+
 def test_fields_that_expire_do_not_move_to_an_older_group(groups):
     source = groups[0]
     source.router.touched = DirtyKeys()
