@@ -149,26 +149,50 @@ def with_class_of_cause(error: RaftException) -> RaftException:
     cause = error.__cause__
     if type(error) is not HandlerError or not isinstance(cause, Exception):
         return own(error)
-    both = blend(HandlerError, str(error), type(cause).__mro__, cause.args)
+    both = blend(HandlerError, str(error), type(cause).__mro__, cause.args, text_of(cause))
+    own_fields = dict(vars(both))
     _copy_attributes(cause, both)
+    vars(both).update(own_fields)  # the cause may be a blended error too
+    add_origin(both)
     both.__cause__ = cause
     return both
 
 
+def text_of(error: BaseException) -> str:
+    """`str(error)`, even if a program's `__str__` raises."""
+    try:
+        return str(error)
+    except Exception:
+        return "(no text)"
+
+
+def add_origin(error: RaftException) -> None:
+    """Name the command in a note, if the error reads as the program wrote it."""
+    message, fields = vars(error).get("_blend_message", ""), vars(error)
+    if message.startswith("handler ") and message != str(error):
+        origin = message.partition(" failed: ")[0]
+        fields["__notes__"] = [*fields.get("__notes__", ()), f"raised by {origin}"]
+
+
 def blend(
-    ours: type[RaftException], message: str, kinds: Iterable[type], args: Sequence[Any]
-) -> RaftException:
+    ours: type[RaftException], message: str, kinds: Iterable[type], args: Sequence[Any],
+    text: str | None = None,
+) -> RaftException:  # fmt: skip
     """An error that is an instance of `ours`, and of the first of `kinds` that allows it.
 
-    It has the given `args`, and reads as `message`. No `__init__` is called.
+    It has the given `args`, and reads as `text`. Redis clients get `message`, which also stands in
+    for a missing `text`. No `__init__` is called.
     """
     for kind in kinds:
         # A generator or coroutine that let StopIteration through would end, or raise RuntimeError.
-        if issubclass(kind, Exception) and not issubclass(kind, _ENDS) and kind is not Exception:
+        if issubclass(kind, _ENDS):
+            break
+        if issubclass(kind, Exception):
             with contextlib.suppress(Exception):  # a final class, or one that needs other `args`
                 both = _blended(kind, ours)  # type: ignore[arg-type]  # a class is hashable
                 error = both.__new__(both, *args)
-                error.args, error.__dict__["_blend_message"] = tuple(args), message
+                error.args = tuple(args)
+                vars(error).update(_blend_message=message, _blend_text=text)
                 return error
     return ours(message)
 
@@ -184,12 +208,28 @@ def _blended(kind: type[Exception], ours: type[RaftException]) -> type[RaftExcep
         "__qualname__": kind.__qualname__,
         "__new__": lambda cls, *args: built_in.__new__(cls, *args),
         "__setattr__": built_in.__setattr__,  # `kind` may be frozen
-        "__str__": lambda self: vars(self).get("_blend_message") or built_in.__str__(self),
-        "__repr__": lambda self: f"{kind.__name__}({str(self)!r})",
-        "__reduce__": lambda self: (ours, (str(self),)),  # pickle cannot find this class by name
-        "wire": lambda self: ours(str(self)).wire(),  # `kind` may have a `code` of its own
+        "__str__": _blended_text,
+        "__repr__": lambda self: kind.__name__ + repr(Exception(*self.args))[len("Exception") :],
+        "__reduce__": lambda self: _reduce_blended(self, ours, kind),
+        # `kind` may have a `code` of its own.
+        "wire": lambda self: ours(vars(self).get("_blend_message") or str(self)).wire(),
     }
-    return type(kind.__name__, (kind, ours), members)
+    return type(kind.__name__, (ours,) if issubclass(ours, kind) else (kind, ours), members)
+
+
+def _blended_text(error: RaftException) -> str:
+    text = vars(error).get("_blend_text")
+    if text is None:
+        text = vars(error).get("_blend_message") or Exception.__str__(error)
+    return str(text)
+
+
+def _reduce_blended(error: RaftException, ours: type[RaftException], kind: type) -> tuple[Any, ...]:
+    """pickle cannot find a blended class by name, so it gets the parts that it can find."""
+    kinds = [one for one in kind.__mro__ if "<locals>" not in one.__qualname__]
+    slots = [one.__name__ for one in _slots_of(kind)]
+    state = {name: one for name in slots if (one := getattr(error, name, None)) is not None}
+    return blend, (ours, str(error), kinds, error.args), state | vars(error)
 
 
 class ProtocolError(RaftException):

@@ -243,9 +243,9 @@ class RaftNode(NodeContextManager):
         return self._retrier.ask(timeout, words)
 
     def changes(
-        self, machine: type[Machine], since: Position | str | None = None, *, lazy: bool = False,
+        self, machine: type[M], since: Position | str | None = None, *, lazy: bool = False,
         backlog_bytes: int = 0,
-    ) -> Changes:  # fmt: skip
+    ) -> Changes[M]:  # fmt: skip
         """Follow a machine's changes: `async for change in node.changes(Orders)`.
 
         The first change holds the whole state, unless the node still has all changes after `since`.

@@ -24,6 +24,8 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, Final
 
+from pyraft_fast.errors import program_frames
+
 DEFINITIONS_MAX: Final = 500  # how many definitions we follow from one handler
 _OTHERS: Final = tuple(
     path for name in ("stdlib", "platstdlib", "purelib", "platlib")
@@ -98,6 +100,13 @@ def is_program(module: str, home: str) -> bool:
     if not path or package(module) == "pyraft_fast":
         return False
     return package(module) == home or not path.startswith(_OTHERS)
+
+
+def is_own_exception(error: BaseException) -> bool:
+    """Whether the program that raised an exception also defines its class."""
+    frames = program_frames(error.__traceback__)
+    home = "" if frames is None else package(str(frames.tb_frame.f_globals.get("__name__")))
+    return isinstance(error, Exception) and is_program(type(error).__module__, home)
 
 
 def file_of(module: str) -> str:

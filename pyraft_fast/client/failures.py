@@ -16,6 +16,7 @@ from pyraft_fast.errors import (
     HandlerError,
     RaftException,
     ReplyError,
+    add_origin,
     blend,
 )
 from pyraft_fast.protocol.failures import Details, read_details
@@ -82,9 +83,10 @@ def failure_of(
     kinds = [] if details is None else _classes(details.classes, known, module)
     if failed is not None and details is None:  # only the name of the class is known
         kinds = _classes([("builtins", failed[1])], known, module)
-        return blend(failed_as, message, kinds, [failed[2]])
-    if details is not None and failed is not None:
-        error = blend(failed_as, message, kinds, details.args)
+        error = blend(failed_as, message, kinds, [failed[2]], failed[2])
+    elif details is not None and failed is not None:
+        text = failed[2] if details.text is None else details.text
+        error = blend(failed_as, message, kinds, details.args, text)
     elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
         error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
     else:
@@ -93,6 +95,7 @@ def failure_of(
         error = kind.__new__(kind, message)  # skip `__init__`, which may take other arguments
     if details is not None:
         _restore(error, details)
+    add_origin(error)
     return error
 
 
@@ -102,6 +105,9 @@ def _restore(error: RaftException, details: Details) -> None:
         if not name.startswith(("__", "_blend")) and not callable(getattr(type(error), name, None)):
             with contextlib.suppress(AttributeError, TypeError):  # read-only here
                 BaseException.__setattr__(error, name, value)
+    notes = details.attributes.get("__notes__")
+    if isinstance(notes, list):
+        vars(error)["__notes__"] = [*map(str, notes)]
     if details.frames:
         lines = (f'  File "{file}", line {line}, in {name}' for file, line, name in details.frames)
         error.__cause__ = RemoteTraceback("\n".join(["the command failed on the node at:", *lines]))

@@ -54,7 +54,7 @@ def check_arguments(method: Method, words: list[Any]) -> None:
     """
     for at, word in enumerate(words[1:]):
         parameter = method.parameters[at] if at < len(method.parameters) else method.more
-        if parameter is not None:
+        if parameter is not None and not parameter.form.names_zone(word):
             parameter.read(word, is_typed=True)
 
 

@@ -34,7 +34,9 @@ class ArgumentIntake:
         self._has_hooks = any(
             one.post_init and may_assign(one.cls, one.post_init, set()) for one in records
         )  # that may set a field to the time of day
-        self.has_checks = bool(self._check or self._has_validators or self._has_hooks)
+        self.has_checks = bool(
+            self._check or self._has_validators or self._has_hooks or form.has_zones
+        )
 
     def accept(self, word: Any, is_exact: bool, is_typed: bool) -> Any:
         """The value in a new word, checked in every way. Raises CommandError."""
@@ -44,8 +46,9 @@ class ArgumentIntake:
         """Also returns whether a validator in `Annotated` has replaced the value."""
         form = self._form
         try:
-            if self._has_validators:
-                use = Purpose.NEW_ARGUMENT if is_typed else Purpose.NEW_TEXT
+            if self._has_validators or form.names_zone(word):
+                is_call = is_typed or not self._has_validators
+                use = Purpose.NEW_ARGUMENT if is_call else Purpose.NEW_TEXT
                 value = form.codec.lift(form.data(word), use)
             else:
                 value = self._read(word, is_exact, is_typed)
@@ -54,19 +57,25 @@ class ArgumentIntake:
             raise misfit(form, self._what, word, error) from None
         return checked, checked is not value and checked != value
 
-    def prepare(self, word: Any, is_exact: bool, is_typed: bool, may_replace: bool) -> Any:
+    def prepare(
+        self, word: Any, is_exact: bool, is_typed: bool, may_replace: bool, level: int
+    ) -> Any:
         """The word to put into the log. Raises CommandError."""
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
         varies = may_replace and ((self._has_hooks and not is_typed) or form.lacks_generated(word))
-        if not (varies or self._check or self._has_validators):
+        # Only a prepared word names a time zone, so that no earlier release finds one in the log.
+        names_zone = form.names_zone(word)
+        if not (varies or names_zone or self._check or self._has_validators):
             return word
         value, is_replaced = self._accept(word, is_exact, is_typed)
-        if not (may_replace and (varies or is_replaced or self._has_validators)):
+        if not (names_zone or (may_replace and (varies or is_replaced or self._has_validators))):
             return word
         try:
-            return form.plain(value) if form.takes_bytes else form.prepared(value)
+            if form.takes_bytes or not may_replace:
+                return form.plain(value, False)
+            return form.prepared(value, level >= rules.EXACT_CALLS)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form, self._what, word, error) from None
 
@@ -95,6 +104,6 @@ class Preparation:
         is_exact = may_replace or level >= rules.MACHINE_CATALOG
         intakes = chain(self._intakes, repeat(self._more))
         words[1:] = [
-            word if intake is None else intake.prepare(word, is_exact, is_typed, may_replace)
+            word if intake is None else intake.prepare(word, is_exact, is_typed, may_replace, level)
             for word, intake in zip(words[1:], intakes, strict=False)
         ]

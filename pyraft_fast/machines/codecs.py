@@ -55,10 +55,18 @@ class Purpose(Enum):
     # TEXT and ARGUMENT before the log, where the validators of pydantic's dataclasses run as well.
     NEW_TEXT = auto()
     NEW_ARGUMENT = auto()
+    # These replace ARGUMENT and ANSWER in `lower` from level 5 on.
+    CALL = auto()  # of a Python caller, with the names of time zones
+    RETURN = auto()  # to a Python caller, with the names of time zones
+    SHOW = auto()  # to a Redis client, which sees a model as pydantic writes it
 
 
 TEXTS: Final = (Purpose.TEXT, Purpose.NEW_TEXT)
 ARGUMENTS: Final = (*TEXTS, Purpose.ARGUMENT, Purpose.NEW_ARGUMENT)
+CALLS: Final = (Purpose.ARGUMENT, Purpose.CALL)
+ANSWERS: Final = (Purpose.ANSWER, Purpose.RETURN, Purpose.SHOW)
+WRITES_ZONES: Final = (Purpose.STORE, Purpose.CALL, Purpose.RETURN)
+READS_ZONES: Final = (Purpose.STORE, Purpose.FETCH, Purpose.NEW_ARGUMENT)
 
 
 class Codec:
@@ -103,8 +111,8 @@ class Scalar(Codec):
             if isinstance(one, kinds.CustomType | kinds.ExtType | kinds.RawType):
                 raise TypeError(
                     f"a {getattr(one, 'cls', type(one)).__name__} cannot be stored or sent: use "
-                    "numbers, strings, dates, enums, dataclasses or pydantic models, and lists and "
-                    "dicts of these"
+                    "numbers, strings, dates, enums, dataclasses, or types that pydantic can write "
+                    "and read, and lists and dicts of these"
                 )
         self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
         self._has_zones = self.allows(kinds.DateTimeType)
@@ -128,15 +136,15 @@ class Scalar(Codec):
             return _lower_items(self, value, use)
         if isinstance(value, abc.Mapping):
             return {key: self.lower(item, use) for key, item in value.items()}
+        if use is Purpose.SHOW and models.has_own_output(type(value)):
+            return models.output_of(value)
         return value
 
     def lift(self, data: Any, use: Purpose) -> Any:
         if type(data) is self.hint and not self.is_mutable:
             return data
-        if self._has_zones and use in (Purpose.STORE, Purpose.FETCH) and str(data).endswith("]"):
-            clock, _, zone = str(data)[:-1].partition("[")
-            key, _, fold = zone.partition(" ")
-            return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
+        if self._has_zones and use in READS_ZONES and str(data).endswith("]"):
+            return _lift_datetime(str(data))
         return msgspec.convert(data, self.hint, strict=use is Purpose.STORE)
 
     def received(self, data: Any) -> Any:
@@ -144,33 +152,66 @@ class Scalar(Codec):
         return data.encode("utf-8", "surrogateescape") if is_bytes else data
 
 
-class Text(Scalar):
-    """A type of pydantic's that is written as a string, such as `HttpUrl` or `SecretStr`."""
+class Foreign(Scalar):
+    """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data."""
 
     is_foreign = True
 
     def __init__(self, cls: Any, is_optional: bool = False) -> None:
         super().__init__(str | None if is_optional else str)
         self.cls = cls
+        self.is_optional = is_optional
         self._adapter = models.adapter(cls)
+        # Most classes with a schema of their own are strings, and catalogs record them as such.
+        self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
+        if not self.is_text:
+            self.infos[0] = kinds.CustomType(cls)
+        has_hash = cls.__hash__ not in (None, object.__hash__)
+        self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
 
     def lower(self, value: Any, use: Purpose) -> Any:
-        if value is None or type(value) is str:
+        if (value is None and self.is_optional) or (type(value) is str and self.is_text):
             return value
         if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
             return value.get_secret_value()
-        return self._adapter.dump_python(value, mode="json")
+        try:
+            data = self._adapter.dump_python(
+                value, mode="json", by_alias=True, round_trip=use is not Purpose.SHOW,
+                warnings=False,
+            )  # fmt: skip
+        except ValueError as error:
+            raise TypeError(str(error)) from None
+        if use is Purpose.STORE and not (self.is_text and type(data) is str):
+            back = self.lift(data, use)
+            is_comparable = any("__eq__" in vars(one) for one in type(value).__mro__[:-1])
+            if is_comparable and back != value and back == back:  # NaN equals nothing
+                raise TypeError(f"{value!r:.100} would come back as {back!r:.100}")
+        return data
 
     def lift(self, data: Any, use: Purpose) -> Any:
-        text = super().lift(data, use)
-        return None if text is None else models.called(self._adapter.validate_python, text)
+        if data is None and self.is_optional:
+            return None
+        with contextlib.suppress(Exception):  # a validator may raise anything for the wrong form
+            return self._adapter.validate_python(data)
+        if type(data) is str and data.startswith(("[", "{")):  # as it comes over a connection
+            return models.called(self._adapter.validate_json, data)
+        return models.validated(self._adapter, data)
+
+
+def _lift_datetime(text: str) -> datetime:
+    clock, _, zone = text[:-1].partition("[")
+    key, _, fold = zone.partition(" ")
+    try:
+        return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
+    except (ValueError, LookupError, OSError):
+        raise ValidationError(f"{text!r:.100} is not a time in a known time zone") from None
 
 
 def _lower_datetime(value: datetime, use: Purpose) -> Any:
     zone = value.tzinfo
     if zone is None or zone is timezone.utc:
         return value
-    if use is Purpose.STORE and isinstance(zone, ZoneInfo) and zone.key:
+    if use in WRITES_ZONES and isinstance(zone, ZoneInfo) and zone.key:
         return f"{value.replace(tzinfo=None).isoformat()}[{zone.key} {value.fold}]"
     offset = value.utcoffset()
     # RFC 3339 has whole minutes.
@@ -180,7 +221,7 @@ def _lower_datetime(value: datetime, use: Purpose) -> Any:
 
 
 def _lower_decimal(value: Decimal, use: Purpose) -> Decimal:
-    if value.is_nan() and use is not Purpose.ANSWER:
+    if value.is_nan() and use not in ANSWERS:
         raise TypeError("Decimal('NaN') is refused, because comparing it raises an error")
     sign, digits, exponent = value.as_tuple()
     if use is not Purpose.KEY or not isinstance(exponent, int):
@@ -249,7 +290,7 @@ class Deque(ItemsCodec):
     def lower(self, value: Any, use: Purpose) -> Any:
         if not isinstance(value, deque):
             return super().lower(value, use)
-        is_bounded = value.maxlen is not None and use is not Purpose.ANSWER
+        is_bounded = value.maxlen is not None and use not in ANSWERS
         return [{MAXLEN: value.maxlen}] * is_bounded + _lower_items(self.item, value, use)
 
     def lift(self, data: Any, use: Purpose) -> Any:
@@ -309,7 +350,7 @@ class MapCodec(Codec):
             hash(data)
         except TypeError:
             return msgspec.json.encode(data).decode()
-        if use is Purpose.ARGUMENT and (data is None or isinstance(data, float | bool | tuple)):
+        if use in CALLS and (data is None or isinstance(data, float | bool | tuple)):
             # The log has no such keys. As text, 1.5 would change if the type is `float | str`.
             text = repr(data) if isinstance(data, float) else msgspec.json.encode(data).decode()
             with contextlib.suppress(ValidationError):
@@ -395,8 +436,10 @@ class RecordCodec(Codec):
         self._is_dict = issubclass(cls, dict)
         self._rebuild = records.rebuilder(cls)
         hints = records.hints_of(hint)
+        infos = models.fields_of(cls)
         self.fields = [
-            (field, codec_of(hints[field.name], known)) for field in records.slots_of(cls)
+            (field, _field_codec(hints[field.name], infos.get(field.name), known))
+            for field in records.slots_of(cls)
         ]
 
     def children(self) -> abc.Iterable[Codec]:
@@ -404,7 +447,7 @@ class RecordCodec(Codec):
 
     def lower(self, value: Any, use: Purpose) -> Any:
         if type(value) is not (dict if self._is_dict else self.cls):
-            if use is not Purpose.ANSWER and self.cls in type(value).__mro__:
+            if use not in ANSWERS and self.cls in type(value).__mro__:
                 name, base = type(value).__name__, self.cls.__name__
                 raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
             return value
@@ -460,6 +503,14 @@ class PydanticCodec(RecordCodec):
     validators, so they run on a copy: they may refuse it, but do not double a price twice.
     """
 
+    def lower(self, value: Any, use: Purpose) -> Any:
+        if use is Purpose.SHOW and models.has_own_output(type(value)):
+            return models.output_of(value)
+        return self._lower_fields(value, use)
+
+    def _lower_fields(self, value: Any, use: Purpose) -> Any:
+        return super().lower(value, use)
+
     def lift(self, data: Any, use: Purpose) -> Any:
         if use not in (Purpose.NEW_TEXT, Purpose.NEW_ARGUMENT):
             return super().lift(data, use)
@@ -467,8 +518,9 @@ class PydanticCodec(RecordCodec):
         if use is Purpose.NEW_TEXT or not names <= self.by_name(data).keys():
             return self._validated(data)
         fields = self._lift_fields(data, use)
-        models.check(self.cls, copy.deepcopy(fields))
-        return self._rebuild(fields)
+        made = self._rebuild(fields)
+        models.check(made, fields)
+        return made
 
     def _validated(self, data: Any) -> Any:
         if isinstance(data, dict):
@@ -486,9 +538,9 @@ class Model(PydanticCodec):
         self._generic = self.cls.__pydantic_generic_metadata__["origin"]
         self._extras = Scalar(Any)
 
-    def lower(self, value: Any, use: Purpose) -> Any:
+    def _lower_fields(self, value: Any, use: Purpose) -> Any:
         if type(value) is not self.cls and type(value) is not self._generic:
-            return super().lower(value, use)
+            return super()._lower_fields(value, use)
         given = vars(value)
         data = {
             field.name: codec.lower(given[field.name], use)
@@ -497,7 +549,7 @@ class Model(PydanticCodec):
         }
         if value.model_extra:
             data.update(self._extras.lower(value.model_extra, use))
-        if use is Purpose.ARGUMENT:
+        if use in CALLS:
             data[GIVEN] = sorted(value.model_fields_set)
         return data
 
@@ -513,7 +565,7 @@ class Model(PydanticCodec):
             made.model_fields_set.clear()
             made.model_fields_set.update(msgspec.convert(data[GIVEN], list[str]))
         if use in ARGUMENTS:
-            models.check(self.cls, copy.deepcopy({**fields, **(made.model_extra or {})}))
+            models.check(made, {**fields, **(made.model_extra or {})})
         if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
             derived = made.model_copy(deep=True)
             with contextlib.suppress(Exception):  # it checks new values, not stored ones
@@ -541,13 +593,10 @@ class Choice(Codec):
                 if not isinstance(one, RecordCodec) or (
                     not one.tag and (one.is_array or issubclass(one.cls, dict))
                 ):
-                    raise TypeError(
-                        "the alternatives of this union look alike once they are stored: wrap "
-                        "each in a dataclass"
-                    )
+                    raise TypeError("the alternatives look alike once they are stored")
                 tag = one.tag or {TAG: one.cls.__name__}
                 if tag in self.tags.values():
-                    raise TypeError(f"two classes of this union are called {one.cls.__name__}")
+                    raise TypeError("two alternatives have the same name")
                 self.tags[one] = tag
         self._validator: Any = None  # picks one of several models for JSON without a tag
 
@@ -559,12 +608,12 @@ class Choice(Codec):
             record = self._classes.get(cls)
             if record is not None:
                 data, tag = record.lower(value, use), self.tags.get(record, {})
-                if TAG not in tag:
+                if TAG not in tag or not (data is value or isinstance(data, dict)):
                     return data
                 return {**tag, **(msgspec.to_builtins(data) if data is value else data)}
         if self.tags and records.is_record(type(value)):
             raise TypeError(f"{type(value).__name__} is not a member of the declared union")
-        is_untagged = use is Purpose.ARGUMENT and self._needs_validator(value)
+        is_untagged = use in CALLS and self._needs_validator(value)
         return value if is_untagged else self.member(value).lower(value, use)
 
     def _needs_validator(self, data: Any) -> bool:
@@ -597,6 +646,62 @@ class Choice(Codec):
         return self.member(data).received(data)
 
 
+class Tagged(Choice):
+    """A union whose alternatives look alike once they are stored, such as `UUID | str`.
+
+    A value becomes a pair like ("UUID", "0b1c..."). Redis clients use only its second half.
+    """
+
+    is_foreign = True
+
+    def __init__(self, hints: list[Any], known: dict[Any, Codec]) -> None:
+        self._pairs: dict[str, TupleCodec] = {}
+        for hint in (one for one in hints if one is not type(None)):
+            bare = get_args(hint)[0] if get_origin(hint) is Annotated else hint
+            name = getattr(get_origin(bare) or bare, "__name__", "type")
+            while name in self._pairs:  # as in `list[UUID] | list[str]`
+                name += "+"
+            self._pairs[name] = TupleCodec([Scalar(str), codec_of(hint, known)])
+        self.members = [*self._pairs.values(), *[Scalar(type(None))] * (type(None) in hints)]
+        self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
+
+    def lower(self, value: Any, use: Purpose) -> Any:
+        if value is None:
+            return None
+        fitting = {}
+        for name, pair in self._pairs.items():
+            with contextlib.suppress(TypeError, ValueError, ValidationError):
+                stored = msgspec.msgpack.encode(pair.items[1].lower(value, Purpose.STORE))
+                back = pair.items[1].lift(msgspec.msgpack.decode(stored), Purpose.STORE)
+                fitting[name] = type(back) is not type(value), back != value
+        if not fitting:
+            raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
+        name = min(fitting, key=fitting.__getitem__)
+        data = self._pairs[name].items[1].lower(value, use)
+        return data if use is Purpose.SHOW else (name, data)
+
+    def member(self, data: Any) -> Codec:
+        is_pair = isinstance(data, list | tuple) and len(data) == 2 and type(data[0]) is str
+        return self._pairs.get(data[0] if is_pair else "", self.members[-1])
+
+    def lift(self, data: Any, use: Purpose) -> Any:
+        if data is None:
+            return self.members[-1].lift(data, use)
+        if use not in TEXTS:
+            with contextlib.suppress(ValidationError):
+                pair = self.member(data).lift(data, use)
+                if pair[0] in self._pairs:
+                    return pair[1]
+        found = []
+        for other in self._pairs.values() if use is not Purpose.STORE else ():
+            with contextlib.suppress(ValidationError):
+                found.append(other.items[1].lift(data, use))
+        if not found:
+            raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
+        # Text from a Redis client is the first alternative that fits. A Python string stays one.
+        return data if use not in TEXTS and type(data) in map(type, found) else found[0]
+
+
 def underlying(hint: Any) -> Any:
     """The type that a type variable, a NewType, an alias or a qualifier stands for."""
     origin, args = get_origin(hint) or hint, get_args(hint)
@@ -617,11 +722,15 @@ def codec_of(hint: Any, known: dict[Any, Codec]) -> Codec:
     """The codec of an annotation; `known` collects those of classes. Raises TypeError."""
     hint = underlying(hint)
     origin, args = get_origin(hint) or hint, get_args(hint)
-    if origin is Annotated:
-        inner = codec_of(args[0], known)
+    if origin is Annotated:  # it may tell pydantic how to write a class that nobody knows
+        inner = _or_foreign(hint, partial(codec_of, args[0], known))
         return Scalar(hint) if isinstance(inner, Scalar) and not inner.is_foreign else inner
     if origin in (typing.Union, types.UnionType):
-        return _union([codec_of(one, known) for one in args if one is not msgspec.UnsetType])
+        hints = [one for one in args if one is not msgspec.UnsetType]
+        members = [codec_of(one, known) for one in hints]
+        with contextlib.suppress(TypeError):
+            return _union(members)
+        return Tagged(hints, known)
     if origin is tuple and args and args[-1] is not Ellipsis:
         return TupleCodec([codec_of(one, known) for one in args])
     if origin in COLLECTIONS:
@@ -632,16 +741,39 @@ def codec_of(hint: Any, known: dict[Any, Codec]) -> Codec:
     if origin in MAPPINGS:
         mapping = DefaultMap if origin is defaultdict else MapCodec
         return mapping(*(codec_of(one, known) for one in args or (Any, Any)))
-    if models.is_validated(origin):
-        return known.get(hint) or (Model if models.is_model(origin) else PydanticCodec)(hint, known)
     if records.is_record(origin):
-        return known.get(hint) or RecordCodec(hint, known)
+        return known.get(hint) or _record_codec(hint, origin, known)
     if models.is_custom(origin):
         standard = models.standard_type(origin)
-        codec = Scalar(standard) if standard else Text(hint)
+        codec = Scalar(standard) if standard else Foreign(hint)
         codec.is_foreign = True
         return codec
-    return Scalar(hint)
+    return _or_foreign(hint, partial(Scalar, hint))
+
+
+def _or_foreign(hint: Any, make: Callable[[], Codec]) -> Codec:
+    """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
+    try:
+        return make()
+    except TypeError:
+        with contextlib.suppress(TypeError):
+            return Foreign(hint)
+        raise
+
+
+def _record_codec(hint: Any, cls: Any, known: dict[Any, Codec]) -> Codec:
+    if not models.is_model(cls):
+        return (PydanticCodec if models.is_validated(cls) else RecordCodec)(hint, known)
+    if models.has_serializers(cls):  # they may write a field whose class nobody knows
+        known[hint] = _or_foreign(hint, partial(Model, hint, known))
+    return known.get(hint) or Model(hint, known)
+
+
+def _field_codec(hint: Any, info: Any, known: dict[Any, Codec]) -> Codec:
+    """pydantic keeps the `Annotated` of a field apart from its type."""
+    make, metadata = partial(codec_of, hint, known), getattr(info, "metadata", None)
+    parts = (hint, *(metadata or ()))
+    return _or_foreign(Annotated[parts], make) if metadata else make()
 
 
 def _union(given: list[Codec]) -> Codec:
@@ -650,12 +782,12 @@ def _union(given: list[Codec]) -> Codec:
     members: list[Codec] = [one for one in flat if not isinstance(one, Scalar)]
     if Any in hints:
         return Scalar(Any)
-    texts = [one for one in flat if isinstance(one, Text)]
-    if texts and len([one for one in hints if one is not type(None)]) > 1:
-        raise TypeError(f"{texts[0].cls.__name__} is stored as a string, so it cannot be told from "
-                        "the other alternatives of this union")  # fmt: skip
-    if texts:
-        members.append(Text(texts[0].cls, len(hints) > 1 or texts[0].hint is not str))
+    foreign = [one for one in flat if isinstance(one, Foreign)]
+    if foreign:
+        others = len([one for one in hints if one is not type(None)]) - 1
+        if others or (members and not foreign[0].is_text):
+            raise TypeError("pydantic's data cannot be told from the other alternatives")
+        members.append(Foreign(foreign[0].cls, len(hints) > 1 or foreign[0].is_optional))
     elif hints:
         members.append(Scalar(reduce(operator.or_, hints)))
         members[-1].is_foreign = any(one.is_foreign for one in flat if isinstance(one, Scalar))

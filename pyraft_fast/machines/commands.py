@@ -209,7 +209,12 @@ class Machines:
         def is_plain(one: Parameter) -> bool:
             return one.form.is_simple and (method.is_write or one.intake is None)
 
-        function = method.positional
+        def reply(value: Any, is_exact: bool) -> Any:
+            if store.level < rules.EXACT_CALLS:
+                return form.answer(value, is_exact)
+            return form.reply(value, run.is_typed)
+
+        function, form, store = method.positional, method.answer, self._node.store
         if self._is_guarded and method.is_write:
             function = _guarded(function, method.name)
         run = CommandRun(
@@ -217,7 +222,7 @@ class Machines:
             [one.form.kind if is_plain(one) else None for one in method.parameters],
             [_reader(method, one) for one in method.parameters],
             None if method.more is None else _reader(method, method.more),
-            method.answer.answer,
+            reply if form.has_replies else form.answer,
             lambda words, nothing: _waiting(lineage, run, method.is_write, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip

@@ -11,22 +11,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from types import SimpleNamespace
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast.errors import SURELY_NOT, ConfigError
 from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines.commands import Machines, changed_key
+from pyraft_fast.machines.dict_changes import DictChanges
 from pyraft_fast.machines.feed import BufferedChange, Position, StateCopy, field_of
 from pyraft_fast.machines.frozen import LazyItems, key_of
 from pyraft_fast.machines.loops import TableKeys, TableValues
 from pyraft_fast.machines.machine import Machine
-from pyraft_fast.machines.shape import VERSION
+from pyraft_fast.machines.shape import VERSION, shape_of
 from pyraft_fast.machines.state import StoredDict, StoredFields
 
 M = TypeVar("M", bound=Machine)
+K = TypeVar("K")
 T = TypeVar("T")
 AGAIN_SECONDS: Final = 0.1  # before asking for the whole state again
 CHANGES_AT_ONCE: Final = 100  # before a coroutine yields to its event loop
@@ -59,7 +62,7 @@ class Change(NamedTuple):
     is_gone: bool = False
 
 
-class Changes:
+class Changes(Generic[M]):
     """The changes of one machine. Use `async for` in a coroutine, and `for` in a thread.
 
     Iteration starts with the whole state, or after the given position, and ends when the node
@@ -67,7 +70,7 @@ class Changes:
     """
 
     def __init__(
-        self, machines: Machines, kind: type[Machine], read: ReadFunction, since: Position | None,
+        self, machines: Machines, kind: type[M], read: ReadFunction, since: Position | None,
         is_lazy: bool = False, backlog_bytes: int = 0,
     ) -> None:  # fmt: skip
         self._is_lazy = is_lazy
@@ -84,9 +87,16 @@ class Changes:
         if backlog_bytes:
             self._feed.keep_for(self)
 
+    def of(self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
+        """Follow one dict, with its types: `node.changes(Shop).of(lambda shop: shop.orders)`."""
+        fields: Any = SimpleNamespace(**{name: name for name in shape_of(self._kind).tables})
+        with contextlib.suppress(AttributeError, KeyError, TypeError):
+            return DictChanges(self, vars(fields)[select(fields)])
+        raise ConfigError(f"`of` must select a dict of the machine: {', '.join(vars(fields))}")
+
     # For coroutines
 
-    def __aiter__(self) -> Changes:
+    def __aiter__(self) -> Changes[M]:
         return self
 
     async def __anext__(self) -> Change:
@@ -110,7 +120,7 @@ class Changes:
 
     # For threads
 
-    def __iter__(self) -> Changes:
+    def __iter__(self) -> Changes[M]:
         return self
 
     def __next__(self) -> Change:

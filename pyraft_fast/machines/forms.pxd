@@ -12,6 +12,8 @@ cdef class Form:
     cdef public bint is_simple
     cdef public bint is_fixed
     cdef public bint is_opaque
+    cdef public bint has_zones
+    cdef public bint has_replies
     cdef public bint is_parted
     cdef public bint has_spellings
     cdef public bint needs_codec
@@ -32,13 +34,19 @@ cdef class Form:
     cdef bint _has_sets
     cdef object _encode
     cdef object _decode
+    cdef object _fetch
+    cdef object _verify
+    cdef frozenset _records
+    cdef bint _has_own_output
 
     @cython.locals(text=str, is_number=bint)
     cpdef read(self, word, bint is_exact=*, bint is_typed=*)
     cpdef bint lacks_generated(self, word) except -1
-    cpdef plain(self, value)
+    cpdef plain(self, value, bint has_zones=*)
     cdef _builtins(self, value, bint str_keys)
     cpdef answer(self, value, bint is_exact=*)
+    cpdef reply(self, value, bint is_typed)
+    cpdef shown(self, value)
     cpdef take(self, answer)
     cpdef keep(self, value, before=*, bint is_exact=*)
     @cython.locals(data=bytes)

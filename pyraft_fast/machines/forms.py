@@ -23,20 +23,24 @@ from msgspec import inspect as kinds
 
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._digest import storable
+from pyraft_fast._native._zones import may_have_zone
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines.codecs import (
     DefaultMap,
+    Foreign,
     ItemsCodec,
     MapCodec,
+    Model,
     Purpose,
     RecordCodec,
     Scalar,
     codec_of,
 )
 from pyraft_fast.machines.constraints import check_of
+from pyraft_fast.machines.decoders import decoder_of
 from pyraft_fast.machines.gaps import gaps_of
 from pyraft_fast.machines.loops import TableKeys, TableValues
-from pyraft_fast.machines.models import is_model
+from pyraft_fast.machines.models import has_own_output, is_model, output_of
 from pyraft_fast.machines.table import Table
 
 ITEM_BYTES_MAX: Final = 1 * MIB  # per msgpack value, since each change rewrites all of it
@@ -79,6 +83,10 @@ def _as_dict(value: Any) -> Any:
     raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
 
 
+def _as_output(value: Any) -> Any:
+    return output_of(value) if has_own_output(type(value)) else _as_dict(value)
+
+
 def _title(kind: Any) -> str:
     """A type as a program writes it."""
     return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
@@ -105,10 +113,12 @@ class Form:
         infos = {type(one) for part in parts if isinstance(part, Scalar) for one in part.infos}
         self.is_simple: bool = self.inexact.kind in _SIMPLE
         self.is_fixed: bool = self.inexact is self and not any(part.is_mutable for part in parts)
-        self.is_opaque = False  # changes inside a value show only when it is encoded
+        # Changes inside such a value show only when it is encoded.
+        self.is_opaque = any(isinstance(part, Foreign) and part.is_mutable for part in parts)
+        self.has_zones = kinds.DateTimeType in infos
         self.is_parted = not isinstance(self.codec, Scalar)
         self.has_spellings = bool(infos & {kinds.DecimalType, kinds.DateTimeType, kinds.FloatType})
-        self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType})
+        self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
         self._has_bytes = kinds.BytesType in infos
         self._has_sets = any(
             isinstance(part, ItemsCodec) and part.cls in (set, frozenset) for part in parts
@@ -139,6 +149,14 @@ class Form:
         self._lifts = is_unusual or any(part.post_init for part in records)
         self._lowers = self._lifts or self._has_sets or kinds.DateTimeType in infos
         self._lowers_answers = is_unusual or self._has_sets or kinds.AnyType in infos
+        self._records = frozenset(self.classes)
+        self._has_own_output = kinds.AnyType in infos or any(map(has_own_output, self.classes))
+        # Whether `reply` may differ from `answer`.
+        self.has_replies = self.needs_codec or self.has_zones or self._has_own_output
+        self._fetch = self._verify = None if self._lifts else self._decode
+        if any(isinstance(part, Model) for part in parts):
+            self._fetch = decoder_of(self.codec, Purpose.FETCH)
+            self._verify = decoder_of(self.codec, Purpose.STORE)
 
     # Words and answers
 
@@ -170,9 +188,16 @@ class Form:
         """Whether a word is the result of `prepared`."""
         return type(word) is bytes and not self.takes_bytes and word.startswith(PREPARED)
 
-    def prepared(self, value: Any) -> bytes:
+    def names_zone(self, word: Any) -> bool:
+        """Whether a Python caller's word may have a named time zone, which `read` refuses."""
+        if not self.has_zones or word is None or self.is_prepared(word):
+            return False
+        text = word if type(word) is str else repr(word)
+        return " 0]" in text or " 1]" in text
+
+    def prepared(self, value: Any, has_zones: bool) -> bytes:
         """A word that gives exactly this value, without validators or defaults."""
-        return PREPARED + msgspec.msgpack.encode(self.plain(value))
+        return PREPARED + msgspec.msgpack.encode(self.plain(value, has_zones))
 
     def data(self, word: Any) -> Any:
         """The plain data in a word. Raises DecodeError."""
@@ -193,14 +218,15 @@ class Form:
                 return gaps.in_data(self.data(word))
         return False
 
-    def plain(self, value: Any) -> Any:
+    def plain(self, value: Any, has_zones: bool = True) -> Any:
         """An argument as a word: None, a number, string or bytes, or lists and dicts of these.
 
-        Raises TypeError for a value that would arrive changed.
+        Without `has_zones`, times keep only their offsets. Raises TypeError for a value that would
+        arrive changed.
         """
-        if type(value) in _SIMPLE or value is None:
+        if (type(value) in _SIMPLE and not self.needs_codec) or value is None:
             return value
-        return _plain(self.codec.lower(value, Purpose.ARGUMENT))
+        return _plain(self.codec.lower(value, Purpose.CALL if has_zones else Purpose.ARGUMENT))
 
     def _builtins(self, value: Any, str_keys: bool) -> Any:
         """Convert to plain data, sorted if the type has sets, whose order varies by process."""
@@ -222,13 +248,38 @@ class Form:
             )
         return _numbers(plain, is_exact) if self._has_bools else plain
 
+    def reply(self, value: Any, is_typed: bool) -> Any:
+        """An answer from level 5 on.
+
+        A Python caller, who `is_typed`, gets the exact value. Others see a model as pydantic writes
+        it, without its excluded fields.
+        """
+        if is_typed:
+            if self._lowers_answers or may_have_zone(value, self._records):
+                value = self.codec.lower(value, Purpose.RETURN)
+            plain = _plain(value)
+        else:
+            plain = self.shown(value)
+        has_bools = self._has_bools or (self._has_own_output and not is_typed)
+        return _numbers(plain, True) if has_bools else plain
+
+    def shown(self, value: Any) -> Any:
+        """A value as plain data for people and for Redis clients."""
+        if self._lowers_answers or self._has_own_output:
+            value = self.codec.lower(value, Purpose.SHOW)
+        return msgspec.to_builtins(value, builtin_types=PLAIN, enc_hook=_as_output)
+
     def take(self, answer: Any) -> Any:
         """Convert an answer back to this type."""
         if type(answer) is self.kind and self.is_simple:
             return answer
-        if self._lifts:
-            return self.codec.lift(answer, Purpose.FETCH)
-        return msgspec.convert(answer, self.kind, strict=False)
+        if not self._lifts:
+            try:
+                return msgspec.convert(answer, self.kind, strict=False)
+            except msgspec.ValidationError:
+                if not self.names_zone(answer):
+                    raise
+        return self.codec.lift(answer, Purpose.FETCH)
 
     def received(self, answer: Any) -> Any:
         """Prepare an answer for `take` that came over a connection, where bytes are text."""
@@ -247,7 +298,7 @@ class Form:
         except TypeError:  # a set that msgspec cannot sort
             if not is_exact:
                 raise
-            return _text(self.plain(key))
+            return _text(self.plain(key, False))
 
     def canonical(self, key: Any) -> str:
         """A name that all equal keys share, such as Decimal("10.5") and Decimal("10.50")."""
@@ -317,12 +368,12 @@ class Form:
 
     def _check(self, stored: bytes) -> None:
         """Raise ValidationError unless the bytes can be fetched."""
-        if not self._lifts:
+        if self._verify is not None:
             try:
-                self._decode(stored)
+                self._verify(stored)
                 return
             except msgspec.ValidationError as error:
-                if "RFC3339" not in str(error):  # msgspec does not know named time zones
+                if not self._lifts and "RFC3339" not in str(error):  # as for a named time zone
                     raise
         self.codec.lift(msgspec.msgpack.decode(stored), Purpose.STORE)
 
@@ -332,9 +383,9 @@ class Form:
             return stored
         if not is_exact:
             return self.inexact._decode(stored)
-        if not self._lifts:
+        if self._fetch is not None:
             try:
-                return self._decode(stored)
+                return self._fetch(stored)
             except msgspec.ValidationError:
                 pass  # a named time zone, or a number that a generic class stored as text
         return self.codec.lift(msgspec.msgpack.decode(stored), Purpose.FETCH)
@@ -343,9 +394,9 @@ class Form:
         """`fetch` for many values."""
         if self.is_simple:
             return stored
-        if not self._lifts:
+        if self._fetch is not None:
             with contextlib.suppress(msgspec.ValidationError):
-                return list(map(self._decode, stored))
+                return list(map(self._fetch, stored))
         return list(map(self.fetch, stored))
 
 

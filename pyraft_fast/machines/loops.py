@@ -21,7 +21,8 @@ class TableKeys(KeysView[Any]):
     _mapping: Any
 
     def __reversed__(self) -> Iterator[Any]:
-        return iter(reversed(self._mapping))
+        keys: Iterator[Any] = reversed(self._mapping)
+        return keys
 
 
 class TableValues(ValuesView[Any]):

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import sys
+from copy import deepcopy
 from datetime import date, datetime
 from enum import Enum
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final
 
 import msgspec
@@ -16,6 +17,10 @@ STANDARD_TYPES: Final = {
     "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
     "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
 }  # fmt: skip
+OUTPUT_KEYS: Final = (  # of a core schema
+    "serialization", "serialization_exclude", "serialization_exclude_if", "computed_fields",
+)  # fmt: skip
+_assign: Final = object.__setattr__
 
 
 def is_validated(cls: Any) -> bool:
@@ -47,8 +52,10 @@ def standard_type(cls: Any) -> Any:
 
 def adapter(hint: Any) -> Any:
     """pydantic's validator and serializer for any type. Raises TypeError."""
-    import pydantic
-
+    try:
+        import pydantic
+    except ImportError:
+        raise TypeError("pydantic is not installed") from None
     try:
         return pydantic.TypeAdapter(hint)
     except pydantic.PydanticUserError as error:
@@ -78,13 +85,55 @@ def rebuild(cls: Any, infos: dict[str, Any], fields: dict[str, Any]) -> Any:
     fields = {name: fields[name] for name in infos}
     if cls.model_config.get("use_enum_values"):
         fields = {name: one.value if isinstance(one, Enum) else one for name, one in fields.items()}
+    return assemble(cls, fields, {} if cls.model_config.get("extra") == "allow" else None)
+
+
+def assemble(cls: Any, fields: dict[str, Any], extra: dict[str, Any] | None = None) -> Any:
+    """A model that takes over a dict of all its fields."""
     made = object.__new__(cls)
-    assign = partial(object.__setattr__, made)
-    assign("__dict__", fields)
-    assign("__pydantic_fields_set__", set(fields))
-    assign("__pydantic_extra__", {} if cls.model_config.get("extra") == "allow" else None)
-    assign("__pydantic_private__", None)
+    _assign(made, "__dict__", fields)
+    _assign(made, "__pydantic_fields_set__", set(fields))
+    _assign(made, "__pydantic_extra__", extra)
+    _assign(made, "__pydantic_private__", None)
     return made
+
+
+def has_only_fields(cls: Any) -> bool:
+    """Whether `assemble` makes a complete model from values of its fields' types."""
+    config = cls.model_config
+    is_special = config.get("extra") == "allow" or config.get("use_enum_values")
+    return not (is_special or cls.__pydantic_post_init__)
+
+
+def has_serializers(cls: Any) -> bool:
+    """Whether a model has methods that write it or its fields."""
+    decorators = cls.__pydantic_decorators__
+    return bool(decorators.field_serializers or decorators.model_serializers)
+
+
+def has_own_output(cls: Any) -> bool:
+    """Whether pydantic writes something other than the plain fields for a class."""
+    return _has_own_output(cls)
+
+
+@lru_cache(maxsize=1024)
+def _has_own_output(cls: Any) -> bool:
+    pending = [cls.__pydantic_core_schema__] if is_validated(cls) else []
+    for part in pending:
+        if isinstance(part, dict) and any(map(part.get, OUTPUT_KEYS)):
+            return True
+        if isinstance(part, dict | list | tuple):
+            pending += part.values() if isinstance(part, dict) else part
+    return False
+
+
+def output_of(value: Any) -> Any:
+    """What pydantic shows of a model: computed fields, but neither excluded ones nor secrets."""
+    write = partial(value.__pydantic_serializer__.to_python, value, by_alias=False, warnings=False)
+    try:
+        return write(mode="json")
+    except ValueError:  # JSON has no binary data
+        return write(fallback=str)
 
 
 def validated(validator: Any, data: Any) -> Any:
@@ -94,8 +143,32 @@ def validated(validator: Any, data: Any) -> Any:
     return called(validator.validate_json, pydantic_core.to_json(data))
 
 
-def check(cls: Any, fields: dict[str, Any]) -> None:
-    """Run the validators of a class on the values of its fields, which they may change."""
+def check(value: Any, fields: dict[str, Any]) -> None:
+    """Run the validators of a model on a copy of its fields. Raises msgspec's ValidationError.
+
+    A validator need not accept its own result: `Base64Bytes` turns b"YWI=" into b"ab". Such a field
+    passes if pydantic can read what it writes for it.
+    """
+    try:
+        _validate(type(value), deepcopy(fields))
+    except Exception as error:
+        try:
+            written = value.__pydantic_serializer__.to_python(
+                value, by_alias=False, round_trip=True, warnings=False
+            )
+            written = {"root": written} if _is_root(type(value)) else written
+            found: Any = getattr(error.__context__, "errors", list)()
+            names = {one["loc"][0] for one in found if one["loc"]} & written.keys() or written
+            _validate(type(value), deepcopy(fields | {name: written[name] for name in names}))
+        except Exception:
+            raise error from None
+
+
+def _is_root(cls: Any) -> bool:
+    return getattr(cls, "__pydantic_root_model__", False)
+
+
+def _validate(cls: Any, fields: dict[str, Any]) -> None:
     infos = fields_of(cls)  # pydantic does not validate a default, so neither do we
     fields = {name: one for name, one in fields.items()
               if name not in infos or one != infos[name].default or name == "root"}  # fmt: skip
@@ -104,7 +177,7 @@ def check(cls: Any, fields: dict[str, Any]) -> None:
     if not options:
         aliases = {name: info.alias for name, info in infos.items()}
         fields = {aliases.get(name) or name: one for name, one in fields.items()}
-    data = fields["root"] if getattr(cls, "__pydantic_root_model__", False) else fields
+    data = fields["root"] if _is_root(cls) else fields
     called(partial(cls.__pydantic_validator__.validate_python, strict=False, **options), data)
 
 

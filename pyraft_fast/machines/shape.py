@@ -19,7 +19,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines.arguments import ArgumentIntake, intake_of
 from pyraft_fast.machines.attributes import ImplicitField, implicit_fields
-from pyraft_fast.machines.codecs import ItemsCodec, MapCodec, Model, factory_of
+from pyraft_fast.machines.codecs import Foreign, ItemsCodec, MapCodec, Model, factory_of
 from pyraft_fast.machines.constraints import annotate, check_of
 from pyraft_fast.machines.containers import CounterTable, DefaultTable, LeaseTable
 from pyraft_fast.machines.forms import Form, explained, reading
@@ -269,7 +269,7 @@ def _table(kind: type[Machine], name: str, hint: Any, annotated: Any) -> tuple[F
         Form(bind(bare, kind, name), place, bare, bind(full, kind, name))
         for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
     )
-    if keys.needs_codec:
+    if keys.needs_codec and not (isinstance(keys.codec, Foreign) and keys.is_fixed):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     return keys, values
 

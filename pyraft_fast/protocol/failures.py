@@ -17,7 +17,7 @@ from uuid import UUID
 
 import msgspec
 
-from pyraft_fast.errors import HandlerError, RaftException, ReplyError, program_frames
+from pyraft_fast.errors import HandlerError, RaftException, ReplyError, program_frames, text_of
 
 CODE: Final = "RAFT.RAISED"
 DETAILS_BYTES_MAX: Final = 16 * 1024  # beyond that, only the error line is sent
@@ -40,6 +40,7 @@ class Details(msgspec.Struct):
     args: Any
     attributes: dict[str, Any]
     frames: list[tuple[str, int, str]]  # file, line and function
+    text: str | None = None  # what `str` gave; release 0.4 sends none
 
 
 class Failure(bytes):
@@ -98,6 +99,7 @@ def _describe(line: str, raised: BaseException, frames: Any) -> Details:
         _pack_small(raised.args) or _pack((str(raised),), 0),
         attributes,
         places[-FRAMES_MAX:],
+        text if len(text := text_of(raised)) <= VALUE_BYTES_MAX else None,
     )
 
 

@@ -12,7 +12,7 @@ from pyraft_fast.ready.config import Changed, Config, News, Value
 from pyraft_fast.ready.limits import Limits, Use
 from pyraft_fast.ready.lock import Lock, LockLost, NotFree
 from pyraft_fast.ready.locks import Holder, Locks
-from pyraft_fast.ready.queue import Job, Queue
+from pyraft_fast.ready.queue import Job, Queue, TypedJob, TypedQueue
 from pyraft_fast.ready.schedule import Run, Schedule
 
 __all__ = [
@@ -29,6 +29,8 @@ __all__ = [
     "Queue",
     "Run",
     "Schedule",
+    "TypedJob",
+    "TypedQueue",
     "Use",
     "Value",
 ]

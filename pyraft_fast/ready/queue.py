@@ -14,9 +14,12 @@ Define one class per queue, and run workers on as many nodes as you like:
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from pyraft_fast.machines.machine import Machine, read, write
 from pyraft_fast.machines.table import Leases
+
+T = TypeVar("T")
 
 
 @dataclass
@@ -123,3 +126,40 @@ class Queue(Machine):
         del self.taken[id]
         if id in self.jobs:
             self.again[id] = True
+
+
+@dataclass
+class TypedJob(Generic[T]):
+    """A job of a `TypedQueue`."""
+
+    id: int
+    body: T
+    attempts: int  # the maximum
+    attempt: int = 0  # the current attempt
+
+
+# Queue itself is not generic, because nodes of earlier releases compare its commands with theirs.
+class TypedQueue(Queue, Generic[T]):
+    """A Queue whose bodies have a type of your choice: `class Mail(TypedQueue[Letter])`."""
+
+    jobs: dict[int, TypedJob[T]]  # type: ignore[assignment]
+    failed: dict[int, TypedJob[T]]  # type: ignore[assignment]
+
+    @write
+    def put(self, body: T, attempts: int = 5) -> int:  # type: ignore[override]
+        """Adds a job that is tried up to `attempts` times; returns its id."""
+        self.last += 1
+        self.jobs[self.last] = TypedJob(self.last, body, max(1, attempts))
+        return self.last
+
+    @write(waits=True, grows=False)
+    def take(  # type: ignore[override]
+        self, lease: float = 60, wait: float | None = 0
+    ) -> TypedJob[T] | None:
+        """Takes a job for `lease` seconds; nil if none arrives within `wait`."""
+        return super().take(lease, wait)  # type: ignore[return-value]
+
+    @read
+    def failures(self) -> list[TypedJob[T]]:  # type: ignore[override]
+        """Returns the jobs that used up their attempts. Scans all failed jobs."""
+        return super().failures()  # type: ignore[return-value]

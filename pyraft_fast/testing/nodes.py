@@ -37,7 +37,7 @@ class SimulatedNode(RaftNode):
         self._find(machine)
         return super().__getitem__(machine)
 
-    def changes(self, machine: type[Machine], *args: Any, **options: Any) -> Changes:
+    def changes(self, machine: type[M], *args: Any, **options: Any) -> Changes[M]:
         """See `RaftNode`."""
         self._find(machine)
         return super().changes(machine, *args, **options)

@@ -240,7 +240,7 @@ def test_a_failing_handler_of_ones_own_is_raised_by_strict(make: Maker) -> None:
     node.worker.handler["boom"] = [lambda n, words: 1 // 0, "we", 0, 0]
     led(node)
     assert isinstance(node.request("boom"), HandlerError)
-    with pytest.raises(HandlerError, match="'boom' failed: ZeroDivisionError"):
+    with pytest.raises(HandlerError, match="by zero"):
         node.request("boom", strict=True)
 
 

@@ -25,7 +25,6 @@ OVERVIEW_ITEMS: Final = 10  # of each dict, when all fields are shown
 PAGE_ITEMS: Final = 100
 PAGE_BYTES: Final = 256 * KIB  # a page ends early after this much
 VALUE_BYTES_MAX: Final = 64 * KIB  # longer values are cut
-GIVEN: Final = "@given"  # in a pydantic model, the codec's note of which fields were set
 
 
 def summaries(node: object) -> list[dict[str, Any]]:
@@ -94,7 +93,7 @@ def _field(machine: Any, name: str, form: Any) -> dict[str, Any]:
         value = getattr(machine, name)
     except AttributeError:  # it was never set, and has no default
         return {"type": form.title}
-    return {"type": form.title, "value": _decoded(_encoded(form, value))}
+    return {"type": form.title, "value": json.loads(_encoded(form, value))}
 
 
 def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
@@ -111,7 +110,7 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
     items, size_bytes = [], 0
     for key in islice(keys, most):
         pair = _encoded(table.names, key), _encoded(table.form, table[key])
-        items.append([_decoded(data) for data in pair])
+        items.append([*map(json.loads, pair)])
         size_bytes += sum(map(len, pair))
         if size_bytes > PAGE_BYTES:
             break
@@ -129,14 +128,10 @@ def _encoded(form: Any, value: Any) -> bytes:
     if isinstance(value, str | bytes) and len(value) > VALUE_BYTES_MAX:
         return _cut(repr(value[:VALUE_BYTES_MAX]))
     try:
-        data = msgspec.json.encode(form.plain(value))
+        data = msgspec.json.encode(form.shown(value))
     except (TypeError, ValueError, OverflowError):
         data = json.dumps(repr(value)).encode()
     return data if len(data) <= VALUE_BYTES_MAX else _cut(data.decode())
-
-
-def _decoded(data: bytes) -> Any:
-    return json.loads(data, object_hook=lambda one: {k: v for k, v in one.items() if k != GIVEN})
 
 
 def _cut(text: str) -> bytes:

@@ -8,11 +8,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._native._digest import DigestedRow
 from pyraft_fast._server.replica.command_stats import CommandStats
-from pyraft_fast.errors import HandlerError, RaftException
+from pyraft_fast.errors import HandlerError, RaftException, text_of
 
 logger = logging.getLogger(__name__)
 
@@ -92,16 +93,17 @@ class Row(Signature):
             return self.failure(error)
 
     def failure(self, error: BaseException) -> HandlerError:
-        """The error value for an exception of the handler; the first is logged in full."""
+        """The error value for an exception of the handler.
+
+        The first is logged in full. The program's own classes are answers, and not failures.
+        """
         failures = self.failures
-        failures[self.name] = failures.get(self.name, 0) + 1
-        if failures[self.name] == 1:
-            logger.warning("handler %r failed", self.name, exc_info=error)
-        try:
-            text = str(error)
-        except Exception:  # a user's __str__ may raise
-            text = "(no text)"
-        failure = HandlerError(f"handler {self.name!r} failed: {type(error).__name__}: {text}")
+        if not is_own_exception(error):
+            failures[self.name] = failures.get(self.name, 0) + 1
+            if failures[self.name] == 1:
+                logger.warning("handler %r failed", self.name, exc_info=error)
+        text = f"{type(error).__name__}: {text_of(error)}"
+        failure = HandlerError(f"handler {self.name!r} failed: {text}")
         failure.__cause__ = error
         self.stats.fail(failure)
         return failure

@@ -25,7 +25,7 @@ from pyraft_fast.errors import CommandError, HandlerError, ReplyError, Unavailab
 from pyraft_fast.protocol.failures import CODE
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
-from tests.unit.client.raising import Closed, Final, Frozen, Full, Overdrawn, Raiser
+from tests.unit.client.raising import Closed, Final, Frozen, Full, Overdrawn, Raiser, fail
 from tests.unit.client.ways import WAYS, second_worker
 
 Call = Callable[[str], Any]
@@ -85,8 +85,28 @@ def test_an_exception_is_caught_as_itself_and_as_a_handler_error(call: Call) -> 
         assert isinstance(error, kind) and isinstance(error, HandlerError), how
         assert not isinstance(error, Unavailable) and error
         assert error.wire().startswith("ERR handler 'raiser.")
-        assert f"' failed: {kind.__name__}: " in str(error)
-        assert str(pickle.loads(pickle.dumps(error))) == str(error)
+        assert f"' failed: {kind.__name__}: " in error.wire()
+        assert error.__notes__[-1].startswith("raised by handler 'raiser.")
+
+
+@pytest.mark.parametrize("how", ["value", "key", "own", "file", "frozen"])
+def test_an_exception_reads_as_its_author_wrote_it(call: Call, how: str) -> None:
+    with pytest.raises(Exception) as raised:
+        fail(how)
+    error = caught(call, how)
+    for one in (error, pickle.loads(pickle.dumps(error))):
+        assert isinstance(one, raised.type) and isinstance(one, HandlerError)
+        assert (str(one), one.args) == (str(raised.value), raised.value.args)
+        assert repr(one) == BaseException.__repr__(raised.value)
+
+
+def test_only_foreign_exceptions_count_as_failures(node: Node, caplog: Any) -> None:
+    failures = node.engine._service.shard.rows.failures
+    failures.clear()
+    caught(node.sync[Raiser].change, "own")
+    assert not failures and "failed" not in caplog.text
+    caught(node.sync[Raiser].change, "key")
+    assert failures == {"raiser.change": 1}
 
 
 def test_an_exception_keeps_its_attributes(call: Call) -> None:

@@ -395,3 +395,17 @@ def test_further_lazy_readers_take_no_memory_per_item(world: World) -> None:
         tracemalloc.stop()
     assert used_bytes < 5000 * 8
     assert [len(state["flags"]) for state in states] == [5000] * 5
+
+
+def test_a_reader_can_follow_one_dict(world: World) -> None:
+    world("flags.set", "a", "1")
+    flags = world.changes().of(lambda state: state.flags)
+    found = [next(flags)]
+    world("flags.set", "b", "2", "3")
+    world("flags.remove", "a")
+    found += [next(flags), asyncio.run(flags.__anext__())]
+    assert [(one.items, one.gone, one.is_whole) for one in found] == [
+        ({"a": [1]}, (), True), ({"b": [2, 3]}, (), False), ({}, ("a",), False),
+    ]  # fmt: skip
+    with pytest.raises(ConfigError, match="a dict of the machine: flags, by_number"):
+        world.changes().of(lambda state: state.writes)

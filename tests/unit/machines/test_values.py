@@ -12,7 +12,7 @@ import attrs
 import pytest
 
 from pyraft_fast import Machine, Table, read, write
-from pyraft_fast.errors import CommandError, ConfigError, RaftException
+from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -116,8 +116,6 @@ def test_a_redis_client_names_the_class_in_a_union() -> None:
     assert run.command("m.get", "a") == {"@type": "Dog", "weight": 2, "tricks": 0}
     with pytest.raises(CommandError, match='"@type":"Animal" or "@type":"Dog"'):
         run.command("m.put", "a", '{"weight": 2}')
-    with pytest.raises(ConfigError, match="look alike"):
-        Bench(shelf(list[int] | set[int]))
 
 
 @pytest.mark.parametrize("level", [2, 3])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,8 @@ from pyraft_fast import RaftNode
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
-from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule
+from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule, TypedQueue
+from pyraft_fast.testing import Cluster
 from tests.unit.machines.log_runner import Bench
 
 
@@ -173,3 +175,23 @@ def test_a_value_is_set_only_if_nobody_else_has(run: Bench) -> None:
     assert run("config.set", "a", "2", run("config.get", "a")["version"]) == 2
     assert run("config.get", "a") == {"value": "2", "version": 2}
     assert run("config.get", "b") is None
+
+
+@dataclass
+class Letter:
+    to: str
+    at: datetime
+
+
+class Letters(TypedQueue[Letter]): ...
+
+
+def test_a_typed_queue_delivers_values_of_its_type() -> None:
+    letter = Letter("ann", datetime(2027, 1, 1, tzinfo=timezone.utc))
+    with Cluster(Letters) as cluster:
+        cluster[Letters].put(letter, attempts=1)
+        job = cluster[Letters].take()
+        assert job.body == letter and cluster[Letters].give_back(job.id, job.attempt)
+        assert cluster[Letters].failures() == [job]
+        with pytest.raises(CommandError, match="body must be Letter"):
+            cluster.command("letters.put", "hello")

@@ -90,7 +90,7 @@ def test_plain_handlers_are_checked_for_purity_too(cluster: Cluster) -> None:
 
 
 def test_an_exception_of_a_command_is_the_cause_of_its_error(cluster: Cluster) -> None:
-    with pytest.raises(HandlerError, match="KeyError") as raised:
+    with pytest.raises(HandlerError, match="'a'") as raised:
         cluster[Orders].ship("a")
     assert isinstance(raised.value.__cause__, KeyError)
 
