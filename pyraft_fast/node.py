@@ -19,6 +19,7 @@ from itertools import takewhile
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from pyraft_fast._commands.acl.catalogue import Catalogue
+from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
 from pyraft_fast._commands.state import rules
@@ -34,7 +35,7 @@ from pyraft_fast._server.tasks.lease import Lease
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.client.retrier import Retrier, RetryingCalls
 from pyraft_fast.client.rules import TIMEOUT_SECONDS
-from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, own
+from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, WrongPass, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
 from pyraft_fast.machines.calls import Calls, MachineCalls, Waiting  # noqa: F401  # a released name
@@ -73,10 +74,9 @@ def _add_zookeeper(settings: Settings, port: int) -> None:
     from pyraft_fast._server.zookeeper.server import Server
     from pyraft_fast._server.zookeeper.tree import Tree
 
-    server = Server(port)
-    settings.machines = [*settings.machines, Tree]
-    settings.leader_tasks = [*settings.leader_tasks, server.reap]
-    settings.services = [*settings.services, server]
+    # A leader of release 0.4 expires sessions in a leader task, so all nodes need the lease.
+    settings.machines = [*settings.machines, Tree, Lease]
+    settings.services = [*settings.services, Server(port)]
 
 
 class RaftNode(NodeContextManager):
@@ -276,14 +276,22 @@ class RaftNode(NodeContextManager):
 
     # For ports of the program's own
 
-    def login(self, name: str = "default", password: str = "") -> Login:
+    def login(self, name: str = "default", password: str = "", *, client: str = "") -> Login:
         """Check a user's password. Without arguments, try the access that needs no password.
 
+        If you give the `client`'s address, ACL LOG records a wrong password for a known user.
         Raises WrongPass, and Unavailable while the node does not know the cluster's users.
         """
         if not self.engine.knows_users:
             raise TryAgain("the node is starting, or runs in another process")
-        return Login(self.store.databases.users, Catalogue(self.worker.table), name, password)
+        users = self.store.databases.users
+        try:
+            return Login(users, Catalogue(self.worker.table), name, password)
+        except WrongPass:
+            if client and name in users.known:
+                entry = PASSWORD, TOPLEVEL, "AUTH", name, f"addr={client}"
+                self.engine.soon(partial(users.denials.record, *entry))
+            raise
 
     def tls_context(self) -> ssl.SSLContext | None:
         """The context of `--tls-port`, or None. Ask for each client: certificates get renewed."""

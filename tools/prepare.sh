@@ -60,6 +60,11 @@ if [ "$purpose" = test ]; then
     command -v redis-server >/dev/null 2>&1 || need redis-server redis-server
     command -v redis-benchmark >/dev/null 2>&1 || need "redis-benchmark and redis-cli" redis-tools
     [ -z "${PYRAFT_FAST_TEST_LONG:-}" ] || command -v chromium >/dev/null 2>&1 || need chromium chromium
+    if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then
+        [ -e /usr/share/java/zookeeper.jar ] || need ZooKeeper libzookeeper-java
+        [ -e /usr/share/java/curator-recipes.jar ] || need "Apache Curator" libcurator-recipes-java
+        command -v javac >/dev/null 2>&1 || need "a JDK" default-jdk-headless
+    fi
 fi
 
 if [ -n "$missing" ]; then

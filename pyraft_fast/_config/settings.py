@@ -679,7 +679,7 @@ class Settings:
         Setting(
             "--zookeeper-port",
             "PORT",
-            "also serve ZooKeeper clients, usually on 2181; all nodes need this flag",
+            "also serve ZooKeeper clients, usually on 2181",
             number(1, 65535, "a port"),
         ),
     ] = None

@@ -39,13 +39,14 @@ def damaged(rng: Random, body: bytes) -> bytes:
 class Watcher:
     def __init__(self) -> None:
         self.identities: list[str] = []
+        self.session_id = 1
 
     def notify(self, frame: bytes) -> None:
         assert int.from_bytes(frame[:4], "big") == len(frame) - 4
 
 
 def difference(rng: Random) -> str | None:
-    mirror, watcher = TreeMirror(lambda: None, lambda _: None), Watcher()
+    mirror, watcher = TreeMirror(lambda _: None), Watcher()
     stored = mirror.znodes = {"/": Znode()}
     for _ in range(REQUESTS):
         request = random_request(rng, "") if rng.random() < 0.95 else None

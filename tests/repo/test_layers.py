@@ -43,7 +43,7 @@ LAYERS: dict[str, set[str]] = {
     "_server.relay": SERVER | {"_server", "client", "machines"},
     "_server.tasks": {"_ipc", "machines"},
     "_server.web": {"_config"},  # asks its node for the status
-    "_server.zookeeper": {"__init__", "machines"},  # a program on the public API
+    "_server.zookeeper": {"__init__", "_commands", "client", "machines"},
     "_node": {"_commands", "_config", "_ipc", "machines", "worker"}
     | {"_server", "_server.relay", "_server.tasks", "_server.web"},
     "node": {"_commands", "_config", "_node", "client", "log", "machines", "worker"}
@@ -57,7 +57,8 @@ LAYERS: dict[str, set[str]] = {
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"},
-    "_tools.data": SERVER | {"_server", "_server.sharding", "_tools.replay", "client", "worker"},
+    "_tools.data": SERVER
+    | {"_server", "_server.sharding", "_server.zookeeper", "_tools.replay", "client", "worker"},
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},

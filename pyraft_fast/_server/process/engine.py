@@ -567,6 +567,10 @@ class Engine:
             future.set(TryAgain("the node is in another process; use a RAFT command instead"))
         return future
 
+    def soon(self, action: Callable[[], object]) -> None:
+        """Run an action in the serving thread, if there is one."""
+        self._in_loop_soon(Future(("soon",)), lambda _: action())
+
     def catch_up(self) -> Future:
         """Completes when this node serves and has every acknowledged write, or with an error."""
         remote = self._elsewhere()

@@ -7,7 +7,9 @@ tree        the machine, which replicates znodes and sessions
 mirror      each node's copy of the tree, kept current by the change feed
 watches     who is notified of which change
 reads       the requests that the mirror answers
+monitoring  the four-letter words
 connection  one client: its session, its user, and the order of its requests
-reaper      the leader task, which expires sessions
+reaper      what expires sessions, containers and TTL nodes
 server      the service that listens on the port
+importer    the tool that copies another ZooKeeper's tree
 """

@@ -14,26 +14,41 @@ import asyncio
 import contextlib
 import hashlib
 import hmac
+import itertools
 import logging
 import secrets
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
+from pyraft_fast._server.zookeeper.monitoring import Traffic
 from pyraft_fast._server.zookeeper.reads import READS
-from pyraft_fast._server.zookeeper.tree import Session, Tree
+from pyraft_fast._server.zookeeper.tree import (
+    TIMEOUT_MS_MAX,
+    TIMEOUT_MS_MIN,
+    Replies,
+    Session,
+    Tree,
+)
 from pyraft_fast._server.zookeeper.wire import INT, Code, FieldReader, Malformed, Op, Refused
-from pyraft_fast._server.zookeeper.znodes import IDENTITY_CHARS_MAX, identity_of
-from pyraft_fast.errors import OutOfMemory, RaftException, WrongPass
+from pyraft_fast._server.zookeeper.znodes import (
+    CONFIG,
+    IDENTITY_CHARS_MAX,
+    SUPER,
+    identity_of,
+    split,
+)
+from pyraft_fast.errors import SURELY_NOT, OutOfMemory, RaftException, WrongPass
 
 if TYPE_CHECKING:
     from pyraft_fast import Login, Node
 
 logger = logging.getLogger(__name__)
 
-TIMEOUT_MS_MIN, TIMEOUT_MS_MAX = 4000, 600_000  # of sessions
+AGAIN_SECONDS: Final = 0.1  # after a write that the cluster has refused for the moment
 PASSWORD_BYTES: Final = 16
 IDENTITIES_MAX: Final = 16
 LOGIN_SECONDS: Final = 10.0  # from connecting until the client must have a session
@@ -54,11 +69,14 @@ class ConnectionHost(Protocol):
     mirror: TreeMirror
     connections: set[ZkConnection]
     holders: dict[int, ZkConnection]  # by session
+    unreported: dict[int, float]  # the oldest sign of life that the log lacks, by session
+    closed: Traffic
 
     async def sync(self) -> None: ...
     def new_session_id(self) -> int: ...
     def answer_word(self, word: bytes) -> str: ...
-    def warn(self, text: str) -> None: ...
+    def end_session(self, id: int, epoch: int) -> None: ...
+    def warn(self, topic: str, details: object) -> None: ...
 
 
 class ZkConnection(asyncio.Protocol):
@@ -73,18 +91,23 @@ class ZkConnection(asyncio.Protocol):
         self._output = bytearray()
         self._task: asyncio.Task[None] | None = None  # the requests in `_input` wait for it
         self._is_congested = False  # the client must read before it gets more replies
-        self._login_deadline = time.monotonic() + LOGIN_SECONDS
+        self._loop = asyncio.get_running_loop()
+        self._login_deadline = self._loop.time() + LOGIN_SECONDS
         self._logins: list[Login] = []  # the node's users, which decide who may use the port
-        self.identities: list[str] = []  # for ZooKeeper's ACLs
+        self._digests: list[str] = []
+        self._super: Login | None = None
         self._session: Session | None = None  # as of the handshake; its epoch is 0 if it is new
         self.session_id = 0
         self.epoch = 0  # once this connection holds the session
-        self.is_active = False  # since the server last reported the session as alive
+        self._is_ending = False  # the request to close the session has been taken
+        self.traffic = Traffic()
+        self._began = 0.0  # when the running request got its turn
 
     # The socket
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self.traffic.address = ":".join(map(str, (transport.get_extra_info("peername") or ())[:2]))
         self._server.connections.add(self)
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -92,18 +115,29 @@ class ZkConnection(asyncio.Protocol):
         self._release()
         if self._task is not None:
             self._task.cancel()
+        self._server.closed.add(self.traffic)
+        with contextlib.suppress(Malformed):  # a program that exits does not wait for its close
+            while self.epoch and (body := self._peek()) is not None:
+                self._take(body)
+                self._is_ending |= wire.REQUEST_HEADER.unpack_from(body)[1] == Op.CLOSE
+        if self._is_ending:
+            self._server.end_session(self.session_id, self.epoch)
 
     def data_received(self, data: bytes) -> None:
         self._input += data
-        self.is_active = True
+        self._note_activity()
         self._process()
+
+    def _note_activity(self) -> None:
+        if self.epoch:
+            self._server.unreported.setdefault(self.session_id, self._loop.time())
 
     def pause_writing(self) -> None:
         self._is_congested = True
 
     def resume_writing(self) -> None:
         self._is_congested = False
-        asyncio.get_running_loop().call_soon(self._process)
+        self._loop.call_soon(self._process)
 
     def abort(self) -> None:
         """Close the connection. The client can resume its session on any node."""
@@ -121,6 +155,7 @@ class ZkConnection(asyncio.Protocol):
 
     def _reply(self, xid: int, error: int, body: bytes = b"") -> None:
         self._output += wire.reply_frame(xid, self._mirror.zxid, error, body)
+        self.traffic.count_reply((time.perf_counter() - self._began) * 1000)
         if len(self._output) > OUTPUT_BYTES_FLUSH:
             self._flush()
 
@@ -130,12 +165,16 @@ class ZkConnection(asyncio.Protocol):
             self.abort()
             return
         if not self._output:
-            asyncio.get_running_loop().call_soon(self._flush)
+            self._loop.call_soon(self._flush)
+        self.traffic.sent += 1
         self._output += frame
 
     def review(self) -> None:
         """Close the connection if its client has not logged in, or has lost its permissions."""
-        if not self._may(TO_READ) if self.epoch else time.monotonic() > self._login_deadline:
+        if self.epoch and not self._may(TO_READ):
+            self.abort()
+        elif not self.epoch and self._loop.time() > self._login_deadline:
+            self._server.warn("closed a ZooKeeper connection without a login", self.traffic.address)
             self.abort()
 
     # Requests
@@ -170,12 +209,13 @@ class ZkConnection(asyncio.Protocol):
         error = task.exception()
         if error is not None:
             self._fail(error)
-        self.is_active |= bool(self._input)  # it cannot send while we do not read
+        if self._input:  # it cannot send while we do not read
+            self._note_activity()
         self._process()
 
     def _fail(self, error: BaseException) -> None:
         if isinstance(error, RaftException):
-            self._server.warn(f"closed a ZooKeeper connection: {error}")
+            self._server.warn("closed a ZooKeeper connection", error)
         else:
             logger.error("a ZooKeeper request failed", exc_info=error)
         self._finish()
@@ -191,6 +231,10 @@ class ZkConnection(asyncio.Protocol):
         end = INT.size + length
         return bytes(self._input[INT.size : end]) if len(self._input) >= end else None
 
+    def _take(self, body: bytes) -> None:
+        del self._input[: INT.size + len(body)]
+        self.traffic.received += 1
+
     def _run_next(self) -> bool:
         """Run or start the next request. Returns False if there is none."""
         if self._session is None and len(word := self._input[:4]) == 4 and word.isalpha():
@@ -199,7 +243,8 @@ class ZkConnection(asyncio.Protocol):
         body = self._peek()
         if body is None:
             return False
-        del self._input[: INT.size + len(body)]
+        self._take(body)
+        self._began = time.perf_counter()
         if self._session is None:
             self._start(self._handshake(FieldReader(body)))
             return True
@@ -217,7 +262,7 @@ class ZkConnection(asyncio.Protocol):
             self._reply(xid, Code.OK, READS[op](self._mirror, self, request))
         elif op in wire.WRITES:
             self._require(TO_WRITE)
-            wire.parse_write(body)  # nothing malformed gets into the log
+            self._check_write(body)
             self._start(self._write(self._batch(body)))
         elif op == Op.PING:
             self._reply(xid, Code.OK)
@@ -227,9 +272,23 @@ class ZkConnection(asyncio.Protocol):
         elif op == Op.AUTH:
             self._start(self._authenticate(xid, request))
         elif op == Op.CLOSE:
+            self._is_ending = bool(self.epoch)
             self._start(self._close_session(xid))
         else:
             raise Refused(Code.UNIMPLEMENTED)
+
+    def _check_write(self, body: bytes) -> None:
+        """Raise Malformed or Refused for a write that must not get into the log."""
+        for part in wire.parse_write(body)[1]:
+            if part.op == Op.CREATE_TTL and not self._has_extras():
+                raise Refused(Code.UNIMPLEMENTED)
+            if part.op in wire.CREATES and split(part.path)[0] == CONFIG:
+                raise Refused(Code.NO_AUTH)
+            if part.op in (Op.SET_DATA, Op.SET_ACL) and part.path == CONFIG:
+                raise Refused(Code.NO_AUTH)
+
+    def _has_extras(self) -> bool:
+        return self._server.node.store.level >= rules.ZOOKEEPER_EXTRAS
 
     def _batch(self, first: bytes) -> list[bytes]:
         """Take the writes that directly follow `first`."""
@@ -239,24 +298,34 @@ class ZkConnection(asyncio.Protocol):
                 body = self._peek()
                 if body is None or wire.REQUEST_HEADER.unpack_from(body)[1] not in wire.WRITES:
                     break
-                wire.parse_write(body)
-                del self._input[: INT.size + len(body)]
+                self._check_write(body)
+                self._take(body)
                 batch.append(body)
                 size += len(body)
         return batch
 
     async def _write(self, batch: list[bytes]) -> None:
-        headers = [wire.REQUEST_HEADER.unpack_from(body) for body in batch]
-        tree = self._server.tree
-        command = tree.delete if all(op == Op.DELETE for _, op in headers) else tree.execute
         try:
-            zxid, replies = await command(self.session_id, self.epoch, self.identities, *batch)
+            zxid, replies = await self._send(self._server.tree.execute, batch)
         except OutOfMemory:
-            zxid, replies = 0, [(Code.QUOTA_EXCEEDED, b"")] * len(batch)
+            frees = [*map(_only_deletes, batch)]
+            deletes = [*itertools.compress(batch, frees)]
+            zxid, done = await self._send(self._server.tree.delete, deletes) if deletes else (0, [])
+            replies = [done.pop(0) if one else (Code.QUOTA_EXCEEDED, b"") for one in frees]
         await self._mirror.reach(zxid)  # notifications come first, and later reads see the writes
-        for (xid, _), (error, body) in zip(headers, replies, strict=True):
-            self._reply(xid, error, body)
+        for request, (error, body) in zip(batch, replies, strict=True):
+            self._reply(INT.unpack_from(request)[0], error, body)
         self._flush()
+
+    async def _send(self, command: Callable[..., Any], batch: list[bytes]) -> Replies:
+        """Keep trying while the cluster refuses for the moment, or until the connection closes."""
+        while True:
+            with contextlib.suppress(*SURELY_NOT):
+                replies: Replies = await command(
+                    self.session_id, self.epoch, self.identities, *batch
+                )
+                return replies
+            await asyncio.sleep(AGAIN_SECONDS)
 
     async def _sync(self, xid: int, path: str) -> None:
         await self._server.sync()
@@ -264,17 +333,38 @@ class ZkConnection(asyncio.Protocol):
 
     # Users
 
+    @property
+    def identities(self) -> list[str]:
+        """Who the client is, for ZooKeeper's ACLs."""
+        if self._super and self._super.may_run("acl", "setuser", SUPER) and self._has_extras():
+            return [*self._digests, SUPER]
+        return self._digests
+
     def _may(self, command: str) -> bool:
         return any(login.may_run(command) for login in self._logins)
 
     def _require(self, command: str) -> None:
-        if not (self.epoch and self._may(command)):
-            raise Refused(Code.NO_AUTH)
+        if self.epoch and self._may(command):
+            return
+        if self.epoch:
+            self.review()  # while the node catches up, "no auth" would be the wrong answer
+        names = " or ".join(repr(login.name) for login in self._logins) or "nobody"
+        details = f"{self.traffic.address} is logged in as {names}, who may not run {command}"
+        self._server.warn("refused a ZooKeeper request", details)
+        raise Refused(Code.NO_AUTH)
 
-    async def _log_in(self, name: str, password: str) -> None:
+    async def _log_in(self, name: str, password: str, client: str = "") -> None:
         """Try one of the node's users. The first who may read makes the session real."""
-        with contextlib.suppress(WrongPass):
-            self._logins.append(self._server.node.login(name, password))
+        try:
+            login = self._server.node.login(name, password, client=client)
+        except WrongPass:
+            if client and not self.epoch:  # or else it may be just an identity for ACLs
+                details = f"wrong name or password for {name!r} from {client}"
+                self._server.warn("refused a ZooKeeper login", details)
+            return
+        self._logins.append(login)
+        if name == SUPER:
+            self._super = login
         if not self.epoch and self._may(TO_READ):
             await self._hold_session()
 
@@ -282,14 +372,15 @@ class ZkConnection(asyncio.Protocol):
         """Credentials are an identity for ACLs, and may also be those of a user of the node."""
         _, scheme, credentials = request.number(), request.text(), request.text()
         identity = identity_of(credentials)
-        if identity not in self.identities:
-            is_too_much = len(self.identities) >= IDENTITIES_MAX
+        if identity not in self._digests:
+            is_too_much = len(self._digests) >= IDENTITIES_MAX
             if scheme != "digest" or is_too_much or len(identity) > IDENTITY_CHARS_MAX:
+                self._server.warn("refused ZooKeeper credentials", f"of scheme {scheme!r:.100}")
                 self._finish(wire.reply_frame(xid, 0, Code.AUTH_FAILED))
                 return
-            self.identities.append(identity)
+            self._digests.append(identity)
             name, _, password = credentials.partition(":")
-            await self._log_in(name, password)
+            await self._log_in(name, password, self.traffic.address)
         self._reply(xid, Code.OK)
 
     # The session
@@ -301,6 +392,7 @@ class ZkConnection(asyncio.Protocol):
         """
         _, _, timeout_ms, id = request.fields(wire.CONNECT_REQUEST)
         password = request.buffer() or b""
+        has_flag = not request.is_at_end()
         await self._server.sync()  # the client must not see older data than on its previous node
         cluster = self._mirror.cluster
         if id:
@@ -310,7 +402,7 @@ class ZkConnection(asyncio.Protocol):
                 or session.cluster != cluster
                 or not hmac.compare_digest(session.password_hash, _hash(password))
             ):
-                self._finish(wire.connect_frame(0, 0, bytes(PASSWORD_BYTES)))
+                self._finish(wire.connect_frame(0, 0, bytes(PASSWORD_BYTES), has_flag))
                 return
         else:
             id, password = self._server.new_session_id(), secrets.token_bytes(PASSWORD_BYTES)
@@ -318,7 +410,8 @@ class ZkConnection(asyncio.Protocol):
             session = Session(_hash(password), timeout_ms, cluster)
         self.session_id, self._session = id, session
         await self._log_in("default", "")
-        self._output += wire.connect_frame(session.timeout_ms, id, password)
+        self._output += wire.connect_frame(session.timeout_ms, id, password, has_flag)
+        self.traffic.count_reply((time.perf_counter() - self._began) * 1000)
 
     async def _hold_session(self) -> None:
         id, session, tree = self.session_id, cast(Session, self._session), self._server.tree
@@ -346,6 +439,10 @@ class ZkConnection(asyncio.Protocol):
         self._mirror.watches.remove_all(self)
         if self._server.holders.get(self.session_id) is self:
             del self._server.holders[self.session_id]
+
+
+def _only_deletes(request: bytes) -> bool:
+    return all(part.op in (Op.DELETE, Op.CHECK) for part in wire.parse_write(request)[1])
 
 
 def _hash(password: bytes) -> bytes:

@@ -15,17 +15,19 @@ from msgspec.structs import replace
 from pyraft_fast._server.zookeeper import znodes
 from pyraft_fast._server.zookeeper.wire import (
     CREATES,
-    INT,
+    MULTI_END,
     MULTI_HEADER,
     Code,
     Event,
     Op,
     Refused,
     Write,
+    pack_failure,
     pack_text,
     parse_write,
 )
 from pyraft_fast._server.zookeeper.znodes import (
+    BUILT_IN,
     Znode,
     check_path,
     int32,
@@ -35,10 +37,10 @@ from pyraft_fast._server.zookeeper.znodes import (
 )
 
 EPHEMERALS_MAX: Final = 10_000  # per session, since one command deletes them all
-EPHEMERAL, SEQUENTIAL, CONTAINER = 1, 2, 4  # a create's flags; higher values ask for a TTL
+EPHEMERAL, SEQUENTIAL, CONTAINER = 1, 2, 4  # a create's flags
+TTL_FLAGS: Final = {5: 0, 6: SEQUENTIAL}  # what they mean apart from the TTL
+TTL_MS_MAX: Final = 2**40 - 1
 ANY_VERSION: Final = -1
-BUILT_IN: Final = ("/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota")
-MULTI_END: Final = MULTI_HEADER.pack(-1, True, -1)
 
 
 class Editor:
@@ -78,13 +80,13 @@ class Editor:
         results: list[bytes] = []
         try:
             for part in parts:
-                op = Op.CREATE2 if part.op == Op.CREATE_CONTAINER else part.op
+                op = Op.CREATE2 if part.op in (Op.CREATE_CONTAINER, Op.CREATE_TTL) else part.op
                 results.append(MULTI_HEADER.pack(op, False, Code.OK) + self._write(part))
         except Refused as refused:
             self.znodes, self.data, self.events, self._ephemerals = before
             errors = [Code.OK] * len(results) + [refused.error]
             errors += [Code.RUNTIME_INCONSISTENCY] * (len(parts) - len(errors))
-            results = [MULTI_HEADER.pack(-1, False, error) + INT.pack(error) for error in errors]
+            results = [*map(pack_failure, errors)]
         return b"".join(results) + MULTI_END
 
     def _write(self, write: Write) -> bytes:
@@ -109,8 +111,10 @@ class Editor:
 
     def _create(self, write: Write) -> bytes:
         path, flags, zxid = write.path, write.number, self.zxid
+        if write.op == Op.CREATE_TTL:
+            flags = TTL_FLAGS.get(flags, -1) if 0 < write.ttl_ms <= TTL_MS_MAX else -1
         if not 0 <= flags <= CONTAINER or "/" not in path:
-            raise Refused(Code.UNIMPLEMENTED if flags in (5, 6) else Code.BAD_ARGUMENTS)
+            raise Refused(Code.UNIMPLEMENTED if flags in TTL_FLAGS else Code.BAD_ARGUMENTS)
         acl = stored_acl(write.acl, self._identities)
         parent_path, _ = split(path)
         parent = self._require(parent_path, znodes.CREATE)
@@ -119,14 +123,14 @@ class Editor:
         check_path(path)
         if self._find(path) is not None:
             raise Refused(Code.NODE_EXISTS)
-        if parent.owner:
+        if parent.session:
             raise Refused(Code.NO_CHILDREN_FOR_EPHEMERALS)
         if flags & EPHEMERAL:
             self._add_ephemeral()
         znode = self.znodes[path] = Znode(
             czxid=zxid, mzxid=zxid, pzxid=zxid, ctime=self._now_ms, mtime=self._now_ms,
-            owner=self._session if flags & EPHEMERAL else 0, data_bytes=len(write.data or b""),
-            is_container=flags == CONTAINER, acl=acl,
+            owner=self._session if flags & EPHEMERAL else -write.ttl_ms,
+            data_bytes=len(write.data or b""), is_container=flags == CONTAINER, acl=acl,
         )  # fmt: skip
         self.data[path] = write.data
         self.znodes[parent_path] = replace(
@@ -172,6 +176,23 @@ class Editor:
         if znode.children:
             raise Refused(Code.NOT_EMPTY)
         self.remove(write.path)
+
+    def insert(self, path: str, znode: Znode, data: bytes | None) -> None:
+        """Add a persistent znode from another ZooKeeper, or replace the root. Raises Refused.
+
+        Its parent's counters came from there too, and include it already.
+        """
+        check_path(path)
+        znode = replace(znode, owner=0, children=int(path == "/"), data_bytes=len(data or b""))
+        znode.stat()  # raises if a number is out of range
+        if path != "/":
+            parent_path, _ = split(path)
+            parent = require(self._find(parent_path), znodes.CREATE, [znodes.SUPER])
+            if self._find(path) is not None:
+                raise Refused(Code.NODE_EXISTS)
+            self.znodes[parent_path] = replace(parent, children=parent.children + 1)
+            self.events += [(Event.CREATED, path), (Event.CHILDREN_CHANGED, parent_path)]
+        self.znodes[path], self.data[path] = znode, data
 
     def remove(self, path: str) -> None:
         """Delete a znode that exists and has no children, whatever the ACLs say."""

@@ -8,23 +8,27 @@ and a watch is set in the same step that sends the reply.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterable, Callable
-from typing import Any
+from collections.abc import AsyncIterable, Callable, Iterator
+from typing import Any, Final
+
+from msgspec.structs import replace
 
 from pyraft_fast._server.zookeeper.tree import Session, events_in
 from pyraft_fast._server.zookeeper.watches import ZkWatches
-from pyraft_fast._server.zookeeper.znodes import Znode, split
+from pyraft_fast._server.zookeeper.wire import Acl, Event
+from pyraft_fast._server.zookeeper.znodes import BUILT_IN, CONFIG, READ, Znode, split
 from pyraft_fast.machines.followers import Change
+
+READ_ONLY: Final = (Acl(READ, "world", "anyone"),)
 
 
 class TreeMirror:
     """Has the fields of `Tree`, as of the end of some command.
 
-    It calls `on_gap` when it has missed changes, and `on_session` with the id of a changed session.
+    It calls `on_session` with the id of each session that may have changed.
     """
 
-    def __init__(self, on_gap: Callable[[], None], on_session: Callable[[int], None]) -> None:
-        self._on_gap = on_gap
+    def __init__(self, on_session: Callable[[int], None]) -> None:
         self._on_session = on_session
         self.cluster = 0
         self.zxid = -1  # until the whole state has arrived
@@ -32,7 +36,9 @@ class TreeMirror:
         self.data: dict[str, bytes] = {}
         self.sessions: dict[int, Session] = {}
         self.children: dict[str, set[str]] = {}  # names, by the parent's path
-        self.containers: set[str] = set()  # those that are abandoned
+        self.ephemerals: dict[int, set[str]] = {}  # paths, by session
+        self.expiring: set[str] = set()  # containers and TTL nodes without children
+        self.size_bytes = 0  # of all paths and data
         self.touched: set[int] = set()  # sessions with a sign of life; the reaper empties it
         self.watches = ZkWatches()
         self._waiting: list[tuple[int, asyncio.Future[None]]] = []
@@ -59,14 +65,26 @@ class TreeMirror:
             self._waiting.append((zxid, reached))
             await reached
 
+    def data_of(self, path: str) -> bytes | None:
+        """The data of a znode that exists. The built-in ones begin with empty data, not null."""
+        if path == CONFIG or (path in BUILT_IN and not self.znodes[path].version):
+            return b""
+        return self.data.get(path)
+
     def _load(self, cluster: int, state: dict[str, Any]) -> None:
-        self._on_gap()
+        """Start from the whole state. After a gap, watchers hear of its net effect."""
+        before, known = self.znodes, self.sessions
         self.cluster, self.zxid = cluster, state["zxid"]
         self.data, self.sessions = dict(state["data"]), dict(state["sessions"])
-        self.znodes, self.children, self.containers = {}, {}, set()
+        self.znodes, self.children, self.ephemerals, self.expiring = {}, {}, {}, set()
+        self.size_bytes = 0
         self.touched = set(self.sessions)  # the gap may have hidden a touch
         for path, znode in state["znodes"].items():
             self._put(path, znode)
+        for id in known:
+            self._on_session(id)
+        for event in _events_between(before, self.znodes) if self.watches.count else ():
+            self.watches.trigger(*event)
         self._wake()
 
     def _apply(self, command: list[Change], journal: str) -> None:
@@ -91,22 +109,27 @@ class TreeMirror:
         self._wake()
 
     def _put(self, path: str, znode: Znode) -> None:
-        if path not in self.znodes and path != "/":
+        if path == CONFIG:  # whatever the clients of an earlier release have written there
+            znode = replace(znode, version=0, aversion=-1, data_bytes=0, acl=READ_ONLY)
+        self._remove(path)
+        self.znodes[path] = znode
+        self.size_bytes += len(path) + znode.data_bytes
+        if path != "/":
             parent, name = split(path)
             self.children.setdefault(parent, set()).add(name)
-        self.znodes[path] = znode
-        if znode.is_abandoned:
-            self.containers.add(path)
-        else:
-            self.containers.discard(path)
+        if znode.owner > 0:
+            self.ephemerals.setdefault(znode.owner, set()).add(path)
+        elif (znode.owner or znode.is_container) and not znode.children:
+            self.expiring.add(path)
 
     def _remove(self, path: str) -> Znode | None:
-        parent, name = split(path)
-        self.children.get(parent, set()).discard(name)
-        if not self.children.get(parent):
-            self.children.pop(parent, None)
-        self.containers.discard(path)
-        return self.znodes.pop(path, None)
+        znode = self.znodes.pop(path, None)
+        if znode is not None:
+            self.size_bytes -= len(path) + znode.data_bytes
+            _discard(self.children, *split(path))
+            _discard(self.ephemerals, znode.owner, path)
+            self.expiring.discard(path)
+        return znode
 
     def _put_session(self, id: int, session: Session | None) -> None:
         if session is None:
@@ -124,3 +147,26 @@ class TreeMirror:
                 self._waiting.append((zxid, reached))
             elif not reached.cancelled():
                 reached.set_result(None)
+
+
+def _discard(sets: dict[Any, set[str]], key: Any, member: str) -> None:
+    if key in sets:
+        sets[key].discard(member)
+        if not sets[key]:
+            del sets[key]
+
+
+def _events_between(
+    old: dict[str, Znode], new: dict[str, Znode]
+) -> Iterator[tuple[Event, str, Znode]]:
+    """Events that lead from one tree to another: children go first, and parents come first."""
+    kept = {path for path in old.keys() & new.keys() if old[path].czxid == new[path].czxid}
+    for path in sorted(old.keys() - kept, reverse=True):
+        yield Event.DELETED, path, old[path]
+    for path in sorted(new.keys() - kept):
+        yield Event.CREATED, path, new[path]
+    for path in kept:
+        if old[path].mzxid != new[path].mzxid:
+            yield Event.DATA_CHANGED, path, new[path]
+        if old[path].pzxid != new[path].pzxid:
+            yield Event.CHILDREN_CHANGED, path, new[path]

@@ -15,6 +15,8 @@ from pyraft_fast._server.zookeeper.wire import (
     BOOL,
     INT,
     LONG,
+    MULTI_END,
+    MULTI_HEADER,
     Code,
     Event,
     FieldReader,
@@ -23,11 +25,14 @@ from pyraft_fast._server.zookeeper.wire import (
     notification_frame,
     pack_acl,
     pack_buffer,
+    pack_failure,
+    pack_text,
     pack_texts,
 )
-from pyraft_fast._server.zookeeper.znodes import ADMIN, OPEN, READ, require
+from pyraft_fast._server.zookeeper.znodes import ADMIN, OPEN, READ, SUPER, require
 
 ANY_KIND: Final = 3
+MULTI_BYTES_MAX: Final = 64 * 1024 * 1024  # of a reply
 MODES: Final = {0: WatchKind.PERSISTENT, 1: WatchKind.RECURSIVE}  # of addWatch
 
 
@@ -45,7 +50,7 @@ def _get_data(mirror: TreeMirror, client: Watcher, request: FieldReader) -> byte
     znode = require(mirror.znodes.get(path), READ, client.identities)
     if watch:
         mirror.watches.add(client, WatchKind.DATA, path)
-    return pack_buffer(mirror.data.get(path)) + znode.stat()
+    return pack_buffer(mirror.data_of(path)) + znode.stat()
 
 
 def _get_children(
@@ -66,6 +71,41 @@ def _get_acl(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes
             if one.scheme == "digest":
                 acl[at] = one._replace(id=one.id.partition(":")[0] + ":x")
     return pack_acl(acl) + znode.stat()
+
+
+def _multi_read(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
+    """Unlike in a multi of writes, each part succeeds or fails by itself."""
+    reply = bytearray()
+    while True:
+        op, is_end, _ = request.fields(MULTI_HEADER)
+        if is_end:
+            return bytes(reply + MULTI_END)
+        if op not in (Op.GET_DATA, Op.GET_CHILDREN):
+            raise Refused(Code.UNIMPLEMENTED)
+        if len(reply) > MULTI_BYTES_MAX:
+            raise Refused(Code.QUOTA_EXCEEDED)
+        try:
+            reply += MULTI_HEADER.pack(op, False, Code.OK) + READS[op](mirror, client, request)
+        except Refused as refused:
+            reply += pack_failure(refused.error)
+
+
+def _get_ephemerals(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
+    prefix, own = request.text().strip(), mirror.ephemerals.get(client.session_id, ())
+    return pack_texts([path for path in own if path.startswith(prefix)])
+
+
+def _count_descendants(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
+    paths = [request.text()]
+    require(mirror.znodes.get(paths[0]), READ, client.identities)
+    for path in paths:  # it grows on the way
+        paths += [f"{path.rstrip('/')}/{name}" for name in mirror.children.get(path, ())]
+    return INT.pack(len(paths) - 1)
+
+
+def _who_am_i(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
+    names = [one.partition(":")[0] for one in client.identities if one != SUPER]
+    return INT.pack(len(names)) + b"".join(pack_text("digest") + pack_text(one) for one in names)
 
 
 def _add_watch(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
@@ -122,6 +162,10 @@ READS: Final[dict[int, Callable[[TreeMirror, Watcher, FieldReader], bytes]]] = {
     Op.GET_CHILDREN: partial(_get_children, with_stat=False),
     Op.GET_CHILDREN2: partial(_get_children, with_stat=True),
     Op.GET_ACL: _get_acl,
+    Op.MULTI_READ: _multi_read,
+    Op.GET_EPHEMERALS: _get_ephemerals,
+    Op.COUNT_DESCENDANTS: _count_descendants,
+    Op.WHO_AM_I: _who_am_i,
     Op.ADD_WATCH: _add_watch,
     Op.CHECK_WATCHES: partial(_find_watches, remove=False),
     Op.REMOVE_WATCHES: partial(_find_watches, remove=True),

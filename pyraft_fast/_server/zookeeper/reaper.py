@@ -1,7 +1,8 @@
-"""The leader task, which expires silent sessions and deletes abandoned containers.
+"""Expires silent sessions, abandoned containers and TTL nodes.
 
 Sessions must survive an outage, when no client can reach the cluster. So their time is not stored.
-Each leader counts it from zero, and only while it runs.
+Each node counts it from zero in every term, and only while it knows a leader. The leader acts
+first. The others step in a little later, since the leader may have no ZooKeeper port.
 """
 
 from __future__ import annotations
@@ -9,46 +10,76 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import time
 from collections.abc import Awaitable, Callable
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
 from pyraft_fast.errors import Unavailable
 
+if TYPE_CHECKING:
+    from pyraft_fast import Node
+
 TICK_MS: Final = 250
 GRACE_MS: Final = 1000  # for a ping that its node has answered, but not reported yet
+FOLLOWER_GRACE_MS: Final = 3000
 CONTAINER_TICKS: Final = 40  # between two sweeps; until then, a container can get a new child
-AT_ONCE: Final = 100  # commands, so that their changes fit into the feed
+AT_ONCE: Final = 500  # commands, so that clients get their turn in between
 
 
-async def reap(tree: type[Tree], mirror: TreeMirror, sync: Callable[[], Awaitable[None]]) -> None:
-    """Run until cancelled. `sync` brings the mirror up to date, or raises Unavailable."""
-    silent_ms: dict[int, int] = {}
+class Reaper:
+    """One node's reaper. `sync` brings the mirror up to date, or raises Unavailable."""
 
-    def overdue() -> list[tuple[int, int]]:
-        return [
-            (id, session.epoch)
-            for id, session in mirror.sessions.items()
-            if id not in mirror.touched and silent_ms.get(id, 0) > session.timeout_ms + GRACE_MS
-        ]
+    def __init__(self, node: Node, mirror: TreeMirror, sync: Callable[[], Awaitable[None]]) -> None:
+        self._node = node
+        self._tree = node[Tree]
+        self._mirror = mirror
+        self._sync = sync
+        self._term = 0  # in which the silence was counted
+        self._silent_ms: dict[int, int] = {}
 
-    for tick in itertools.count(1):
-        # Counting ticks instead of reading a clock leaves out the time that this node was paused.
-        await asyncio.sleep(TICK_MS / 1000)
-        silent_ms = {
-            id: 0 if id in mirror.touched else silent_ms.get(id, 0) + TICK_MS
-            for id in mirror.sessions
-        }
-        mirror.touched.clear()
-        try:
-            if overdue():
-                await sync()  # a touch may be on its way to the mirror
-                with contextlib.suppress(NoSession):  # its client came back just in time
-                    await asyncio.gather(*(tree.close(*one) for one in overdue()[:AT_ONCE]))
-            if tick % CONTAINER_TICKS == 0:
-                paths = list(mirror.containers)
-                for at in range(0, len(paths), AT_ONCE):
-                    await asyncio.gather(*map(tree.remove_container, paths[at : at + AT_ONCE]))
-        except Unavailable:
-            silent_ms.clear()
+    async def count(self) -> None:
+        """Count each session's silence. Unlike a clock, ticks leave out a pause of this node."""
+        mirror = self._mirror
+        while True:
+            await asyncio.sleep(TICK_MS / 1000)
+            term = self._node.term if self._node.leader else 0
+            silent = mirror.sessions.keys() - mirror.touched if term == self._term != 0 else ()
+            self._silent_ms = {id: self._silent_ms.get(id, 0) + TICK_MS for id in silent}
+            self._term = term
+            mirror.touched.clear()
+
+    async def expire(self) -> None:
+        """Remove what is overdue, until cancelled."""
+        overdue: list[int] = []
+        for tick in itertools.count(1):
+            await asyncio.sleep(TICK_MS / 1000)
+            try:
+                await _run_all(self._close, overdue)
+                overdue = [*filter(self._is_overdue, self._silent_ms)]
+                if overdue:  # a touch may be on its way; the mirror has it by the next tick
+                    await self._sync()
+                if tick % (CONTAINER_TICKS * (1 if self._node.is_leader else 6)) == 0:
+                    now_ms, znodes = time.time_ns() // 1_000_000, self._mirror.znodes
+                    paths = [one for one in self._mirror.expiring if znodes[one].is_expired(now_ms)]
+                    await _run_all(self._tree.remove_container, paths)
+            except Unavailable:
+                self._silent_ms.clear()
+
+    def _is_overdue(self, id: int) -> bool:
+        session = self._mirror.sessions.get(id)
+        if session is None or id in self._mirror.touched or self._term != self._node.term:
+            return False
+        grace_ms = GRACE_MS if self._node.is_leader else FOLLOWER_GRACE_MS
+        return self._silent_ms.get(id, 0) >= session.timeout_ms + grace_ms
+
+    async def _close(self, id: int) -> None:
+        if self._is_overdue(id):
+            with contextlib.suppress(NoSession):  # its client came back just in time
+                await self._tree.close(id, self._mirror.sessions[id].epoch)
+
+
+async def _run_all(command: Callable[[Any], Awaitable[None]], arguments: list[Any]) -> None:
+    for at in range(0, len(arguments), AT_ONCE):
+        await asyncio.gather(*map(command, arguments[at : at + AT_ONCE]))

@@ -1,12 +1,12 @@
 """The service that accepts ZooKeeper clients. `--zookeeper-port 2181` amounts to this:
 
-server = Server(2181)
-Node(..., machines=[Tree], leader_tasks=[server.reap], services=[server])
+Node(..., machines=[Tree], services=[Server(2181)])
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import resource
 import socket
@@ -14,25 +14,25 @@ import time
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast import __version__
-from pyraft_fast._server.zookeeper.connection import LOGIN_SECONDS, ZkConnection
+from pyraft_fast._server.zookeeper.connection import AGAIN_SECONDS, LOGIN_SECONDS, ZkConnection
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
-from pyraft_fast._server.zookeeper.reaper import reap
-from pyraft_fast._server.zookeeper.tree import Tree
-from pyraft_fast.errors import RaftException, StartError
+from pyraft_fast._server.zookeeper.monitoring import Traffic, answer_word
+from pyraft_fast._server.zookeeper.reaper import Reaper
+from pyraft_fast._server.zookeeper.tree import NoSession, Tree
+from pyraft_fast.errors import RaftException, StartError, Unavailable
 
 if TYPE_CHECKING:
     from pyraft_fast import Node
 
 logger = logging.getLogger(__name__)
 
-VERSION: Final = f"3.8.0-pyraft-fast-{__version__}"  # clients choose features by the first part
+BACKLOG_BYTES: Final = 256 * 1024 * 1024  # of changes; the largest request causes a tenth of that
 FILES_FREE: Final = 80  # descriptors that are left to the node itself
 BACKLOG: Final = 511
 CHECK_SECONDS: Final = 0.1  # between two checks of the leader
 LEADERLESS_CHECKS: Final = 5  # in a row before clients are dropped; an election takes fewer
 REPORT_SECONDS: Final = 0.5  # the pings of this time share one write
-WARN_SECONDS: Final = 10.0  # between two warnings about clients
+WARN_SECONDS: Final = 10.0  # between two warnings of one kind
 
 
 class Server:
@@ -46,35 +46,41 @@ class Server:
 
     def __init__(self, port: int) -> None:
         self._port = port
-        self.mirror = TreeMirror(self._drop_clients, self._session_changed)
+        self.mirror = TreeMirror(self._session_changed)
         self.connections: set[ZkConnection] = set()
         self.holders: dict[int, ZkConnection] = {}
+        self.unreported: dict[int, float] = {}
+        self._reporting: dict[int, float] = {}  # the part of those that is on its way
+        self.closed = Traffic()
         self._tasks: set[asyncio.Task[None]] = set()
         self._handshakes = 0  # of TLS, under way
         self._session_id = 0
-        self._silent_until = 0.0
+        self._silent_until: dict[str, float] = {}
 
     # Called by the node
 
     async def start(self, node: Node) -> None:
         """Open the port. Raises StartError."""
         self.node, self.tree, self._loop = node, node[Tree], asyncio.get_running_loop()
-        host = node.settings.bind_host
+        self._listen(node.settings.bind_host, self._port)
+        reaper = Reaper(node, self.mirror, self.sync)
+        self._spawn(self.mirror.follow(node.changes(Tree, backlog_bytes=BACKLOG_BYTES)))
+        self._spawn(reaper.count())
+        self._spawn(reaper.expire())
+        self._spawn(self._report_sessions())
+        self._spawn(self._review_clients())
+        self._spawn(self._watch_leader())
+
+    def _listen(self, host: str, port: int) -> None:
         try:
             family = socket.AF_INET6 if ":" in host else socket.AF_INET
-            self._listener = socket.create_server(
-                (host, self._port), family=family, backlog=BACKLOG
-            )
+            self._listener = socket.create_server((host, port), family=family, backlog=BACKLOG)
         except OSError as error:
-            raise StartError(
-                f"cannot listen on --zookeeper-port {self._port}: {error.strerror}"
-            ) from None
+            reason = error.strerror
+            raise StartError(f"cannot listen on --zookeeper-port {port}: {reason}") from None
         self._listener.setblocking(False)
-        self._spawn(self.mirror.follow(node.changes(Tree)))
         self._spawn(self._accept())
-        self._spawn(self._report_sessions())
-        self._spawn(self._watch_leader())
-        node.log_info(f"serves ZooKeeper clients at {host}:{self._port}")
+        self.node.log_info(f"serves ZooKeeper clients at {host}:{port}")
 
     async def stop(self) -> None:
         """Close the port and the connections. Their sessions go on."""
@@ -82,7 +88,8 @@ class Server:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._listener.close()
-        self._drop_clients()
+        for connection in list(self.connections):
+            connection.abort()
 
     def facts(self) -> dict[str, int]:
         """Numbers for the metrics and the status page."""
@@ -92,11 +99,6 @@ class Server:
             "znodes": len(self.mirror.znodes),
             "watches": self.mirror.watches.count,
         }
-
-    async def reap(self, node: Node, token: int) -> None:
-        """The leader task. It moves to the service's event loop, where the mirror lives."""
-        work = reap(self.tree, self.mirror, self.sync)
-        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
     # Background tasks
 
@@ -116,7 +118,7 @@ class Server:
             try:
                 client, _ = await self._loop.sock_accept(self._listener)
             except OSError as error:
-                self.warn(f"cannot accept a ZooKeeper client: {error.strerror}")
+                self.warn("cannot accept a ZooKeeper client", error.strerror)
                 await asyncio.sleep(CHECK_SECONDS)
             else:
                 self._spawn(self._admit(client))
@@ -139,25 +141,38 @@ class Server:
                 ssl_handshake_timeout=None if context is None else LOGIN_SECONDS,
             )  # fmt: skip
         except (RaftException, OSError) as error:
-            self.warn(f"refused a ZooKeeper client: {error}")
+            self.warn("refused a ZooKeeper client", error)
             client.close()
         finally:
             self._handshakes -= 1
 
     async def _report_sessions(self) -> None:
-        """Tell the leader whose clients are alive."""
+        """Tell all nodes whose clients are alive."""
         while True:
             await asyncio.sleep(REPORT_SECONDS)
-            active = [id for id, holder in self.holders.items() if holder.is_active]
-            for connection in list(self.connections):
-                connection.is_active = False
-                connection.review()
+            self._reporting, self.unreported = self.unreported, {}
             try:
-                if active:
-                    await self.tree.touch(active)
-            except RaftException as error:  # the clients must not believe that they are safe
-                self.warn(f"closed all ZooKeeper connections: {error}")
-                self._drop_clients()
+                if self._reporting:
+                    await self.tree.touch([*self._reporting])
+            except RaftException as error:
+                self.warn("cannot report which ZooKeeper clients are alive", error)
+                self.unreported.update(self._reporting)
+            self._reporting = {}
+
+    async def _review_clients(self) -> None:
+        """Close a connection before its session can expire without the client's knowledge.
+
+        With a timeout of 30 s, a client pings at 0 s and at 10 s. If only the first ping reaches
+        the log, the session ends at 31 s. So the client is sent to another node at 25 s.
+        """
+        while True:
+            await asyncio.sleep(REPORT_SECONDS)
+            for connection in list(self.connections):
+                connection.review()
+            for id, since in (self.unreported | self._reporting).items():
+                session, waited_ms = self.mirror.sessions.get(id), (self._loop.time() - since) * 1e3
+                if session and id in self.holders and waited_ms > session.timeout_ms / 2:
+                    self.holders[id].abort()
 
     async def _watch_leader(self) -> None:
         """Without a majority the mirror goes stale, so clients must try another node."""
@@ -170,11 +185,6 @@ class Server:
                     holder.abort()
 
     # Called by the mirror
-
-    def _drop_clients(self) -> None:
-        for connection in list(self.connections):
-            if connection.session_id or self.node.shutdown_flag:
-                connection.abort()
 
     def _session_changed(self, id: int) -> None:
         if id in self.holders:
@@ -192,37 +202,26 @@ class Server:
         self._session_id = max(self._session_id, self.mirror.zxid, time.time_ns() // 1000) + 1
         return self._session_id
 
+    def end_session(self, id: int, epoch: int) -> None:
+        """Close a session whose client has asked for that, and has not waited for the reply."""
+
+        async def close() -> None:
+            while id in self.mirror.sessions:
+                with contextlib.suppress(Unavailable):
+                    with contextlib.suppress(NoSession):
+                        await self.tree.close(id, epoch)
+                    return
+                await asyncio.sleep(AGAIN_SECONDS)
+
+        self._spawn(close())
+
     def answer_word(self, word: bytes) -> str:
-        """Answer a four-letter word. It carries no password, so most need an open node."""
-        if word == b"ruok":
-            return "imok"
-        if word == b"envi":
-            return f"Environment:\nzookeeper.version={VERSION}\n"
-        if word not in (b"srvr", b"mntr") or not self._is_info_public():
-            return f"{word.decode()} is not executed because it is not in the whitelist.\n"
-        if not self.node.leader or self.mirror.zxid < 0:
-            return "This ZooKeeper instance is not currently serving requests\n"
-        facts, mode = self.facts(), "leader" if self.node.is_leader else "follower"
-        if word == b"srvr":
-            return (
-                f"Zookeeper version: {VERSION}\nConnections: {facts['connections']}\n"
-                f"Zxid: {self.mirror.zxid:#x}\nMode: {mode}\nNode count: {facts['znodes']}\n"
-            )
-        shown = {
-            "version": VERSION, "server_state": mode, "znode_count": facts["znodes"],
-            "num_alive_connections": facts["connections"], "watch_count": facts["watches"],
-            "global_sessions": facts["sessions"],
-        }  # fmt: skip
-        return "".join(f"zk_{name}\t{value}\n" for name, value in shown.items())
+        """Answer a four-letter word."""
+        clients = [connection.traffic for connection in self.connections]
+        return answer_word(word.decode(), self.node, self.mirror, clients, self.closed)
 
-    def _is_info_public(self) -> bool:
-        try:
-            return self.node.login().may_run("info")
-        except RaftException:
-            return False
-
-    def warn(self, text: str) -> None:
-        """Log a problem with a client, at a limited rate."""
-        if time.monotonic() >= self._silent_until:
-            self._silent_until = time.monotonic() + WARN_SECONDS
-            self.node.log_warn(text)
+    def warn(self, topic: str, details: object) -> None:
+        """Log a problem with a client, at a limited rate for each topic."""
+        if self._loop.time() >= self._silent_until.get(topic, 0.0):
+            self._silent_until[topic] = self._loop.time() + WARN_SECONDS
+            self.node.log_warn(f"{topic}: {details}")

@@ -1,20 +1,26 @@
 """The machine, which replicates the znodes and the sessions.
 
-Its commands trust their arguments, such as a client's identities. They are all `internal`, so only
-this program can call them, and Redis clients cannot.
+Its commands trust their arguments, such as a client's identities. So they are `internal`: only this
+program can call them, and Redis clients cannot. The exception is `load`.
+
+Nodes of earlier releases run the same commands. Whatever they would run differently, such as a TTL
+node, is kept out of the log below `rules.ZOOKEEPER_EXTRAS`.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyraft_fast import Index, Machine, RaftException, read, write
-from pyraft_fast._server.zookeeper.editor import BUILT_IN, Editor
-from pyraft_fast._server.zookeeper.wire import Event
-from pyraft_fast._server.zookeeper.znodes import Znode, split
+from pyraft_fast._commands.state import rules
+from pyraft_fast._server.zookeeper.editor import Editor
+from pyraft_fast._server.zookeeper.wire import Event, Refused
+from pyraft_fast._server.zookeeper.znodes import BUILT_IN, Znode, split
+from pyraft_fast.errors import CommandError
 
 SESSIONS_MAX: Final = 10_000
+TIMEOUT_MS_MIN, TIMEOUT_MS_MAX = 4000, 600_000  # of sessions
 EVENTS: Final = {str(event.value): event for event in Event}
 Replies = tuple[int, list[tuple[int, bytes]]]  # the last zxid, and each reply's error and body
 
@@ -33,6 +39,14 @@ class Session:
     epoch: int = 0  # counts its connections; only the latest one may write
 
 
+class Copy(NamedTuple):
+    """A znode of another ZooKeeper."""
+
+    path: str
+    znode: Znode
+    data: bytes | None
+
+
 class Tree(Machine, name="zookeeper", version=1):
     """ZooKeeper's data. Commands return the zxid that a mirror must reach to show their effect."""
 
@@ -44,6 +58,7 @@ class Tree(Machine, name="zookeeper", version=1):
     sessions: dict[int, Session]
     touched: list[int]  # the sessions in the latest `touch`
     journal: dict[str, str]  # one item, with the events of the latest command; see `_commit`
+    is_loading: bool = False  # an import has begun, and no client has written since
 
     @read(internal=True)
     def last_zxid(self) -> int:
@@ -59,10 +74,7 @@ class Tree(Machine, name="zookeeper", version=1):
             raise NoSession("another node has just given out the same session id")
         if len(self.sessions) >= SESSIONS_MAX:
             raise NoSession(f"the cluster has reached its limit of {SESSIONS_MAX:,} sessions")
-        if "/" not in self.znodes:
-            for path in BUILT_IN:
-                children = sum(split(other)[0] == path for other in BUILT_IN[1:])
-                self.znodes[path] = Znode(children=children)
+        self._add_built_ins()
         self.sessions[id] = replace(session, epoch=1)
         return self._commit(self._editor(id, []))
 
@@ -74,7 +86,7 @@ class Tree(Machine, name="zookeeper", version=1):
 
     @write(internal=True, grows=False)
     def touch(self, ids: list[int]) -> None:
-        """Tells the leader that the clients of these sessions are alive."""
+        """Tells all nodes that the clients of these sessions are alive."""
         self.touched = ids
 
     @write(internal=True, grows=False)
@@ -86,6 +98,12 @@ class Tree(Machine, name="zookeeper", version=1):
         for path in self.by_owner.keys(id, id):
             editor.remove(path)
         return self._commit(editor)
+
+    def _add_built_ins(self) -> None:
+        if "/" not in self.znodes:
+            for path in BUILT_IN:
+                children = sum(split(other)[0] == path for other in BUILT_IN[1:])
+                self.znodes[path] = Znode(children=children)
 
     def _held(self, id: int, epoch: int) -> Session:
         """The fence: a write that the client's previous node logs late must not take effect."""
@@ -100,6 +118,8 @@ class Tree(Machine, name="zookeeper", version=1):
     def execute(self, id: int, epoch: int, identities: list[str], *requests: bytes) -> Replies:
         """Runs a session's writes in order."""
         self._held(id, epoch)
+        if self.is_loading:
+            self.is_loading = False
         editor = self._editor(id, identities)
         replies = [editor.run(request) for request in requests]
         return self._commit(editor), replies
@@ -111,17 +131,49 @@ class Tree(Machine, name="zookeeper", version=1):
 
     @write(internal=True, grows=False)
     def remove_container(self, path: str) -> None:
-        """Deletes a container, unless it has got a new child."""
+        """Deletes a container or a TTL node, unless it has got a new child or new data."""
         znode = self.znodes.get(path)
-        if znode is not None and znode.is_abandoned:
+        if znode is not None and znode.is_expired(self._now_ms()):
             editor = self._editor(0, [])
             editor.remove(path)
             self._commit(editor)
 
+    @write
+    def load(self, zxid: int, copies: list[Copy], is_last: bool) -> None:
+        """Adds znodes for `pyraft-fast import`, parents first. The root starts a new import."""
+        if self._work.store.level < rules.ZOOKEEPER_EXTRAS:
+            raise CommandError("finish the cluster's upgrade with RAFT.UPGRADE, and try again")
+        self._add_built_ins()
+        # This passes all ACLs, so it must not get at anything that a client has stored.
+        is_empty = len(self.znodes) == len(BUILT_IN) and not self.znodes["/"].acl
+        is_first = bool(copies) and copies[0].path == "/"
+        if not (self.is_loading or (is_first and is_empty)):
+            raise CommandError(
+                "clients have written to the cluster's tree; stop them, delete their znodes and "
+                "try again"
+            )
+        if not 0 <= zxid < 2**62:
+            raise CommandError(f"the zxid {zxid} leaves no room for later ones")
+        editor = self._editor(0, [])
+        editor.zxid = max(editor.zxid, zxid + 1)
+        for path in sorted(self.znodes, reverse=True) if is_first else ():
+            if path not in BUILT_IN:  # left by an import that was interrupted
+                editor.remove(path)
+        for copy in copies:
+            try:
+                editor.insert(*copy)
+            except Refused as refused:
+                raise CommandError(f"cannot import {copy.path!r:.200}: {refused}") from None
+        self.is_loading = not is_last
+        self._commit(editor)
+
+    def _now_ms(self) -> int:
+        return round(self.now.timestamp() * 1000)
+
     def _editor(self, id: int, identities: list[str]) -> Editor:
         # Clients use zxids as fencing tokens, so they must not go back when a backup is restored.
         # They keep up with the clock in microseconds, which is faster than any cluster writes.
-        now_ms = round(self.now.timestamp() * 1000)
+        now_ms = self._now_ms()
         zxid = max(self.zxid + 1, now_ms * 1000)
         return Editor(
             self.znodes, zxid, now_ms, id, identities, lambda: self.by_owner.count(id, id)
@@ -134,7 +186,7 @@ class Tree(Machine, name="zookeeper", version=1):
                 self.znodes.pop(path, None)
             else:
                 self.znodes[path] = znode
-            if znode is not None and znode.owner:
+            if znode is not None and znode.session:
                 self.owners[path] = znode.owner
             elif path in self.owners:
                 del self.owners[path]

@@ -33,7 +33,11 @@ ONE_SHOTS: Final = {
 class Watcher(Protocol):
     """A client's connection."""
 
-    identities: list[str]
+    session_id: int
+
+    @property
+    def identities(self) -> list[str]:
+        """Who the client is, for ACLs."""
 
     def notify(self, frame: bytes) -> None:
         """Send a notification."""

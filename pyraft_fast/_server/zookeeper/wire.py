@@ -20,6 +20,7 @@ BOOL: Final = Struct("!?")
 REQUEST_HEADER: Final = Struct("!ii")  # xid, opcode
 REPLY_HEADER: Final = Struct("!iiqi")  # frame length, xid, zxid, error
 MULTI_HEADER: Final = Struct("!i?i")  # opcode, whether it ends the list, error
+MULTI_END: Final = MULTI_HEADER.pack(-1, True, -1)
 CONNECT_REQUEST: Final = Struct("!iqiq")  # protocol version, last zxid, timeout, session
 CONNECT_REPLY: Final = Struct("!iiq")  # protocol version, timeout, session
 NOTIFICATION_XID: Final = -1
@@ -46,14 +47,19 @@ class Op(IntEnum):
     CHECK_WATCHES = 17
     REMOVE_WATCHES = 18
     CREATE_CONTAINER = 19
+    CREATE_TTL = 21
+    MULTI_READ = 22
     AUTH = 100
     SET_WATCHES = 101
+    GET_EPHEMERALS = 103
+    COUNT_DESCENDANTS = 104
     SET_WATCHES2 = 105
     ADD_WATCH = 106
+    WHO_AM_I = 107
     CLOSE = -11
 
 
-CREATES: Final = frozenset({Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER})
+CREATES: Final = frozenset({Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL})
 MULTI_PARTS: Final = CREATES | {Op.DELETE, Op.SET_DATA, Op.CHECK}
 WRITES: Final = CREATES | {Op.DELETE, Op.SET_DATA, Op.SET_ACL, Op.MULTI}
 
@@ -114,6 +120,7 @@ class Write(NamedTuple):
     data: bytes | None
     acl: tuple[Acl, ...]
     number: int
+    ttl_ms: int = 0
 
 
 class FieldReader:
@@ -124,6 +131,10 @@ class FieldReader:
     def __init__(self, body: bytes, at: int = 0) -> None:
         self._body = body
         self._at = at
+
+    def is_at_end(self) -> bool:
+        """Whether all fields have been taken."""
+        return self._at >= len(self._body)
 
     def fields(self, layout: Struct) -> tuple[Any, ...]:
         """Several fields of fixed size."""
@@ -189,7 +200,8 @@ def _parse_part(op: int, reader: FieldReader) -> Write:
     path = reader.text()
     data = reader.buffer() if is_create or op == Op.SET_DATA else None
     acl = reader.acl() if is_create or op == Op.SET_ACL else ()
-    return Write(op, path, data, acl, reader.number())
+    number = reader.number()
+    return Write(op, path, data, acl, number, reader.number(LONG) if op == Op.CREATE_TTL else 0)
 
 
 def pack_buffer(data: bytes | None) -> bytes:
@@ -213,6 +225,11 @@ def pack_acl(acl: Collection[Acl]) -> bytes:
     return INT.pack(len(acl)) + b"".join(entries)
 
 
+def pack_failure(error: Code) -> bytes:
+    """Encode a part of a multi that has failed or was undone."""
+    return MULTI_HEADER.pack(-1, False, error) + INT.pack(error)
+
+
 def reply_frame(xid: int, zxid: int, error: int, body: bytes = b"") -> bytes:
     """The frame that answers request `xid`."""
     return REPLY_HEADER.pack(REPLY_HEADER.size - INT.size + len(body), xid, zxid, error) + body
@@ -224,8 +241,11 @@ def notification_frame(event: Event, path: str) -> bytes:
     return reply_frame(NOTIFICATION_XID, -1, Code.OK, body)
 
 
-def connect_frame(timeout_ms: int, session: int, password: bytes) -> bytes:
-    """The frame that answers a handshake. A timeout of 0 says that the session has expired."""
-    is_read_only = BOOL.pack(False)
+def connect_frame(timeout_ms: int, session: int, password: bytes, has_flag: bool) -> bytes:
+    """The frame that answers a handshake. A timeout of 0 says that the session has expired.
+
+    Older clients send no read-only flag, and accept none.
+    """
+    is_read_only = BOOL.pack(False) if has_flag else b""
     body = CONNECT_REPLY.pack(0, timeout_ms, session) + pack_buffer(password) + is_read_only
     return pack_buffer(body)

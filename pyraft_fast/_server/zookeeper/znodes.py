@@ -18,6 +18,9 @@ ACL_ENTRIES_MAX: Final = 64
 IDENTITY_CHARS_MAX: Final = 1024
 READ, WRITE, CREATE, DELETE, ADMIN, ALL = 1, 2, 4, 8, 16, 31
 OPEN: Final = (Acl(ALL, "world", "anyone"),)
+BUILT_IN: Final = ("/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota")
+CONFIG: Final = BUILT_IN[2]  # Curator takes its servers from there, so no client may write it
+SUPER: Final = "super"  # passes every ACL; no client can claim it, since digests contain a colon
 STAT: Final = Struct("!qqqqiiiqiiq")
 # Names are not empty, "." or "..", and have no control characters or private-use characters.
 _PATH: Final = re.compile(r"/|(/(?!\.\.?(/|\Z))[ -.0-~\u00a0-\ud7ff\uf900-\uffef]+)+")
@@ -33,7 +36,7 @@ class Znode(msgspec.Struct, frozen=True, array_like=True):
     mtime: int = 0
     version: int = 0
     aversion: int = 0
-    owner: int = 0  # the session of an ephemeral znode
+    owner: int = 0  # an ephemeral znode's session, or minus a TTL node's lifetime in ms
     data_bytes: int = 0
     children: int = 0
     children_created: int = 0  # the next sequence number
@@ -41,8 +44,14 @@ class Znode(msgspec.Struct, frozen=True, array_like=True):
     acl: tuple[Acl, ...] = ()  # empty in place of OPEN, which most znodes have
 
     @property
-    def is_abandoned(self) -> bool:
-        """Whether this is a container that has lost its last child."""
+    def session(self) -> int:
+        """The session of an ephemeral znode, or else 0."""
+        return max(self.owner, 0)
+
+    def is_expired(self, now_ms: int) -> bool:
+        """Whether it is childless, and a container that had children or a TTL node that is due."""
+        if self.owner < 0:
+            return not self.children and now_ms - self.mtime > -self.owner
         return self.is_container and self.children_created > 0 and not self.children
 
     def stat(self) -> bytes:
@@ -50,12 +59,14 @@ class Znode(msgspec.Struct, frozen=True, array_like=True):
         cversion = int32(2 * self.children_created - self.children)  # creations plus deletions
         return STAT.pack(
             self.czxid, self.mzxid, self.ctime, self.mtime, self.version, cversion, self.aversion,
-            self.owner, self.data_bytes, self.children, self.pzxid,
+            self.session, self.data_bytes, self.children, self.pzxid,
         )  # fmt: skip
 
     def allows(self, permissions: int, identities: Sequence[str]) -> bool:
         """Whether a client with these identities has any of the permissions."""
-        return not self.acl or any(
+        if not self.acl or SUPER in identities:
+            return True
+        return any(
             one.permissions & permissions and (one.scheme == "world" or one.id in identities)
             for one in self.acl
         )
@@ -98,6 +109,7 @@ def stored_acl(given: tuple[Acl, ...], identities: Sequence[str]) -> tuple[Acl, 
     if given == OPEN:
         return ()
     acl: list[Acl] = []
+    identities = [one for one in identities if one != SUPER]
     for one in dict.fromkeys(given):
         is_digest = one.scheme == "digest" and one.id.count(":") == 1
         if one.scheme == "auth" and identities:

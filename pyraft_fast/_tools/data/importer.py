@@ -35,13 +35,14 @@ EXAMPLES_SHOWN: Final = 3
 DESCRIPTION: Final = """\
 Copy keys, their deadlines and functions into a running cluster. The source is a running Redis or
 Valkey, an RDB file, an AOF file or folder, or a backup. Files may be gzipped. Keys with the same
-name are replaced, and all other keys are kept.
+name are replaced, and all other keys are kept. From a ZooKeeper, it copies the tree.
 """
 EPILOG: Final = """\
   pyraft-fast import redis://10.0.0.9:6379 --to 10.0.0.1:5010
   pyraft-fast import redis://10.0.0.9:6379/0 --to 10.0.0.1:5010 --follow
   pyraft-fast import dump.rdb.gz --to 10.0.0.1:5010
   pyraft-fast import appendonlydir --to 10.0.0.1:5010
+  pyraft-fast import zk://10.0.0.9:2181 --to 10.0.0.1:5010
 
 With --follow, the command keeps copying changes and deletions. To switch over, stop all writes to
 the source and press Ctrl-C. After one last round, the cluster has everything.
@@ -57,6 +58,9 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
         raise ConfigError("--follow and --delete need a running server as the source, not a file")
+    is_zookeeper = args.source.lower().startswith("zk://")
+    if is_zookeeper and (args.follow or args.delete):
+        raise ConfigError("--follow and --delete do not work with a ZooKeeper as the source")
     options = client_options(args)
     target = ImportTarget(read_cluster(args.to), options)
     progress = ProgressLine(err)
@@ -66,6 +70,14 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         (err or out).write(f"warning: {text}\n")
 
     with explained(), progress, Outages(args.to, options, warn), target:
+        if is_zookeeper:
+            from pyraft_fast._server.zookeeper.importer import copy_tree
+
+            password = read_password(args.source_password_file, PASSWORD_VARIABLE)
+            count = copy_tree(args.source, password, target.client(0), progress.show, warn)
+            progress.clear()
+            out.write(f"{count:,} znodes were written\n")
+            return 0
         if is_url(args.source):
             named = read_url(args.source)
             password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
@@ -94,7 +106,7 @@ def _parser() -> argparse.ArgumentParser:
         "source",
         metavar="SOURCE",
         help="redis://USER:PASSWORD@HOST:PORT/DB (rediss:// with TLS; all databases, if none is "
-        "named), a file, or a folder",
+        "named), zk://HOST:PORT, a file, or a folder",
     )
     parser.add_argument("--to", required=True, metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument("--follow", action="store_true", help="keep copying changes until Ctrl-C")

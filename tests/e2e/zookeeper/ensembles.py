@@ -15,6 +15,7 @@ from tests.e2e.cluster import WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.e2e.zookeeper.protocol import Client, word
 
 JAR = Path("/usr/share/java/zookeeper.jar")
+JAVA = ("java", "-Xmx512m")
 HAS_ZOOKEEPER = JAR.exists() and shutil.which("java") is not None
 
 
@@ -84,13 +85,15 @@ def real_zookeeper(folder: Path, count: int) -> Iterator[dict[int, int]]:
             lines = [
                 f"dataDir={home}", f"clientPort={port}", "clientPortAddress=127.0.0.1",
                 "tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0",
-                "admin.enableServer=false", *(members if count > 1 else ()),
+                "admin.enableServer=false", "4lw.commands.whitelist=*",
+                *(members if count > 1 else ()),
             ]  # fmt: skip
             (home / "zoo.cfg").write_text("\n".join(lines))
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+            with_ttl = "-Dzookeeper.extendedTypesEnabled=true"
             with (home / "output").open("wb") as output:
                 servers[port] = subprocess.Popen(
-                    ["java", "-Xmx512m", "-cp", JAR, main, home / "zoo.cfg"],
+                    [*JAVA, with_ttl, "-cp", JAR, main, home / "zoo.cfg"],
                     stdout=output, stderr=output,
                 )  # fmt: skip
         for port in servers:

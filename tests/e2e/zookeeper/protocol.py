@@ -36,6 +36,10 @@ def create(
     return 19 if flags == CONTAINER else op, body
 
 
+def create_ttl(path: str, ttl_ms: int, flags: int = 5) -> Request:
+    return 21, create(path, flags=flags)[1] + struct.pack("!q", ttl_ms)
+
+
 def delete(path: str, version: int = -1) -> Request:
     return 2, blob(path) + number(version)
 
@@ -75,6 +79,18 @@ def check(path: str, version: int) -> Request:
 def multi(*parts: Request) -> Request:
     body = b"".join(struct.pack("!i?i", op, False, -1) + part for op, part in parts)
     return 14, body + struct.pack("!i?i", -1, True, -1)
+
+
+def multi_read(*parts: Request) -> Request:
+    return 22, multi(*parts)[1]
+
+
+def ephemerals(prefix: str) -> Request:
+    return 103, blob(prefix)
+
+
+def count_descendants(path: str) -> Request:
+    return 104, blob(path)
 
 
 def find_watches(path: str, kind: int, remove: bool) -> Request:

@@ -23,6 +23,8 @@ def random_write(rng: Random, root: str, in_multi: bool = False) -> zk.Request:
     if flags & zk.SEQUENTIAL:
         path = rng.choice([f"{root}/b/", f"{root}/n-"])
     acl = rng.choice(ACLS)
+    if rng.random() < 0.05:
+        return zk.create_ttl(path, rng.choice([10**9, 10**9, 0, 2**40]), 6 if flags & 2 else 5)
     return rng.choice(
         [
             *[zk.create(path, data, flags, acl, 1 if in_multi else rng.choice([1, 15]))] * 2,
@@ -47,4 +49,6 @@ def random_request(rng: Random, root: str) -> zk.Request:
     if path in (f"{root}/a", f"{root}/b"):
         watch = False  # 3.8.0 keeps only one kind of watch per path and client
     reads = [zk.exists(path, watch), zk.get(path, watch), zk.get_acl(path)]
+    reads += [zk.count_descendants(path), zk.ephemerals(path)]
+    reads += [zk.multi_read(zk.get(path, watch), zk.children(f"{root}/a/x"), zk.get(f"{root}/no"))]
     return rng.choice([*reads, zk.children(path, watch), zk.children(path, watch, 12)])

@@ -158,23 +158,68 @@ def test_watches_are_limited(port: int, monkeypatch: pytest.MonkeyPatch) -> None
 
 def test_only_deletes_work_at_maxmemory(node: Node, port: int) -> None:
     with logged_in(port) as client:
-        client.call(zk.create("/full"))
+        client.exchange(zk.create("/full"), zk.create("/full/a"))
         node.config_set("maxmemory", "1")
         try:
             eventually(lambda: errors(client, zk.put("/full", b"")) == [Code.QUOTA_EXCEEDED])
             with logged_in(port) as other:
-                assert errors(other, zk.delete("/full")) == [0]
+                both = zk.multi(zk.check("/full/a", 0), zk.delete("/full/a"))
+                mixed = both, zk.create("/more"), zk.delete("/full")
+                assert errors(other, *mixed) == [0, Code.QUOTA_EXCEEDED, 0]
         finally:
             node.config_set("maxmemory", "0")
 
 
-@pytest.mark.long
-def test_a_container_goes_some_time_after_its_last_child(port: int) -> None:
+def test_built_in_znodes_hold_bytes_and_nobody_writes_the_config(port: int) -> None:
+    config = "/zookeeper/config"
     with logged_in(port) as client:
-        containers = (zk.create(path, flags=zk.CONTAINER) for path in ("/used", "/unused"))
-        client.exchange(*containers, zk.create("/used/a"), zk.delete("/used/a"))
-        eventually(lambda: errors(client, zk.exists("/used")) == [Code.NO_NODE])
-        assert errors(client, zk.exists("/unused")) == [0]
+        writes = zk.put(config, b"x"), zk.set_acl(config, zk.OPEN), zk.create(f"{config}/a")
+        assert set(errors(client, *writes, zk.multi(writes[0]))) == {Code.NO_AUTH}
+        for path in ("/", "/zookeeper", config, "/zookeeper/quota"):
+            assert client.call(zk.get(path)).body.startswith(zk.blob(b""))
+
+
+def test_the_super_user_gets_past_a_lost_acl_while_it_is_an_admin(node: Node, port: int) -> None:
+    node.propose(["acl", "setuser", "super", "on", ">p", "+@all", "~*"])
+    with logged_in(port) as client, logged_in(port, "super:p") as admin:
+        client.call(zk.create("/lost", acl=[(31, "digest", "gone:x")]))
+        client.call(zk.auth("super:wrong"))
+        assert errors(client, zk.get("/lost")) == [Code.NO_AUTH]
+        own = zk.set_acl("/lost", [(31, "auth", "")])
+        assert errors(admin, zk.get("/lost"), own, zk.set_acl("/lost", zk.OPEN)) == [0, 0, 0]
+        assert errors(client, zk.set_acl("/lost", [(31, "digest", "gone:x")])) == [0]
+        node.propose(["acl", "setuser", "super", "-acl"])
+        assert errors(admin, zk.get("/lost")) == [Code.NO_AUTH]
+
+
+def test_a_wrong_password_leaves_a_trace(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    with make(tmp_path, password=PASSWORD) as node, connect(node.port, password=PASSWORD) as admin:
+        with logged_in(node.settings.zookeeper_port, "default:stale") as client:
+            client.call(zk.get("/"))
+        (entry,) = eventually(lambda: admin.execute_command("acl", "log"))
+    assert "auth" in str(entry)
+    assert "wrong name or password for 'default' from 127.0.0.1:" in caplog.text
+    assert "logged in as nobody" in caplog.text
+    assert "stale" not in caplog.text
+
+
+def test_monitors_and_the_reads_of_3_8_see_what_a_client_has_done(tmp_path: Path) -> None:
+    with make(tmp_path) as node, zk.Client(port := node.settings.zookeeper_port) as client:
+        client.exchange(zk.auth("ann:a"), zk.create("/a", b"123"), zk.create("/a/e", flags=1))
+        reads = zk.ephemerals("/a"), zk.count_descendants("/"), (107, b"")
+        assert [reply.body for reply in client.exchange(*reads)] == [
+            zk.number(1) + zk.blob("/a/e"),
+            zk.number(5),
+            zk.number(1) + zk.blob("digest") + zk.blob("ann"),
+        ]
+        both = client.call(zk.multi_read(zk.get("/no"), zk.children("/a"))).body
+        assert zk.number(Code.NO_NODE) in both and zk.blob("e") in both
+        shown = dict(line[3:].split("\t") for line in zk.word(port, "mntr").splitlines())
+        names = "packets_received", "packets_sent", "ephemerals_count", "approximate_data_size"
+        assert [shown[name] for name in names] == ["8", "8", "1", "53"]
+        assert (shown["outstanding_requests"], float(shown["avg_latency"]) > 0) == ("0", True)
+        assert "[1](queued=0,recved=8,sent=8)" in zk.word(port, "stat")
+        assert f"clientPort={port}\n" in zk.word(port, "conf")
 
 
 def test_the_port_asks_for_tls_and_a_certificate_if_the_node_does(tmp_path: Path) -> None:

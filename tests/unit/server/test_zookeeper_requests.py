@@ -13,8 +13,9 @@ from hypothesis import strategies as st
 
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
-from pyraft_fast._server.zookeeper.tree import NoSession, Session, Tree
-from pyraft_fast._server.zookeeper.znodes import check_path
+from pyraft_fast._server.zookeeper.tree import Copy, NoSession, Session, Tree
+from pyraft_fast._server.zookeeper.znodes import BUILT_IN, Znode, check_path
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.followers import Change
 from tests.e2e.zookeeper import protocol as zk
 from tests.fuzz.fuzz_zookeeper import difference
@@ -30,7 +31,7 @@ def test_a_multi_is_parsed_whole_or_not_at_all(
     path: str, data: bytes | None, acl: list[zk.Entry], version: int
 ) -> None:
     body = zk.encode(zk.multi(zk.create(path, data, 3, acl), zk.put(path, data, version)))
-    parts = [(1, path, data, tuple(acl), 3), (5, path, data, (), version)]
+    parts = [(1, path, data, tuple(acl), 3, 0), (5, path, data, (), version, 0)]
     assert wire.parse_write(body) == (14, parts)
     for length in range(len(body)):
         with pytest.raises(wire.Malformed):
@@ -63,7 +64,7 @@ def test_a_late_write_from_the_previous_connection_is_fenced(cluster: Any) -> No
     assert tree.execute(7, 2, [], create)[1] == [(0, zk.blob("/a"))]
 
 
-def test_the_mirror_shows_whole_commands_and_reports_gaps(cluster: Any) -> None:
+def test_the_mirror_shows_whole_commands(cluster: Any) -> None:
     tree = cluster[Tree]
     feed = cluster.node.changes(Tree)
     whole = next(feed)
@@ -71,8 +72,7 @@ def test_the_mirror_shows_whole_commands_and_reports_gaps(cluster: Any) -> None:
     both = zk.multi(zk.create("/a", b"1", zk.EPHEMERAL), zk.create("/b", b"2"))
     tree.execute(7, 1, [], zk.encode(both))
     last = tree.close(7, 1)
-    gaps: list[int] = []
-    mirror = TreeMirror(lambda: gaps.append(mirror.zxid), lambda _: None)
+    mirror = TreeMirror(lambda _: None)
     states: list[tuple[Any, ...]] = []
 
     async def changes() -> AsyncIterator[Change]:
@@ -80,7 +80,6 @@ def test_the_mirror_shows_whole_commands_and_reports_gaps(cluster: Any) -> None:
         while mirror.zxid < last:
             yield next(feed)
             states.append((sorted(mirror.children.get("/", ())), {**mirror.data}))
-        yield whole
 
     asyncio.run(mirror.follow(changes()))
     assert [one for at, one in enumerate(states) if one not in states[:at]] == [
@@ -89,4 +88,22 @@ def test_the_mirror_shows_whole_commands_and_reports_gaps(cluster: Any) -> None:
         (["a", "b", "zookeeper"], {"/a": b"1", "/b": b"2"}),
         (["b", "zookeeper"], {"/b": b"2"}),
     ]
-    assert gaps == [-1, last]
+
+
+def test_an_import_replaces_an_interrupted_one_but_nothing_of_a_client(cluster: Any) -> None:
+    tree, root = cluster[Tree], Copy("/", Znode(), b"")
+
+    def paths() -> set[str]:
+        return next(cluster.node.changes(Tree)).value["znodes"].keys() - {*BUILT_IN}
+
+    tree.load(2**60, [root, Copy("/old", Znode(), None), Copy("/old/a", Znode(), None)], False)
+    for path in ("/old", "/no/parent", "bad"):
+        with pytest.raises(CommandError, match="cannot import"):
+            tree.load(0, [Copy(path, Znode(), None)], False)
+    tree.load(0, [root, Copy("/new", Znode(), None)], False)
+    assert tree.open(7, SESSION) > 2**60
+    tree.execute(7, 1, [], zk.encode(zk.create("/mine")))
+    for copies in ([root], [Copy("/late", Znode(), None)]):
+        with pytest.raises(CommandError, match="clients have written"):
+            tree.load(0, copies, True)
+    assert paths() == {"/new", "/mine"}
