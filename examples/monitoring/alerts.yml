@@ -61,11 +61,25 @@ groups:
           description: Check its disk and network.
 
       - alert: PyraftDataDiffer
-        expr: max_over_time(pyraft_differing_nodes[15m]) > 0 # a node that differs soon exits
+        expr: max_over_time(pyraft_differing_nodes[15m]) > 0 # a difference soon ends
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows of nodes with other data"
-          description: A command is not deterministic. The log of the node that stopped names it. Fix it before you start that node with an empty folder.
+          description: A command is not deterministic. The nodes' logs name it. If a node has stopped, keep its files and do what its last line says.
+
+      - alert: PyraftDataRepaired
+        expr: pyraft_repairs_uncleared > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "the nodes of {{ $labels.instance }} had different data, and some results were discarded"
+          description: pyraft-fast status names the command and the log entry. Fix the command and check what it wrote. RAFT.REPAIR CLEAR ends this alert.
+
+      - alert: PyraftCommandSuspended
+        expr: pyraft_commands_suspended > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses a handler or script that had different results on different nodes"
+          description: pyraft-fast status names it. Deploy corrected code, or send RAFT.REPAIR RESUME once the cause is gone.
 
       - alert: PyraftClockWrong
         expr: abs(pyraft_clock_offset_seconds) > 1

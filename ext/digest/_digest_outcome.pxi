@@ -40,6 +40,7 @@ cdef class Outcome:
     cdef readonly u64 machines
     cdef readonly u64 keys
     cdef readonly bint has_handlers  # a plain handler has run, in this entry or an earlier one
+    cdef public str subject  # the script that a built-in command runs; `log` has it under this name
     cdef bint is_open  # a checked command is running
     cdef u64 word  # its digest so far
 
@@ -109,7 +110,7 @@ cdef class OutcomeHandler:
         cdef Outcome outcome = self.outcome
         cdef bint has_failed = True
         cdef depth_t depth = depth_reset()
-        outcome.is_open, outcome.word = True, self.start
+        outcome.is_open, outcome.word, outcome.subject = True, self.start, None
         try:
             result = self.run(node, words)
             has_failed = False
@@ -117,7 +118,8 @@ cdef class OutcomeHandler:
         finally:
             depth_restore(depth)
             outcome.is_open = False
-            outcome.finish(self.name, self.kind, mixed(outcome.word, has_failed))
+            name = outcome.subject if self.kind == RUNS_BUILT_IN else None
+            outcome.finish(name or self.name, self.kind, mixed(outcome.word, has_failed))
 
 
 cdef u64 changed_keys(

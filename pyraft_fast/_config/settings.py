@@ -396,6 +396,17 @@ class Settings:
             "raft-digests",
         ),
     ] = "sampled"
+    on_divergence: Annotated[
+        str,
+        Setting(
+            "--on-divergence",
+            "ACTION",
+            "what a node does if no majority has its data: repair, which may discard results of "
+            "the last second, or stop",
+            one_of("repair", "stop"),
+            "raft-on-divergence",
+        ),
+    ] = "repair"
     heartbeat_ms: Annotated[
         int,
         Setting(
@@ -688,8 +699,8 @@ class Settings:
         Setting(
             "--accept-changes",
             "",
-            "for a single node: replay the log even though handlers have changed, which may "
-            "change the data",
+            "if no other node has the data: replay the log even though its results have "
+            "changed, which may change the data",
         ),
     ] = False
     check_machines: Annotated[

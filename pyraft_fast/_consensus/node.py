@@ -306,10 +306,10 @@ class ConsensusNode:
         if self._driver is not None:
             self._driver.snapshot_taken(path, index, term)
 
-    def fetch(self, index: int) -> None:
+    def fetch(self, index: int, nid: str) -> None:
         """Fetch a snapshot that includes an entry the serving process cannot apply."""
         if self._driver is not None:
-            self._driver.snapshot_fetcher.want(index)
+            self._driver.snapshot_fetcher.want(index, nid)
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the cluster clock."""

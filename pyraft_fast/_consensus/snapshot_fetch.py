@@ -1,8 +1,8 @@
 """Fetch a snapshot from another node when our serving process cannot apply an entry.
 
-This happens after a program changes, if the log has commands that only other nodes can run. This
-node asks each member in turn, starting with the leader, for a snapshot that includes the entry. The
-member sends its newest snapshot or has one written. The transfer works like any other, and
+This happens if the log has commands that only other nodes can run, if a replay has other results,
+and in a repair. The serving process names a member to ask for a snapshot that includes the entry.
+That member sends its newest snapshot or has one written. The transfer works like any other, and
 publishing resumes after the snapshot.
 """
 
@@ -12,7 +12,11 @@ from typing import Protocol
 
 from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
 from pyraft_fast._consensus.transport.frames import FetchHeader, FrameType
-from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotSender
+from pyraft_fast._consensus.transport.snapshots import (
+    SnapshotFile,
+    SnapshotReceiver,
+    SnapshotSender,
+)
 from pyraft_fast._native._wire import encode_frame
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._serialization import convert
@@ -25,6 +29,7 @@ class FetchingHost(Protocol):
     raft: Raft
     publisher: Publisher
     sender: SnapshotSender
+    receiver: SnapshotReceiver
     snapshot: SnapshotFile | None
 
     def snapshot_place(self) -> SnapshotPlace: ...
@@ -39,7 +44,8 @@ class SnapshotFetcher:
     def __init__(self, driver: FetchingHost) -> None:
         self._driver = driver
         self._wanted = 0  # the index that the snapshot must include; 0 for none
-        self._asked = 0  # attempts so far
+        self._delivered = 0  # the index of the last snapshot that was published
+        self._repeated = 0  # the entry from which the log was published again
         self._wanting: dict[str, int] = {}  # other nodes, with the entry that each needs
 
     @property
@@ -48,19 +54,22 @@ class SnapshotFetcher:
         commit = self._driver.raft.log.commit
         return min(commit, self._wanted - 1) if self._wanted else commit
 
-    def want(self, index: int) -> None:
-        """Request a snapshot that includes `index`. Each call tries the next member."""
-        if index != self._wanted:
-            self._wanted, self._asked = index, 0
+    def want(self, index: int, nid: str) -> None:
+        """Request a snapshot that includes `index` from `nid`; see `pipe.Fetch`.
+
+        Requests are repeated until the serving process is done, but each is fulfilled only once.
+        """
+        driver, is_own = self._driver, nid == self._driver.raft.nid
+        if index <= self._delivered or (is_own and index == self._repeated):
+            return
+        self._wanted, self._repeated = index, 0
         if self.arrived():
             return
-        driver = self._driver
-        me, leader = driver.raft.nid, driver.raft.leader
-        nids = [member.nid for member in driver.raft.membership.members if member.nid != me]
-        nids.sort(key=lambda nid: (nid != leader, nid))
-        if nids:
-            nid = nids[self._asked % len(nids)]
-            self._asked += 1
+        if is_own:
+            self._wanted, self._repeated = 0, index
+            driver.publisher.go_back(SnapshotPlace("", index - 1, 0))
+            driver.wake()
+        elif not driver.receiver.is_busy:  # a second sender would displace the first
             driver.send_frame(nid, encode_frame(FrameType.SNAPSHOT_WANTED, {"index": index}))
 
     def arrived(self) -> bool:
@@ -69,7 +78,7 @@ class SnapshotFetcher:
         place = driver.snapshot_place()
         if not 0 < self._wanted <= place.index:
             return False
-        self._wanted = 0
+        self._wanted, self._delivered = 0, place.index
         driver.publisher.go_back(place)
         driver.wake()
         return True

@@ -83,10 +83,12 @@ class SnapshotTaken(_Message):
 class Fetch(_Message):
     """Entry `index` cannot be applied here.
 
-    Fetch a snapshot that includes it from another node, and publish from there.
+    Fetch a snapshot that includes it from node `nid`, and publish from there. If `nid` is this
+    node, publish a SNAPSHOT record without a path, and then the log from that entry again.
     """
 
     index: Unsigned
+    nid: str
 
 
 class ClockUpdate(_Message):

@@ -167,6 +167,7 @@ class Outcome:
     machines: Final[int]
     keys: Final[int]
     has_handlers: Final[bool]
+    subject: str | None
 
     def add(self, value: object, /) -> None: ...
     def add_items(

@@ -16,11 +16,14 @@ Callers may assume only this:
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import mmap
 import os
+from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, Protocol
 
+from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import NewerFile, StorageError
 
 SECTOR_BYTES = 512
@@ -101,10 +104,13 @@ class Disk(Protocol):
 
 
 class OsDisk:
-    """The real file system, one system call per method."""
+    """The real file system, one system call per method. New files get `mode`."""
+
+    def __init__(self, mode: int = 0o640) -> None:
+        self._mode = mode
 
     def create(self, path: str) -> int:
-        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o640)
+        return os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, self._mode)
 
     def open(self, path: str, *, writable: bool = False) -> int:
         return os.open(path, (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC)
@@ -183,6 +189,35 @@ def write_all(disk: Disk, fd: int, data: bytes | bytearray | memoryview, offset:
         if taken <= 0:
             raise OSError(f"cannot write more bytes at offset {offset + done}")
         done += taken
+
+
+def replace_file(
+    disk: Disk, path: str, pieces: Iterable[bytes], check: Callable[[str], object] | None = None
+) -> None:
+    """Give a file this content, durably and atomically. Raises OSError.
+
+    `check` gets the path of the finished temporary file, and may raise to keep the old content.
+    """
+    temporary = path + TEMPORARY
+    with contextlib.suppress(FileNotFoundError):
+        disk.unlink(temporary)
+    fd, offset = disk.create(temporary), 0
+    try:
+        try:
+            for piece in pieces:
+                write_all(disk, fd, piece, offset)
+                offset += len(piece)
+            disk.fdatasync(fd)
+        finally:
+            disk.close(fd)
+        if check is not None:
+            check(temporary)
+        disk.rename(temporary, path)
+    except BaseException:
+        with contextlib.suppress(OSError):
+            disk.unlink(temporary)
+        raise
+    disk.fsync_dir(os.path.dirname(path) or ".")
 
 
 def write_zeros(disk: Disk, fd: int, offset: int, end: int) -> None:

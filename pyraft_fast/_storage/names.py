@@ -16,6 +16,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.manifest                                which segment is the newest
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
+    raft_<nid>.discarded.dat                           the data that a repair replaced
     raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.promise                                 an election timeout above the default
     raft_<nid>.users                                   the users as the node last knew them
@@ -187,6 +188,11 @@ def socket_name(nid: str) -> str:
 def diverged_name(nid: str) -> str:
     """The name of the file that says why a node with wrong data was stopped."""
     return f"raft_{quoted(nid)}.diverged"
+
+
+def discarded_name(nid: str) -> str:
+    """The name of the snapshot with the data that the last repair replaced on this node."""
+    return f"raft_{quoted(nid)}.discarded{SNAPSHOT}"
 
 
 def recover_folder_name(nid: str) -> str:

@@ -62,6 +62,7 @@ node.join()
 raise SystemExit(node.exit_status)
 """
 
+STOP = ("--on-divergence", "stop")
 Made = Callable[..., Cluster]
 
 
@@ -106,22 +107,20 @@ def press(node: Node, *commands: list[str], most: int = 400) -> int:
     sample(2, [("sampled", "stamp"), ("all", "pick"), *product(("sampled", "all"), HANDLERS)]),
 )
 def test_a_handler_that_is_not_deterministic_is_caught(made: Made, mode: str, handler: str) -> None:
-    cluster = made("--digests", mode)
+    cluster = made("--digests", mode, *STOP)
     press(cluster.leader(), ["set", "key", "value"], [handler, "key"])
     ended = [node for node in cluster.nodes if node.process and node.process.poll() is not None]
     eventually(lambda: len(cluster.running()) < 2, what=cluster.tails)
     ended = [node for node in cluster.nodes if node.process and node.process.poll() is not None]
     for node in ended:
         said = end_of(node)
-        assert re.search(rf"since entry \d+: handler '{handler}' (\(command \d+ of|had a)", said), (
-            said
-        )
+        assert re.search(rf"in entry \d+, '{handler}' had a different result", said), said
         assert "Keep this node's files" in said
 
 
 @pytest.mark.parametrize("mode", sample(1, ["sampled", "all"]))
 def test_the_one_node_with_another_handler_stops_alone(made: Made, mode: str) -> None:
-    cluster = made("--digests", mode, versions="112")
+    cluster = made("--digests", mode, *STOP, versions="112")
     odd = cluster.nodes[2]
     others = cluster.nodes[:2]
     steady = cluster.nodes[0]
@@ -129,7 +128,7 @@ def test_the_one_node_with_another_handler_stops_alone(made: Made, mode: str) ->
     while odd.process and odd.process.poll() is None and time.monotonic() < stop:
         press(steady, ["sound"], ["version", "key"], most=20)
     said = end_of(odd)
-    assert "handler 'version'" in said and "than on nodes 1, 2" in said, said
+    assert "'version' had" in said and "those of nodes 1, 2" in said, said
     eventually(lambda: press(cluster.leader(), ["sound"], most=20) == 20, what=cluster.tails)
     assert all(node in cluster.running() for node in others)
     warning = re.compile(r"node 3 has differed from this node since entry \d+")
@@ -207,14 +206,14 @@ def test_modes_are_changed_by_a_rolling_restart(made: Made) -> None:
         assert not re.search(r"other data|data differ|Traceback", node.text()), cluster.tails()
 
 
-def test_a_wrong_node_stays_down_until_its_files_are_deleted(
+def test_a_wrong_node_stays_down_until_its_files_are_replaced(
     made: Made,
 ) -> None:
-    cluster = made("--digests", "sampled", "--log-max", "10", versions="112")
+    cluster = made("--digests", "sampled", "--log-max", "10", *STOP, versions="112")
     odd, steady = cluster.nodes[2], cluster.nodes[0]
     while press(steady, ["version", "key"], most=20) and cluster.running()[-1] is odd:
         continue
-    assert "handler 'version'" in end_of(odd)
+    assert "'version' had" in end_of(odd)
     odd.env["HANDLER_VERSION"] = "1"  # fixed, but its snapshot still has wrong data
     odd.start()
     eventually(lambda: odd.process and odd.process.poll() == 1, what=odd.text)

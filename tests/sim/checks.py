@@ -28,7 +28,6 @@ from pyraft_fast._raft.work import RaftWork, Role
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.restarts import DEATHS_MAX
 from pyraft_fast.errors import InvariantError
-from tests.sim.diverging import ALARMS
 from tests.sim.loans import Loans
 from tests.sim.steps import LOG_KINDS, Steps
 from tests.unit.raft.invariants import Broken, Invariants, require
@@ -388,8 +387,8 @@ class Checks:
             return
         if text.startswith("the consensus process ended") and machine.child_kills >= DEATHS_MAX:
             return
-        if self.simulation.diverging.struck is not None and any(one in text for one in ALARMS):
-            return  # `Diverging` checks which nodes stop
+        if len(self.simulation.diverging.members) == 1 and "has another outcome" in text:
+            return  # a cluster repairs that
         if machine.is_of_the_past and " older than " in text:
             return
         disk = machine.disk

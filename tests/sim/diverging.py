@@ -1,12 +1,14 @@
-"""The fault "another result": one node's handler or script gives another result, once.
+"""The fault "another result": a handler or script gives another result on one, two or all nodes.
 
-It strikes at a random entry, either when the entry first runs or when a restarted node replays it.
-The node must notice within a second. This comes last in a run, because nodes stop for good. In all
-other runs, and until then, any word of a difference is a false alarm.
+It strikes at a random entry, either when the entry first runs or when restarted nodes replay it.
+The nodes must notice within a second, and then serve the same data again, although nodes crash and
+leaders change meanwhile. This comes last in a run. In all other runs, and until then, any word of a
+difference or a repair is a false alarm.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
@@ -21,126 +23,210 @@ if TYPE_CHECKING:
     from tests.sim.machine import Machine
     from tests.sim.run import Simulation
 
-ALARMS: Final = ("data differ from", "has differed from", "has another outcome")
+ALARMS: Final = ("data differ from", "has another outcome", "has differed from", "were repaired")
+ADVICE: Final = re.compile(r"`redis-cli -h (\S+) -p \d+ (\S+)`")
 NOTICE_SECONDS: Final = 1.0  # as docs/guarantees.md promises
+CALM_SECONDS: Final = 3.0  # for a repair that nothing disturbs
+TROUBLE_SECONDS: Final = 1.5  # after the fault, in which other faults begin
+LONG_SECONDS: Final = 5.0  # an absence that the others do not wait for
 WAIT_SECONDS: Final = 15.0
 ENTRIES: Final = 12
 SCRIPT: Final = "return redis.call('hset', 'drawn', ARGV[1], math.random(1e9))"
 DRAWS: Final = {"handler": ("draw",), "script": ("eval", SCRIPT, "0")}
+TROUBLES: Final = ("kill", "power", "consensus", "transfer", "absence", "cut")
 
 
 class Diverging:
-    """The fault of one run. `SimHost` gives the victim other random numbers at one entry."""
+    """The fault of one run. `SimHost` gives the victims other random numbers at one entry."""
 
     def __init__(self, simulation: Simulation) -> None:
         self.simulation = simulation
         self.world = simulation.world
         self.random = Random(simulation.seed)
-        self.victim: Machine | None = None
-        self.drawn: list[int] = []  # the entries in which the victim has drawn random numbers
-        self.is_due: Callable[[int], bool] = lambda index: False
+        self.members: list[Machine] = []
+        self.victims: list[Machine] = []
+        self.drawn: list[int] = []  # the entries that have drawn random numbers
+        self.target = 0  # the one that differs
+        self.count = 0  # if not 0, it is the one with this number
         self.struck: float | None = None  # when
         self.noticed: float | None = None
+        self.troubles = 0  # faults that have not ended yet
+        self.advised = 0  # how often the operator had to follow a message
 
-    def strikes(self, machine: Machine, index: int) -> bool:
-        """Called when a command of entry `index` draws random numbers."""
-        if machine is not self.victim or self.struck is not None:
-            return False
-        self.drawn.append(index)
-        if self.is_due(index):
-            self.struck = self.world.now
-            machine.log_event("gets another result in entry %d", index)
-        return self.struck is not None
+    def other_random(self, machine: Machine, index: int) -> Random | None:
+        """Called when a command of entry `index` draws. Each run of the target gets new numbers."""
+        if self.victims and index not in self.drawn:
+            self.drawn.append(index)
+            if len(self.drawn) == self.count:
+                self.target = index
+        if machine not in self.victims or index != self.target:
+            return None
+        self.struck = self.struck or self.world.now
+        machine.log_event("gets another result in entry %d", index)
+        return Random(self.random.getrandbits(64))
 
     def said(self, machine: Machine, text: str) -> None:
         """Called for each line that a node logs, and for the reason why it stops."""
         if any(alarm in text for alarm in ALARMS):
             if self.struck is None:
                 self.world.broken(AssertionError(f"Broken: no false alarm ({machine.nid}, {text})"))
-            elif machine is self.victim and self.noticed is None and ALARMS[1] not in text:
+            elif machine in self.victims and self.noticed is None:
                 self.noticed = self.world.now
+        if self.struck is not None and (advice := ADVICE.search(text)):
+            self.world.harness.after(self.random.random(), self._follow, *advice.groups())
+
+    def _follow(self, host: str, command: str) -> None:
+        self.advised += 1
+        self._send(next(one for one in self.members if one.host_ip == host), command)
 
     def play(self) -> None:
         """Inject the fault into a healthy cluster, and check what follows."""
-        members = self.simulation.members()
-        voters = len(members[0].raft.membership.voters)
-        victim = self.random.choice(members)
+        simulation, world = self.simulation, self.world
+        members = self.members = simulation.members()
+        size = min(self.random.choice((1, 2, len(members))), len(members))
         kind = self.random.choice(sorted(DRAWS))
-        is_live = voters > 1 and self.random.random() < 0.5
-        self._upgrade(members)
-        self.victim = victim
-        for machine in members:
-            machine.is_held = True
+        is_live = len(members) > 1 and self.random.random() < 0.6
+        self._upgrade()
+        self.victims = self.random.sample(members, size)
         if is_live:
-            count = self.random.randint(1, ENTRIES)
-            self.is_due = lambda index: len(self.drawn) == count
-            self._write(members, kind)
+            self.count = self.random.randint(1, ENTRIES)
+            self._write(kind)
         else:
-            self._replay(members, victim, kind)
-        self.world.run(self.world.now + WAIT_SECONDS, lambda: self.struck is not None)
-        require(self.struck is not None, "the fault strikes", victim.nid)
-        self.simulation.count("another result")
-        self.simulation.count(f"another result of a {kind} {'live' if is_live else 'in a replay'}")
-        self.world.run(self.struck + NOTICE_SECONDS, lambda: self.noticed is not None)
-        require(self.noticed is not None, "a node notices that it differs", victim.nid)
-        if len(members) > 1 or kind == "script":
-            self._check_end(members, victim, is_live, voters)
+            self._replay(kind)
+        world.run(world.now + WAIT_SECONDS, lambda: self.struck is not None)
+        require(self.struck is not None, "the fault strikes")
+        who = "all nodes" if size == len(members) else ("one node", "two nodes")[size - 1]
+        simulation.count("another result")
+        simulation.count(f"another result on {who} {'live' if is_live else 'in a replay'}")
+        is_calm = len(members) == 1 or self.random.random() < 0.35
+        for _ in range(0 if is_calm else self.random.randint(1, 3)):
+            self.troubles += 1
+            world.harness.after(self.random.random() * TROUBLE_SECONDS, self._trouble)
+        if is_calm:
+            world.run(self.struck + NOTICE_SECONDS, lambda: self.noticed is not None)
+            require(self.noticed is not None, "a node notices that it differs")
+        if len(members) > 1:
+            self._check_end(kind, is_live, is_calm)
+        elif not members[0].host.store.outcome.has_handlers:
+            require(members[0].fatal, "a single node that differs stops")
 
-    def _upgrade(self, members: list[Machine]) -> None:
+    def _upgrade(self) -> None:
         def is_upgraded() -> bool:
-            return all(one.host.store.level >= rules.OUTCOMES for one in members)
+            return all(one.host.store.level >= rules.REPAIRS for one in self.members)
 
         for _ in range(int(WAIT_SECONDS)):
-            self._call(members[0], "raft.upgrade")
+            self._call(self.members[0], "raft.upgrade")
             if self.world.run(self.world.now + 1.0, is_upgraded):
                 return
         require(False, "RAFT.UPGRADE raises the level")
 
-    def _call(self, machine: Machine, *words: Any) -> Any:
+    def _send(self, machine: Machine, *words: Any) -> Future:
         future = Future(words)
-        if machine.is_up:
+        if machine.raft is not None:
             machine.serving.soon(machine.service.call, Call([*words], 0, future))
             machine.serving.soon(machine.service.shard.settle)
-            self.world.run(self.world.now + NOTICE_SECONDS / 2, future.done)
-        return future.value if future.done() else None
+        return future
 
-    def _write(self, members: list[Machine], kind: str) -> None:
+    def _call(self, machine: Machine, *words: Any, until: Callable[[], Any] = bool) -> Any:
+        future = self._send(machine, *words)
+        self.world.run(self.world.now + NOTICE_SECONDS, lambda: future.done() or bool(until()))
+        return future.value if future.done() else TimeoutError()
+
+    def _write(self, kind: str) -> None:
         """Send writes that draw random numbers, until the fault has struck or there are enough."""
         until = self.world.now + WAIT_SECONDS
         while self.struck is None and len(self.drawn) < ENTRIES and self.world.now < until:
-            self._call(self.random.choice(members), *DRAWS[kind], str(len(self.drawn)))
+            machine = self.random.choice(self.members)
+            self._call(machine, *DRAWS[kind], str(len(self.drawn)), until=lambda: self.struck)
             self.world.run(self.world.now + self.random.choice((0.001, 0.02)))
 
-    def _replay(self, members: list[Machine], victim: Machine, kind: str) -> None:
-        """Crash the victim after some writes. The fault strikes one that is in no snapshot."""
-        for machine in members:
-            machine.service.shard.settings.log_max = 10 * ENTRIES + machine.raft.log.last
-        self.world.run(self.world.now + 0.2)  # for snapshots that are being written
-        self._write(members, kind)
-        self.world.run(self.world.now + 2 * SYNC_SECONDS)
-        replayed = [index for index in self.drawn if index > victim.service.shard.saving.index]
-        self.random.choice((victim.kill, victim.lose_power))()
-        target = self.random.choice(replayed)
-        self.is_due = lambda index: index == target
-        victim.start()
-
-    def _check_end(
-        self, members: list[Machine], victim: Machine, is_live: bool, voters: int
-    ) -> None:
-        """The victim must stop or get the others' data, and a majority must go on."""
+    def _replay(self, kind: str) -> None:
+        """Crash the victims after some writes. The fault strikes one that is in no snapshot."""
         world = self.world
-        others = [machine for machine in members if machine is not victim]
-        if is_live:
-            require(victim.service.shard.gate.loading, "a node that differs answers nobody")
-            world.run(world.now + 2 * NOTICE_SECONDS)
-            require(not victim.is_up, "a node that differs stops", victim.nid)
-            if voters > 2:
-                stopped = [machine.nid for machine in others if not machine.is_up]
-                require(not stopped, "only the node that differs stops", stopped)
-        elif others:
-            require(victim.service.shard.gate.loading, "a node that differs answers nobody")
-            world.run(world.now + WAIT_SECONDS, self.simulation.operator.is_settled)
-            require(self.simulation.operator.is_settled(), "the node gets the others' data")
-            self.simulation.check_same_data()
-        elif not victim.host.store.outcome.has_handlers:
-            require(not victim.is_up, "a single node that differs stops")
+        for machine in self.members:
+            machine.service.shard.settings.log_max = 10 * ENTRIES + machine.raft.log.last
+        world.run(world.now + 0.2)  # for snapshots that are being written
+        self._write(kind)
+        self.simulation.check_same_data()
+        world.run(world.now + 2 * SYNC_SECONDS)
+        saved = max(victim.service.shard.saving.index for victim in self.victims)
+        self.target = self.random.choice([index for index in self.drawn if index > saved])
+        for victim in self.victims:
+            victim.is_held = len(self.members) == 1
+            self.random.choice((victim.kill, victim.lose_power))()
+            victim.start()
+
+    def _trouble(self) -> None:
+        """Disturb the repair, mostly on the leader."""
+        simulation = self.simulation
+        machine = self.random.choice([simulation.leader(), None]) or self.random.choice(
+            self.members
+        )
+        trouble = self.random.choice(TROUBLES)
+        seconds = 0.0
+        simulation.count(f"{trouble} during a repair")
+        if trouble == "kill":
+            machine.kill()
+        elif trouble == "power":
+            machine.lose_power()
+        elif trouble == "consensus":
+            machine.kill_child()
+        elif trouble == "transfer" and machine.raft is not None:
+            simulation.operator.ask(machine, "transfer", "")
+        elif trouble == "absence":
+            machine.is_held, seconds = True, self.random.uniform(0.5, LONG_SECONDS)
+            machine.kill()
+        elif trouble == "cut":
+            seconds = self.random.uniform(0.5, LONG_SECONDS)
+            self._each_link(machine, simulation.network.cut)
+        self.world.harness.after(seconds, self._heal, machine)
+
+    def _each_link(self, machine: Machine, change: Callable[[str, str], None]) -> None:
+        for other in self.members:
+            if other is not machine:
+                change(machine.host_ip, other.host_ip)
+                change(other.host_ip, machine.host_ip)
+
+    def _heal(self, machine: Machine) -> None:
+        self.troubles -= 1
+        self._each_link(machine, self.simulation.network.mend)
+        if machine.is_held:
+            machine.is_held = False
+            machine.start()
+
+    def _is_repaired(self) -> bool:
+        if self.troubles or any(one.raft is None or not one.service for one in self.members):
+            return False
+        shards = [one.service.shard for one in self.members]
+        return self.simulation.operator.is_settled() and all(
+            not shard.gate.loading
+            and shard.is_current
+            and not shard.guard.judge.differing()
+            and shard.guard.judge.agreed_by_all() >= self.target
+            for shard in shards
+        )
+
+    def _check_end(self, kind: str, is_live: bool, is_calm: bool) -> None:
+        """All nodes must serve the same data again, and lose no other write."""
+        simulation, world, members = self.simulation, self.world, self.members
+        is_hopeless = not is_live and len(self.victims) == len(members)
+        simulation.clients.go_on()
+        world.run(world.now + TROUBLE_SECONDS + LONG_SECONDS, lambda: not self.troubles)
+        seconds = CALM_SECONDS if is_calm and is_live else WAIT_SECONDS
+        require(
+            world.run(world.now + seconds, self._is_repaired),
+            "nodes that differ serve the same data again", simulation.operator.why(),
+        )  # fmt: skip
+        stopped = [one.fatal for one in members if one.fatal]
+        require(not stopped, "no node stops for one difference", stopped)
+        if is_calm:
+            require(bool(self.advised) == is_hopeless, "a person decides if every replay differs")
+        simulation.finish_again()
+        repairs = members[0].host.store.databases.repairs.info()
+        if is_calm:
+            require(repairs["repairs_uncleared"] == is_live, "a repair is on record", repairs)
+        if is_calm and is_live:
+            voters = {member.nid for member in members[0].raft.membership.voters}
+            is_split = 2 * len(voters - {one.nid for one in self.victims}) <= len(voters) > 1
+            answer = self._call(members[0], *DRAWS[kind], "again")
+            require(("suspended" in str(answer)) == is_split, "a culprit is suspended", answer)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from random import Random
 from threading import RLock
 from typing import TYPE_CHECKING, Any
 
@@ -57,8 +56,8 @@ class SimHost:
     @property
     def random(self) -> Any:
         applier = self.service.shard.applier
-        is_struck = self.machine.simulation.diverging.strikes(self.machine, applier.index)
-        return Random(0) if is_struck else applier.rng
+        other = self.machine.simulation.diverging.other_random(self.machine, applier.index)
+        return other or applier.rng
 
     @property
     def data(self) -> dict[str, Any]:

@@ -338,6 +338,12 @@ class Simulation:
         self.clients.judge()
         self.kinds.judge()
 
+    def finish_again(self) -> None:
+        """Check, after a last fault, that all members serve and that no write was lost."""
+        self._recover()
+        self.check_same_data()
+        self.clients.judge()
+
     def check_same_data(self) -> None:
         """Check that all nodes apply the whole log, and then hold the same data."""
         world = self.world

@@ -230,7 +230,7 @@ class SimSnapshotWriter(SnapshotWriter):
         process = self._process
         self._began = self._loop.time()
         seconds = _wall_ms(process) // 1000
-        path = snapshot_path(self._folder, self._nid, seconds, meta.index)
+        path = self.target or snapshot_path(self._folder, self._nid, seconds, meta.index)
         self._pid, self._meta, self._path = 1, meta, path
         frozen = copy.deepcopy(list(items()))  # later commands change hashes in place
         process.after(process.world.random.random() * 0.05, self._write, meta, frozen)

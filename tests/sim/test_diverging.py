@@ -1,4 +1,4 @@
-"""The fault "another result" is caught in every seed, and the check for that can fail."""
+"""The fault "another result" is repaired in every seed, and the checks for that can fail."""
 
 from __future__ import annotations
 
@@ -6,30 +6,38 @@ from collections import Counter
 
 import pytest
 
-from pyraft_fast._server.divergence import outcomes
-from pyraft_fast._server.divergence.digests import Judge
 from tests.sim import Options, Violation, simulate
+from tests.sim.edits import Edit, made
 from tests.support.samples import IS_LONG
 
 QUICK = Options(seconds=0.5, kinds=(), diverges=True)
-SEEDS = range(1, 201 if IS_LONG else 13)
+SEEDS = range(1, 301 if IS_LONG else 11)
+_REPAIR, _RELOAD = "_server.divergence.repair:Repair.", "_server.divergence.reload:Reload."
+BUGS = {
+    "a difference is overlooked": (
+        "_server.divergence.digests:PeerDigests.differ", "min(self.differs or index, index)", "0",
+    ),
+    "a replay is not compared": (
+        "_server.divergence.outcomes:OutcomeLog.check", "if before is not None and is_news", "if 0",
+    ),
+    "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
+    "nothing is suspended": (f"{_REPAIR}_declare", "else self._culprit()", 'else ""'),
+    "the advice names no command": (f"{_RELOAD}_choose", "if best.rank:", "if False:"),
+}  # fmt: skip
 
 
-def test_another_result_is_caught_in_every_seed() -> None:
+def test_another_result_is_repaired_in_every_seed() -> None:
     faults = sum((Counter(simulate(seed, QUICK).faults) for seed in SEEDS), Counter())
-    for when in ("live", "in a replay"):
-        assert any(name.startswith("another result of") and when in name for name in faults)
+    for who in ("one node", "two nodes", "all nodes") if IS_LONG else ("",):
+        for when in ("live", "in a replay"):
+            assert any(name.endswith(f"{who} {when}") for name in faults)
+    assert any(name.endswith("during a repair") for name in faults)
 
 
-@pytest.mark.parametrize(
-    ("owner", "name"),
-    [(Judge, "verdict"), (outcomes.OutcomeLog, "_differs")],
-    ids=["live", "replay"],
-)
-def test_a_node_that_overlooks_it_fails_the_run(
-    monkeypatch: pytest.MonkeyPatch, owner: type, name: str
-) -> None:
-    monkeypatch.setattr(owner, name, lambda *_: None)
-    with pytest.raises(Violation, match=r"that (it )?differs|the same data on every node"):
-        for seed in SEEDS:
+@pytest.mark.long
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_broken_repair_fails_the_run(bug: str) -> None:
+    rules = "notices that it differs|the same data|is suspended|a person decides"
+    with made(Edit(*BUGS[bug])), pytest.raises(Violation, match=rules):
+        for seed in range(1, 101):
             simulate(seed, QUICK)

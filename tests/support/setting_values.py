@@ -16,6 +16,7 @@ GOOD: dict[str, list[tuple[str, Any]]] = {
     "reads": [("lease", "lease"), ("MAX-AGE:5", "max-age:5")],
     "fsync": [("never", "never"), ("no", "never")],
     "digests": [("off", "off")],
+    "on_divergence": [("stop", "stop")],
     "heartbeat_ms": [("10", 10), ("100", 100)],
     "election_ms": [("400-500", (400, 500)), ("400", (400, 800))],
     "priority": [("0", 0), ("1000", 1000)],

@@ -24,6 +24,7 @@ are:
   read that needed a round counts as linearizable.
 - Digests: digests (the mode), digests_count (entries), digests_differing (ids), and the indexes up
   to which a majority or all voters agree: digests_agreed, digests_agreed_by_all.
+- Repairs: repairs_uncleared (a count), last_repair (a sentence), commands_suspended (names).
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
   and versions_needed; see `_server.upgrades.versions`.
 - machines: dicts with the name, version and items of each typed machine.
@@ -77,6 +78,8 @@ _RAFT_LINES: Final = {
     "pending_batches": "pending_batches",
     "consensus_pid": "consensus_pid",
     "consensus_restarts": "consensus_restarts",
+    "repairs_uncleared": "repairs_uncleared",
+    "last_repair": "last_repair",
     "level": "level",
     "level_known": "level_known",
     "clock_off_ms": "clock_off_ms",
@@ -375,7 +378,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     lines.append(("raft_ready", int(info.get("unready") == "")))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
-        "commands_refused", "versions_needed",
+        "commands_refused", "commands_suspended", "versions_needed",
     ):  # fmt: skip
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]

@@ -132,6 +132,28 @@ def do_upgrade(node: AdminHost, words: Words) -> int:
     return int(node.store.level)
 
 
+@COMMANDS.write(
+    "RAFT.REPAIR <CLEAR|RESUME>", "0.5.0", "Ends the warning about repairs, or their suspensions.",
+    group="cluster", level=5, most=1, grows=False, acl=ADMIN,
+)  # fmt: skip
+def do_repair(node: AdminHost, words: Words) -> Status:
+    repairs = node.store.databases.repairs
+    action = {"CLEAR": repairs.clear, "RESUME": repairs.resume}.get(option(words[1]))
+    if action is None:
+        raise syntax_error()
+    action()
+    return Status("OK")
+
+
+@COMMANDS.local(
+    "RAFT.ACCEPT", "0.5.0", "Accepts the new results of a replay that differs on every node.",
+    group="cluster", acl=ADMIN, leaderless=True,
+)  # fmt: skip
+def do_accept(node: AdminHost, words: Words) -> Status:
+    node.store.databases.repairs.accept()
+    return Status("OK")
+
+
 @COMMANDS.local(
     "RAFT.VERSIONS", "0.3.0", "The versions that the cluster and its nodes have.", group="cluster",
     acl=ADMIN,

@@ -307,6 +307,11 @@ def run(
     scripts, index = context.store.scripts, context.store.databases.enter(0).version
     if is_logged and scripts.is_runaway(name, index):
         raise CommandError("the script was not run: it has just exceeded its step limit")
+    if is_logged:
+        subject = f"function {function} of {sha}" if function else f"script {sha}"
+        if refusal := context.store.databases.repairs.refusal(subject):
+            raise refusal
+        context.store.outcome.subject = subject
     try:
         reply = ENGINE.run(sha, text, keys, arguments, caller, function)
     finally:

@@ -22,6 +22,7 @@ from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import DATABASE
+from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.words import int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._native._digest import DigestedRow
@@ -117,6 +118,7 @@ class Databases:
         "gate",
         "is_digesting",
         "once",
+        "repairs",
         "users",
     )
 
@@ -128,6 +130,7 @@ class Databases:
         self.is_digesting = False  # the entry being applied is digested
         self.once: Any = None  # the record of writes sent with RAFT.ONCE; see `once`
         self.users = Users(self)
+        self.repairs = Repairs(self)
         self.gate = Gate()
         # For program commands whose first argument is a key in a named store: that store's data.
         self.first_keys: dict[str, Any] = {}

@@ -294,9 +294,16 @@ class SnapshotReceiver:
         self._partial: PartialSnapshot | None = None
         # The latest acknowledgement and its recipient.
         self._answer: tuple[str, bytes] | None = None
+        self._answered_at = 0.0
         self._work: asyncio.Queue[tuple[str, SnapshotOffer, int, bytes]] = asyncio.Queue()
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(self._ended)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a transfer is making progress."""
+        silence = asyncio.get_running_loop().time() - self._answered_at
+        return self._partial is not None and silence < 2 * CHECK_SECONDS
 
     def close(self) -> None:
         """Stop receiving. The partial file stays on disk, so the transfer can resume."""
@@ -420,6 +427,7 @@ class SnapshotReceiver:
     ) -> None:
         header = asdict(SnapshotAck(*offer.place, offset, state, reason))
         self._answer = (nid, encode_frame(FrameType.SNAPSHOT_ACK, header))
+        self._answered_at = asyncio.get_running_loop().time()
         self._send(nid, [self._answer[1]])
 
     def _fail(self, nid: str, offer: SnapshotOffer, error: Exception) -> None:

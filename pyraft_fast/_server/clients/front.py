@@ -153,7 +153,9 @@ class Front:
 
     def halt(self) -> None:
         """The data are wrong, so no answer that came from them may leave."""
-        error = Uncertain("the node is stopping because its data differ from the majority's")
+        error = Uncertain(
+            "the node's data differ from the others'; the command may have been executed"
+        )
         for origin in [*self.proposer.dirty, *self.clients.values()]:
             origin.lapse(error)
 

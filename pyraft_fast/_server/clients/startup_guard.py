@@ -54,7 +54,8 @@ class StartupGuard:
             return False
         spec = SPECS.get(str(words[0]).lower(), UNDESCRIBED).chosen_by(words)
         if self._shard.role.serving:
-            return self.has_copy and spec.harmless
+            is_stuck = bool(self._shard.stall)  # it may never catch up without an operator
+            return self.has_copy and (spec.harmless or (is_stuck and spec.leaderless))
         if not self.has_copy:  # it has yet to meet its cluster
             return spec.harmless
         # A node that reaches no leader cannot learn more, so it runs what concerns itself alone.

@@ -1,12 +1,12 @@
 """Decides from the other nodes' digests whether this node still has the majority's data.
 
 There is no I/O or clock here, and every node decides for itself. Each voter agrees with us,
-differs, or has not been heard. We must stop once the voters that do not differ are no longer a
-majority: either a majority has other data, or there is no majority for any data.
+differs, or has not been heard. We are outvoted once the voters that do not differ are no longer
+a majority: either a majority has other data, or there is no majority for any data.
 
 Reports can be late, early, repeated or lost. A bounded number of digests for entries that we have
 not applied yet wait here, and those too old to compare are ignored. A difference is remembered
-until the other node leaves, or is rebuilt so that our sums agree from the same starting index.
+until a repair, until the other node leaves, or until our sums agree from the same starting index.
 """
 
 from __future__ import annotations
@@ -117,46 +117,30 @@ def _pairs(words: list[int]) -> list[tuple[int, int]]:
 class PeerDigests:
     """What digests tell us about another node."""
 
-    __slots__ = ("_bases", "agreed", "differs", "early", "exact", "mode", "waiting")
+    __slots__ = ("agreed", "bases", "differs", "early", "mode", "waiting")
 
     def __init__(self) -> None:
         self.mode = ""  # unheard of
         self.agreed = 0  # the newest index at which its data were this node's
         self.differs = 0  # the first index at which they were known not to be; 0: never
-        self.exact = False  # `differs` is exactly the entry with a different digest
         self.early: dict[int, int] = {}  # digests of entries that are not applied here yet
         self.waiting: list[DigestReport] = []  # sums at such indexes
         # Differences of sums that began at different places: (over all entries, begins) -> words
-        self._bases: dict[tuple[bool, int, int], int] = {}
+        self.bases: dict[tuple[bool, int, int], int] = {}
 
     def same_sums(self, mine: Sum, theirs: Sum, every: bool) -> tuple[bool, bool]:
         """Whether the sums agree, and whether they cover the same entries."""
         apart = (mine.total - theirs.total) & WORD
         if mine.since == theirs.since:
             return apart == 0, True
-        if len(self._bases) > WAITING_MAX:
-            self._bases.clear()
-        base = self._bases.setdefault((every, mine.since, theirs.since), apart)
+        if len(self.bases) > WAITING_MAX:
+            self.bases.clear()
+        base = self.bases.setdefault((every, mine.since, theirs.since), apart)
         return base == apart, False
 
-    def differ(self, index: int, exact: bool) -> None:
-        """Record a difference. An exact index replaces an inexact or later one."""
-        if not self.differs or (exact and not self.exact) or (exact and index < self.differs):
-            self.differs, self.exact = index, exact
-
-
-class StopReason(NamedTuple):
-    """Why this node must stop.
-
-    `index` is the first entry known to differ if `exact`, and otherwise the first index after
-    `agreed` at which the sums differed. `others` are the nodes that differ from us. They
-    need not agree with each other.
-    """
-
-    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
-    exact: bool
-    agreed: int
-    others: list[str]
+    def differ(self, index: int) -> None:
+        """Record a difference."""
+        self.differs = min(self.differs or index, index)
 
 
 class Judge:
@@ -167,7 +151,8 @@ class Judge:
         self._track = track
         self._peers: dict[str, PeerDigests] = {}
         self._incarnations: dict[str, int] = {}
-        self._voters: list[str] = []
+        self.voters: list[str] = []
+        self._floor = 0  # earlier entries are not compared any more
         self.waits = False  # we hold reports about entries not yet applied here
         # Some node holds back replies until the others have reported every entry.
         self.is_asked_for_all = track.mode == ALL
@@ -175,13 +160,20 @@ class Judge:
     def members(self, members: Iterable[tuple[str, int, bool]]) -> None:
         """The membership: (node, incarnation, whether it votes), this node included."""
         now = list(members)
-        self._voters = [nid for nid, _, votes in now if votes]
+        self.voters = [nid for nid, _, votes in now if votes]
         incarnations = {nid: incarnation for nid, incarnation, _ in now if nid != self._nid}
         for nid in list(self._peers):
             if self._incarnations.get(nid) != incarnations.get(nid):
                 del self._peers[nid]
         self._incarnations = incarnations
         self._check()
+
+    def forget(self) -> None:
+        """Drop all differences, and ignore reports about the entries before the current one."""
+        self._floor = self._track.index
+        for peer in self._peers.values():
+            peer.differs = 0
+            peer.bases.clear()
 
     def _check(self) -> None:
         peers = self._peers.values()
@@ -230,43 +222,35 @@ class Judge:
 
     def _compare(self, peer: PeerDigests, index: int, digest: int) -> None:
         mine = self._track.digest_of(index)
-        if mine is not None and mine != digest:
-            peer.differ(index, True)
+        if mine is not None and mine != digest and index >= self._floor:
+            peer.differ(index)
 
     def _compare_sums(self, peer: PeerDigests, report: DigestReport) -> None:
         mine = self._track.at(report.index)
-        if mine is None:
+        if mine is None or report.index < self._floor:
             return
         if mine.every is not None and report.every is not None:
             same, whole = peer.same_sums(mine.every, report.every, True)
         else:
             same, whole = peer.same_sums(mine.sampled, report.sampled, False)
         if not same:
-            peer.differ(report.index, False)
+            peer.differ(report.index)
         elif whole or not peer.differs:
             peer.agreed = max(peer.agreed, report.index)
             if whole and report.index > peer.differs:
-                peer.differs, peer.exact = 0, False
+                peer.differs = 0
 
     # Conclusions
 
-    def verdict(self) -> StopReason | None:
-        """Why this node must stop, if it must."""
-        differing = self.differing()
-        if not differing:
-            return None
-        voters = [nid for nid in differing if nid in self._voters]
-        majority = len(self._voters) // 2 + 1
-        if len(self._voters) - len(voters) >= majority:
-            return None
-        first = min(voters, key=lambda nid: (not differing[nid].exact, differing[nid].differs))
-        peer = differing[first]
-        return StopReason(peer.differs, peer.exact, peer.agreed, sorted(voters))
+    def verdict(self) -> list[str]:
+        """The voters that differ, if the rest are no majority. They may differ among themselves."""
+        others = sorted(nid for nid in self.differing() if nid in self.voters)
+        return others if len(self.voters) - len(others) <= len(self.voters) // 2 else []
 
     def is_undecided(self) -> bool:
         """Whether a voter differs from us, and no majority is known to be on our side."""
-        differs = [peer.differs for nid, peer in self.differing().items() if nid in self._voters]
-        return bool(differs) and self.agreed() < min(differs)
+        differs = [peer.differs for nid, peer in self.differing().items() if nid in self.voters]
+        return bool(differs) and (self.agreed() < max(differs) or bool(self.verdict()))
 
     def differing(self) -> dict[str, PeerDigests]:
         """The nodes whose data are known to differ from ours."""
@@ -277,13 +261,13 @@ class Judge:
 
         A node that digests nothing cannot object.
         """
-        if not self._voters:
+        if not self.voters:
             return self._track.index
-        return int(commit_index(self._agreed_of(nid) for nid in self._voters))
+        return int(commit_index(self._agreed_of(nid) for nid in self.voters))
 
     def agreed_by_all(self) -> int:
         """The highest index up to which every voter is known to have this node's data."""
-        return min((self._agreed_of(nid) for nid in self._voters), default=self._track.index)
+        return min((self._agreed_of(nid) for nid in self.voters), default=self._track.index)
 
     def _agreed_of(self, nid: str) -> int:
         if nid == self._nid:
@@ -304,9 +288,3 @@ def first_difference(mine: list[tuple[int, int]], theirs: list[tuple[int, int]])
     """The first index that both know with different digests; 0 when there is none."""
     known = dict(mine)
     return next((index for index, digest in theirs if known.get(index, digest) != digest), 0)
-
-
-def first_command(mine: Iterable[int], theirs: Iterable[int]) -> int:
-    """The place of the first command with another digest; -1 when there is none."""
-    pairs = enumerate(zip(mine, theirs, strict=False))
-    return next((at for at, (one, other) in pairs if one != other), -1)

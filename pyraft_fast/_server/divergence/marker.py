@@ -9,22 +9,17 @@ from __future__ import annotations
 
 import os
 
+from pyraft_fast._storage.disk import OS_DISK, Disk, replace_file
 from pyraft_fast._storage.names import diverged_name
 from pyraft_fast.errors import StartError
 
 MARK_BYTES_MAX = 4096
 
 
-def mark_diverged(folder: str, nid: str, text: str) -> None:
+def mark_diverged(folder: str, nid: str, text: str, disk: Disk = OS_DISK) -> None:
     """Leave the mark, durable when this returns. Raises OSError."""
     data = (text.replace("\n", " ") + "\n").encode("utf-8", "replace")[:MARK_BYTES_MAX]
-    path = os.path.join(folder, diverged_name(nid))
-    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
-    try:
-        os.write(fd, data)
-        os.fsync(fd)
-    finally:
-        os.close(fd)
+    replace_file(disk, os.path.join(folder, diverged_name(nid)), [data])
 
 
 def refuse_diverged(folder: str, nid: str) -> None:
@@ -43,7 +38,8 @@ def refuse_diverged(folder: str, nid: str) -> None:
 def way_on(folder: str, nid: str) -> str:
     """The advice for a stopped node, which cannot know whether any other node has survived."""
     return (
-        "Keep this node's files: if all nodes have stopped, they may be the best copy. Only if a "
-        f"majority still serves, move them out of {folder} and start the node to get the "
-        f"majority's data. To start it with what it has, remove {diverged_name(nid)} alone"
+        "Keep this node's files: if all nodes have stopped, they may be the best copy. When the "
+        f"cause is fixed, remove only {os.path.join(folder, diverged_name(nid))} and start the "
+        "node. The cluster then repairs the difference, unless it has --on-divergence stop or "
+        "nodes of an older release"
     )

@@ -3,7 +3,7 @@
 An example: a node acknowledges `bank.pay a` at entry 50 and is killed. It starts again with another
 `FEE` in its environment, so entry 50 stores 80 instead of 99. The node notices that before it
 answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from another node, or
-exits if there is none.
+asks its operator if no node has them. A single node exits.
 
 A single node only warns if a plain handler may be the cause. Programs written for pyraft call
 `time.time()` in handlers, and must keep starting.
@@ -13,11 +13,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Final
+from functools import partial
+from typing import Final, NoReturn
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._digest import Outcome
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import Unable
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
@@ -27,9 +29,12 @@ SYNC_SECONDS: Final = 0.1  # from writing a record until it is synced
 CURE: Final = (
     "The command probably depends on something outside the log that has changed, such as a "
     "setting, the time zone or the processor. Undo that change, start the node and stop it cleanly "
-    "(Ctrl-C or SIGTERM), so that its commands need not run again. A single node can also keep the "
-    "new results in place of the acknowledged ones: start it with --accept-changes"
+    "(Ctrl-C or SIGTERM), so that its commands need not run again"
 )
+
+
+def _raise(error: Unable) -> NoReturn:
+    raise error
 
 
 class OutcomeLog:
@@ -41,13 +46,14 @@ class OutcomeLog:
         loop: asyncio.AbstractEventLoop,
         settings: Settings,
         versions: Versions,
+        stall: ApplyStall,
         disk: Disk,
     ) -> None:
         self._disk = disk
         self._host = host
         self._loop = loop
         self._settings = settings
-        self._versions = versions
+        self._versions, self._stall = versions, stall
         self._outcome: Outcome = host.store.outcome
         self._files: OutcomeFiles | None = None
         self._incarnation = 0
@@ -93,7 +99,7 @@ class OutcomeLog:
         """Compare the outcome of the entry that was just applied, or else record it.
 
         Call it for each entry that has an outcome, and for every entry up to `recorded_index`.
-        Raises Unable if the outcome differs and the node must not go on.
+        If the outcome differs and the node must not go on, it stalls after the entry.
         """
         machines, keys = self._outcome.machines, self._outcome.keys
         is_news = True
@@ -101,7 +107,7 @@ class OutcomeLog:
             before = self._before(index, term, bool(machines or keys))
             is_news = bool(machines or keys) if before is None else before != (machines, keys)
             if before is not None and is_news:
-                self._differs(index, before[0] != machines)
+                is_news = self._is_excused(index, before[0] != machines)
         if is_news and self._files is not None:
             self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
         self._since = index
@@ -119,20 +125,24 @@ class OutcomeLog:
         is_covered = any(low < index <= high and term <= last for low, high, last in spans)
         return (0, 0) if is_covered else None
 
-    def _differs(self, index: int, is_machine: bool) -> None:
+    def _is_excused(self, index: int, is_machine: bool) -> bool:
+        """Warn of a different outcome that replaces the recorded one, or else stall."""
         names = sorted(set(self._outcome.log[::2]))[:NAMES_SHOWN]
         what = " or ".join(map(repr, names)) or "a built-in command"
         text = f"in entry {index} of the log, {what} has another outcome than when it first ran"
         versions = self._versions
-        is_excused = versions.accepts_changes or (self._outcome.has_handlers and not is_machine)
-        if versions.has_others or not is_excused:
-            raise Unable(text, index, is_begun=True, cure=CURE)
+        is_plain = self._outcome.has_handlers and not is_machine
+        if not versions.may_accept and (versions.has_others or not is_plain):
+            error = Unable(text, index, is_begun=True, is_applied=True, cure=CURE)
+            self._stall.after_entry = partial(_raise, error)
+            return False
         if what not in self._warned:
             self._warned.add(what)
             self._host.log_warn(
                 f"{text}, so acknowledged data have changed; a write must depend on nothing but "
                 "its arguments and the data (see node.now() and node.random)"
             )
+        return True
 
     def write(self) -> None:
         """Write the new records, before the replies to their entries are sent."""

@@ -203,6 +203,13 @@ class Track:
             return ()
         return (*self.sampled, *(self.all or ()))
 
+    def differs(self, index: int, saved: list[int]) -> bool:
+        """Whether the sums at `index` are known to differ from what another node `saved` there."""
+        known = self.at(index)
+        mine = () if known is None else (known.sampled, known.every)
+        pairs = zip(mine, saved[::2], saved[1::2], strict=False)
+        return any(own and own.since == since and own.total != total for own, since, total in pairs)
+
     def replace(self, index: int, saved: tuple[int, ...]) -> None:
         """The data are those of a snapshot of `index` now; unknown sums begin there."""
         self.index = index

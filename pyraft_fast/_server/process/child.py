@@ -113,8 +113,8 @@ class ConsensusChild:
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         self._send(pipe.SnapshotTaken(path, index, term))
 
-    def fetch(self, index: int) -> None:
-        self._send(pipe.Fetch(index))
+    def fetch(self, index: int, nid: str) -> None:
+        self._send(pipe.Fetch(index, nid))
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         self._send(pipe.ClockUpdate(follows_wall, advance_ms))

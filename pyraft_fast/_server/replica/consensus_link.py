@@ -62,8 +62,8 @@ class Consensus(ProposalSink, Protocol):
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         """Report that a snapshot is durable."""
 
-    def fetch(self, index: int) -> None:
-        """Fetch a snapshot that covers entry `index`. Each call tries a different node."""
+    def fetch(self, index: int, nid: str) -> None:
+        """Fetch a snapshot that covers entry `index` from node `nid`; see `pipe.Fetch`."""
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Adjust the log's clock; see `clocks`."""

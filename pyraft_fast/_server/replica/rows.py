@@ -187,6 +187,10 @@ class Rows:
             return None
         if offset < 0 and level < rules.DATABASES:
             return self._refusing(name, too_early())
+        if spec.source is Source.HANDLER and (
+            refusal := self._host.store.databases.repairs.refusal(spec.name)
+        ):
+            return self._refusing(name, refusal)
         # Digests include the name that is shown.
         shown = spec.name if level >= rules.MACHINE_CATALOG else name.lower()
         if offset < 0:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -30,6 +31,7 @@ from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.divergence.guard import Guard
 from pyraft_fast._server.divergence.outcomes import OutcomeLog
+from pyraft_fast._server.divergence.repair import Repair
 from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.replica import clocks
 from pyraft_fast._server.replica.apply import Applier, NodeFailure
@@ -117,15 +119,15 @@ class Shard(VersionOwner):
         self.proposer = Proposer(loop, self.dirty, owner.resume, self.arm)
         self.read_queue = ReadQueue(loop, self, self.dirty, settings.reads, self.arm, system)
         self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
-        self.guard = Guard(host, settings.digests, loop, self, settings.folder)
-        self.outcomes = OutcomeLog(host, loop, settings, self.versions, system.disk)
+        self.guard = Guard(host, settings.digests, loop, self, settings.folder, system.disk)
+        self.stall = apply_stall.ApplyStall(host, loop, self.versions, self)
+        self.outcomes = OutcomeLog(host, loop, settings, self.versions, self.stall, system.disk)
         self.reader.holder = self.guard.holder
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others, system,
         )  # fmt: skip
         host.store.databases.once = Once(host.store, self.applier.run_wrapped)
-        self.stall = apply_stall.ApplyStall(host, loop, self.versions, self)
         self.clocks = clocks.Clocks(host, loop, self, system)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
         self._next_deadline = NextDeadline(host.store, self.read_queue.lock)
@@ -163,6 +165,7 @@ class Shard(VersionOwner):
             self.host.store.clear()  # only the log and snapshots define the data
             self._replaced()
         self.versions.refresh()
+        self.repair = Repair(self)
         # Handlers of extra workers run in their own threads, and may leave background jobs.
         self.host.store.background_jobs.wake = partial(
             self.loop.call_soon_threadsafe, self._jobs_soon
@@ -195,12 +198,15 @@ class Shard(VersionOwner):
         if self.consensus is not None:
             self.consensus.digests(nid, note)
 
-    def fetch(self, index: int) -> None:
-        """Fetch a snapshot from another node, because this program cannot run entry `index`."""
-        if self._reported_role.role == "leader":
+    def find_data(self, error: Unable) -> None:
+        self.repair.reload.poll(error)
+
+    def fetch(self, index: int, nid: str) -> None:
+        """Fetch a snapshot with entry `index` from `nid`. With this node's id, go on without."""
+        if self._reported_role.role == "leader" and nid != self.host.nid:
             self.ask(Future(("transfer",)), ConsensusRequest("transfer", [""]))
         if self.consensus is not None:
-            self.consensus.fetch(index)
+            self.consensus.fetch(index, nid)
         self._drain_soon()  # entries are skipped until it arrives
 
     def _ready(self, ready: Ready) -> None:
@@ -264,7 +270,7 @@ class Shard(VersionOwner):
             leads, now.serving and (self.is_current or now is self._reported_role)
         )
         self.update_serving()
-        if self.gate.loading != (self._is_blocked or not self._is_whole):
+        if self.gate.loading != self._holds_clients:
             self.update_loading()  # what blocks a follower does not block a leader
         self.expiry.lead(leads)
         self.memory.lead(leads, now.leader_nid)
@@ -377,8 +383,9 @@ class Shard(VersionOwner):
     # For the parts of the shard
 
     def halt(self) -> None:
-        """The data are wrong: serve nothing from now on."""
+        """The data are wrong: no answer that is under way may leave."""
         self.gate.loading = True
+        self.proposer.sweep(math.inf)
         self.guard.stop()
         self._owner.halt()
 
@@ -419,15 +426,18 @@ class Shard(VersionOwner):
         """Whether the log contains, or may soon contain, commands that this program cannot run.
 
         A write could then take effect elsewhere without an answer here. A leader is exempt: it
-        disables such commands through the log before it accepts any write. A node is also blocked
-        while it is unknown whether its data are right.
+        disables such commands through the log before it accepts any write.
         """
         is_foreign = self.versions.foreign and self.role.role != "leader"
-        return bool(self.stall or is_foreign or self.guard.is_undecided)
+        return bool(self.stall or is_foreign)
+
+    @property
+    def _holds_clients(self) -> bool:
+        return self._is_blocked or self.guard.is_undecided or not self._is_whole
 
     def update_loading(self) -> None:
         """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
-        if self._is_blocked or not self._is_whole:
+        if self._holds_clients:
             self.reader.begin_load(self.loop.time())
             self.arm()
         else:
@@ -442,8 +452,13 @@ class Shard(VersionOwner):
         self.drain()
 
     def _pass_over(self, record: Any) -> None:
-        """Skip log entries while a snapshot is being fetched."""
-        if _entry.header(record).kind not in LOGGED:
+        """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
+        head, error = _entry.header(record), self.stall.error
+        if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self.applier.index:
+            self.applier.index += error.is_applied
+            self.stall.end()
+            self.update_loading()
+        elif not (error and head.kind in LOGGED):
             self.applier.record(record)
 
     def drain(self) -> None:
@@ -497,6 +512,9 @@ class Shard(VersionOwner):
                 take(taken[0])
             taken.popleft()
             applier.give_way()
+            if self.stall.after_entry is not None:
+                after_entry, self.stall.after_entry = self.stall.after_entry, None
+                after_entry()
             if applier.snapshot_wanted is not None:
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._load(path, partial(self._loaded, consensus))
@@ -576,6 +594,7 @@ class Shard(VersionOwner):
             return
         self._loading = self._after_load = None
         self.stall.end()
+        self.guard.forget()
         self._owner.waits.all_touched()
         self._replaced()
         shared_settings.adopt(self.host)
@@ -625,6 +644,7 @@ class Shard(VersionOwner):
 
     def second_passed(self) -> None:
         self.guard.tick()
+        self.repair.second_passed()
         if self._is_whole:
             self.outcomes.tick(self.applier.index, self.applier.term)
         self.memory.second_passed()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -14,6 +15,7 @@ from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.rows import Rows
 from pyraft_fast._server.snapshots.backups import Backups
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
+from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 
@@ -54,6 +56,7 @@ class SnapshotScheduler:
         self._applier = applier
         self._owner = owner
         self.writer = make_writer(loop, settings.folder, settings.nid, self._taken)
+        self._aside = make_writer(loop, settings.folder, settings.nid, lambda *_: None)
         self.backups = Backups(loop, self.want)
         self.index = 0  # the last entry in the newest snapshot
         self.seconds = 0  # when this process last wrote a snapshot
@@ -73,6 +76,14 @@ class SnapshotScheduler:
         self._rows.used_anew()
         self._inside = self._applier.commands, self._applier.log_bytes
         self.writer.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
+
+    def write_aside(self, path: str) -> None:
+        """Write the data to a file that the node never loads."""
+        if not (self._aside.busy or self._owner.is_ending()):
+            with contextlib.suppress(OSError):  # left by a crash
+                self._system.disk.unlink(path + TEMPORARY)
+            self._aside.target = path
+            self._aside.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
 
     def ask(self) -> None:
         """Handle consensus' request for a snapshot, to send to a peer or to free disk space."""
@@ -120,5 +131,6 @@ class SnapshotScheduler:
     def stop(self) -> None:
         """Stop taking snapshots, and notify the waiters."""
         self.writer.stop()
+        self._aside.stop()
         self.backups.stop()
         self._write_wanted()

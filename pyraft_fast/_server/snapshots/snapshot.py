@@ -65,6 +65,7 @@ class SnapshotWriter:
         self._folder = folder
         self._nid = nid
         self._taken = taken
+        self.target = ""  # where to write, if not among the node's snapshots
         self._pid = 0
         self._pipe = -1
         self._meta: Meta | None = None
@@ -96,7 +97,7 @@ class SnapshotWriter:
             return
         self._began = self._loop.time()
         self._is_full = False
-        path = snapshot_path(self._folder, self._nid, int(time.time()), meta.index)
+        path = self.target or snapshot_path(self._folder, self._nid, int(time.time()), meta.index)
         try:
             reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         except OSError as error:

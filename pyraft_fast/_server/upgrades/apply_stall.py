@@ -6,15 +6,17 @@ acknowledged data. So the node stands still at entry 49:
 
 1. The program may add the handler a moment later, as it does after `start()`. Then it goes on.
 2. If another node has applied the entry, this one fetches a snapshot from it. If none has, because
-   all were killed and restarted with another program, it logs the problem and keeps waiting.
+   all were killed and restarted with another program, an operator decides (`divergence.reload`).
 3. A single node exits, and says which handler is missing and what to do.
 
-Steps 2 and 3 also apply if an entry has another outcome in a replay (`divergence.outcomes`).
+Steps 2 and 3 also apply if an entry has another outcome in a replay (`divergence.outcomes`), and
+step 2 if a repair replaces this node's data (`divergence.repair`).
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.data.once import NAME as ONCE
@@ -31,8 +33,9 @@ POLL_SECONDS: Final = 0.05  # between checks for the handler
 OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
 ALONE_SECONDS: Final = 5.0  # before a node without others gives up
 LEGACY_SECONDS: Final = 4.0  # before assuming that the other nodes' release has no versions
-ASK_SECONDS: Final = 5.0  # between requests for a snapshot
-HELP_SECONDS: Final = 15.0  # without a snapshot, before advice is logged
+ACCEPT: Final = (
+    "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
+)
 
 
 UNSTATED: Final = Meaning(1, 0, False)
@@ -56,7 +59,7 @@ class StallOwner(Protocol):
     """The shard, as an apply stall sees it."""
 
     def go_on(self) -> None: ...
-    def fetch(self, index: int) -> None: ...
+    def find_data(self, error: Unable) -> None: ...
     def fail(self, text: str, status: int) -> None: ...
 
 
@@ -74,35 +77,37 @@ class ApplyStall:
         self._loop = loop
         self._versions = versions
         self._owner = owner
-        self._error: Unable | None = None
-        self._since = self._asked = 0.0
-        self._has_helped = False
+        self.error: Unable | None = None
+        self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.is_fetching = False  # records are skipped until a snapshot comes
+        self.after_entry: Callable[[], None] | None = (
+            None  # the shard calls it; it may raise Unable
+        )
 
     def __bool__(self) -> bool:
-        return self._error is not None
+        return self.error is not None
 
     @property
     def is_inside_entry(self) -> bool:
         """Whether part of the entry was applied, so that the data must not go into a snapshot."""
-        return self._error is not None and self._error.is_begun
+        return self.error is not None and self.error.is_begun
 
     def begin(self, error: Unable) -> None:
         """Start waiting at the entry that raised `error`."""
-        self._error = error
+        self.error = error
         self._since = self._loop.time()
         self._check()
 
     def end(self) -> None:
         """Stop waiting, because the log can continue or the node is stopping."""
-        self._error = None
+        self.error = None
         self.is_fetching = False
         if self._timer is not None:
             self._timer.cancel()
 
     def _check(self) -> None:
-        error = self._error
+        error = self.error
         if error is None:
             return
         self._timer = self._loop.call_later(POLL_SECONDS, self._check)
@@ -112,12 +117,11 @@ class ApplyStall:
             self.end()
             self._owner.go_on()
             return
-        now = self._loop.time()
-        waited = now - self._since
+        waited = self._loop.time() - self._since
         if not self._versions.has_others:
             if waited > ALONE_SECONDS or error.is_begun:
                 self.end()
-                self._owner.fail(f"{error}. {error.cure}", 1)
+                self._owner.fail(f"{error}. {error.cure}. {ACCEPT}", 1)
         elif self._host.store.level < rules.AGREEMENTS and not self._versions.has_new_others:
             if waited > LEGACY_SECONDS:
                 self._host.log_warn(
@@ -125,15 +129,5 @@ class ApplyStall:
                     "with this program's code"
                 )
                 self._versions.forget_before()
-        elif waited > OTHERS_SECONDS and (not self._asked or now - self._asked > ASK_SECONDS):
-            if not self._asked:
-                self._host.log_warn(f"{error}; getting the data from the other nodes")
-            self._asked = now
-            self.is_fetching = True
-            self._owner.fetch(error.index)
-        elif waited > HELP_SECONDS and not self._has_helped:
-            self._has_helped = True
-            self._host.log_error(
-                f"{error}; no other node has sent its data either, perhaps because all run the "
-                f"same program. {error.cure}"
-            )
+        elif waited > OTHERS_SECONDS or error.is_begun:
+            self._owner.find_data(error)

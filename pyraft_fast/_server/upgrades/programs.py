@@ -18,8 +18,7 @@ REPLACED_MAX: Final = 4  # handlers of one command that are kept
 CURE: Final = (
     "Start the program that wrote the entry and stop it cleanly (Ctrl-C or SIGTERM), so that its "
     "commands need not run again. Or keep the earlier code next to the new, with @version for a "
-    "handler or earlier=[...] for a machine. A single node can also run the log through the "
-    "changed code, whatever that does to the data: start it with --accept-changes"
+    "handler or earlier=[...] for a machine"
 )
 Function = Callable[..., Any]
 
@@ -28,16 +27,17 @@ class Unable(RaftException):
     """This program cannot run entry `index` of the log as it ran before.
 
     `name` is the command that it lacks, if any. With `is_begun`, part of the entry is already
-    applied, so only a snapshot can help.
+    applied, so only a snapshot can help. With `is_applied` too, all of it is.
     """
 
     def __init__(
-        self, text: str, index: int, name: str = "", is_begun: bool = False, cure: str = CURE
-    ) -> None:
+        self, text: str, index: int, name: str = "", is_begun: bool = False,
+        is_applied: bool = False, cure: str = CURE,
+    ) -> None:  # fmt: skip
         super().__init__(text)
         self.index = index
         self.name = name
-        self.is_begun = is_begun
+        self.is_begun, self.is_applied = is_begun, is_applied
         self.cure = cure
 
 

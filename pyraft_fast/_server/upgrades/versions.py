@@ -41,6 +41,7 @@ from pyraft_fast._commands.state.agreement import (
     read_value,
 )
 from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count
+from pyraft_fast._commands.state.repairs import REPAIR, do_repair
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
 from pyraft_fast._commands.upgrades import MIGRATE, MachineVersions, NodeOffers, early_pin
@@ -148,6 +149,7 @@ class Versions:
         self.mine = Program(LEVEL, {})
         self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
         self.accepts_changes = False  # run the log through changed code, whatever it does
+        self.is_lenient = False  # the same in a cluster, until this node has caught up
         self.accepted: dict[str, Meaning] = {}  # commands that were accepted with changed code
         self._leads = False
         self.databases = COUNT_FIRST  # how many this node's settings ask for
@@ -172,6 +174,11 @@ class Versions:
     def has_others(self) -> bool:
         """Whether the cluster has other members."""
         return bool(self._others)
+
+    @property
+    def may_accept(self) -> bool:
+        """Whether the log may run with other results than it had before."""
+        return self.is_lenient or (self.accepts_changes and not self._others)
 
     # What the log means at level 1
 
@@ -285,7 +292,7 @@ class Versions:
     def _find(self, key: str, meaning: Meaning) -> Function | None:
         """The function for the agreed version of a command, or None."""
         function = self._functions.find(key, meaning) if self._fits(key, meaning) else None
-        if function is None and self.accepts_changes and not self._others:
+        if function is None and self.may_accept:
             function = self._functions.newest(key)
             if function is not None:
                 self.accepted[key] = meaning
@@ -653,7 +660,7 @@ class Versions:
 
     def _step(self, name: str) -> Function:
         """The handler for a step of a migration. Raises Unable."""
-        function = self.machines.step(name, self.accepts_changes and not self._others)
+        function = self.machines.step(name, self.may_accept)
         _, machine, version, *_ = *name.split(), "", "0"
         if function is None:
             meaning = Meaning(int(version), 0, True)
@@ -700,6 +707,7 @@ class Versions:
 
 SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
+    REPAIR: do_repair,
     WATCH: do_watch,
     UNWATCH: do_unwatch,
     EXEC: do_exec,

@@ -190,6 +190,14 @@ MEASURES: Final = (
         "pyraft_differing_nodes", GAUGE, "Nodes whose data differ from the majority's.",
         lambda info: [((), len(info["digests_differing"]))],
     ),
+    Measure(
+        "pyraft_repairs_uncleared", GAUGE,
+        "Repairs of differing data since the last RAFT.REPAIR CLEAR.", _read("repairs_uncleared"),
+    ),
+    Measure(
+        "pyraft_commands_suspended", GAUGE, "Handlers and scripts that a repair has suspended.",
+        lambda info: [((), len(info["commands_suspended"]))],
+    ),
     # Clients and commands
     Measure("pyraft_clients", GAUGE, "Connected clients.", _read("connected_clients")),
     Measure("pyraft_clients_max", GAUGE, "The limit on connected clients.", _read("clients_max")),

@@ -93,6 +93,10 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append("The last snapshot could not be written; the log says why.")
     if info["digests_differing"]:
         found.append(f"Data differ on {', '.join(info['digests_differing'])}.")
+    if info["repairs_uncleared"]:
+        found.append(f"Data were repaired: {info['last_repair']}.")
+    if info["commands_suspended"]:
+        found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")
     down = [one["nid"] for one in info["members"] if _is_down(one)]
     if lost := set(down).intersection(info["voters"]):
         voters = len(info["voters"])

@@ -166,6 +166,7 @@ class NoStall:
     """An apply stall that never happens, because every command is known."""
 
     is_fetching = False
+    after_entry = None
     end = staticmethod(idle)
 
     def __bool__(self) -> bool:
@@ -215,7 +216,7 @@ class Server(Shard):
             entries_skipped=idle, currency_changed=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),
-            ended=self._again, is_undecided=False,
+            ended=self._again, is_undecided=False, forget=idle,
             store=SimpleNamespace(
                 changes=SimpleNamespace(on_replaced=idle),
                 databases=SimpleNamespace(

@@ -209,6 +209,9 @@ class FakeConsensus:
         if not self.dead:
             self.events.records()
 
+    def fetch(self, index: int, nid: str) -> None:
+        """No snapshot comes, unless the test calls `name`."""
+
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 

@@ -26,7 +26,7 @@ class Scene:
         )
         owner: Any = SimpleNamespace(
             go_on=lambda: self.done.append("on"),
-            fetch=self.done.append,
+            find_data=lambda error: self.done.append(error.index),
             fail=lambda text, _: self.said.append(text),
         )
         self.stall = ApplyStall(host, self.loop, self.versions, owner)
@@ -50,11 +50,9 @@ def test_a_stalled_single_node_stops_and_names_the_remedy() -> None:
     assert "--accept-changes" in text
 
 
-def test_a_stalled_node_keeps_asking_its_peers_and_warns_once() -> None:
+def test_a_stalled_node_turns_to_its_peers_after_a_moment() -> None:
     scene = Scene(has_others=True)
+    scene.loop.pass_time(0.4)
+    assert scene.done == []
     scene.loop.pass_time(60)
-    assert set(scene.done) == {50}
-    assert 10 <= len(scene.done) <= 12
-    asking, helpless = scene.said
-    assert "getting the data from the other nodes" in asking
-    assert "no other node has sent its data either" in helpless
+    assert set(scene.done) == {50} and scene.said == []

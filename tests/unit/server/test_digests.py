@@ -22,7 +22,6 @@ from pyraft_fast._server.divergence.digests import (
     Judge,
     decode,
     encode,
-    first_command,
     first_difference,
 )
 from pyraft_fast._server.divergence.running_digest import (
@@ -98,42 +97,39 @@ def test_equal_nodes_agree() -> None:
     assert (one.judge.agreed(), one.judge.agreed_by_all()) == (3, 0)
     one.receive(three_)
     assert one.judge.agreed_by_all() == 3
-    assert one.judge.verdict() is None and not one.judge.differing()
+    assert not one.judge.verdict() and not one.judge.differing()
 
 
-def test_the_minority_node_must_stop_and_the_others_go_on() -> None:
+def test_the_minority_node_is_outvoted_and_the_others_go_on() -> None:
     one, two, odd = three()
     for machine, value in ((one, "b"), (two, "b"), (odd, "c")):
         machine.do("a", value, "a")
     one.receive(odd)
-    assert one.judge.verdict() is None, "node 2 may agree"
+    assert not one.judge.verdict(), "node 2 may agree"
     one.receive(two)
-    assert one.judge.verdict() is None
+    assert not one.judge.verdict()
     assert [(nid, peer.differs) for nid, peer in one.judge.differing().items()] == [("3", 2)]
     odd.receive(one)
-    assert odd.judge.verdict() is None, "node 2 may agree"
+    assert not odd.judge.verdict(), "node 2 may agree"
     odd.receive(two)
-    verdict = odd.judge.verdict()
-    assert verdict is not None
-    assert (verdict.index, verdict.exact, verdict.others) == (2, True, ["1", "2"])
+    assert odd.judge.verdict() == ["1", "2"]
 
 
-def test_all_nodes_stop_if_all_differ() -> None:
+def test_all_nodes_are_outvoted_if_all_differ() -> None:
     machines = three()
     for machine in machines:
         machine.do(machine.nid)
     for machine in machines:
         machine.receive(*(other for other in machines if other is not machine))
-        assert machine.judge.verdict() is not None
+        assert machine.judge.verdict()
 
 
-def test_both_nodes_stop_if_two_differ() -> None:
+def test_both_nodes_are_outvoted_if_two_differ() -> None:
     one, two = Machine("1", voters="12"), Machine("2", voters="12")
     one.do("a")
     two.do("b")
     one.receive(two)
-    verdict = one.judge.verdict()
-    assert verdict is not None, "one of two is no majority"
+    assert one.judge.verdict(), "one of two is no majority"
 
 
 def test_a_learner_is_judged_and_does_not_judge() -> None:
@@ -142,9 +138,9 @@ def test_a_learner_is_judged_and_does_not_judge() -> None:
     for machine, value in zip([*voters, learner], "aab", strict=True):
         machine.do(value)
     learner.receive(voters[0])
-    assert learner.judge.verdict() is not None, "the other voter alone is no majority"
+    assert learner.judge.verdict(), "the other voter alone is no majority"
     voters[0].receive(learner)
-    assert voters[0].judge.verdict() is None
+    assert not voters[0].judge.verdict()
     assert list(voters[0].judge.differing()) == ["3"]
 
 
@@ -156,10 +152,20 @@ def test_reports_that_come_early_wait_for_the_entry(mode: str) -> None:
         two.do(number)
         odd.judge.receive("1", one.report())
         odd.judge.receive("2", two.report())
-    assert odd.judge.verdict() is None and odd.judge.agreed() == 0
+    assert not odd.judge.verdict() and odd.judge.agreed() == 0
     odd.do(*range(15), "other", *range(16, 33))
-    verdict = odd.judge.verdict()
-    assert verdict is not None and verdict.index == 16 and verdict.exact
+    assert odd.judge.verdict() and odd.judge.differing()["1"].differs == 16
+
+
+def test_late_reports_from_before_a_repair_do_not_count() -> None:
+    one, _, odd = three()
+    one.do("a", "b")
+    odd.do("c")
+    late = odd.report()
+    one.judge.receive("3", late)
+    one.judge.forget()
+    one.judge.receive("3", late)
+    assert not one.judge.differing()
 
 
 def test_a_lost_report_shows_in_the_sums() -> None:
@@ -172,9 +178,8 @@ def test_a_lost_report_shows_in_the_sums() -> None:
         machine.report()  # which is lost
         machine.do("a")
     odd.receive(one, two)
-    verdict = odd.judge.verdict()
-    assert verdict is not None
-    assert (verdict.agreed, verdict.index, verdict.exact) == (1, 3, False)
+    peer = odd.judge.differing()["1"]
+    assert odd.judge.verdict() and (peer.agreed, peer.differs) == (1, 3)
 
 
 def test_modes_compare_what_they_share() -> None:
@@ -188,14 +193,13 @@ def test_modes_compare_what_they_share() -> None:
     every.do(20, "other")
     sampled.do(20, 21)
     every.receive(sampled)
-    assert every.judge.verdict() is None, "entry 22 is not sampled"
+    assert not every.judge.verdict(), "entry 22 is not sampled"
     for machine, values in ((sampled, range(22, 31)), (every, range(22, 31))):
         machine.do(*values)
     every.do("other")
     sampled.do("one")
     every.receive(sampled)
-    verdict = every.judge.verdict()
-    assert verdict is not None and verdict.index == 32
+    assert every.judge.verdict() and every.judge.differing()["1"].differs == 32
 
 
 def test_a_node_that_digests_nothing_cannot_object() -> None:
@@ -205,7 +209,7 @@ def test_a_node_that_digests_nothing_cannot_object() -> None:
     every.receive(off)
     assert every.judge.agreed() == 1
     off.receive(every)
-    assert off.judge.verdict() is None
+    assert not off.judge.verdict()
 
 
 def test_sums_outlive_a_restart_from_a_snapshot() -> None:
@@ -215,12 +219,11 @@ def test_sums_outlive_a_restart_from_a_snapshot() -> None:
     again = Machine("3")
     again.track.replace(2, odd.track.saved())
     again.receive(one, two)
-    verdict = again.judge.verdict()
-    assert verdict is not None and not verdict.exact
+    assert again.judge.verdict()
     cured = Machine("3")
     cured.track.replace(2, one.track.saved())
     cured.receive(one, two)
-    assert cured.judge.verdict() is None and cured.judge.agreed_by_all() == 2
+    assert not cured.judge.verdict() and cured.judge.agreed_by_all() == 2
 
 
 @pytest.mark.parametrize("mode", [SAMPLED, ALL])
@@ -242,7 +245,7 @@ def test_sums_with_other_beginnings_are_compared_from_the_first_common_index(mod
     one.report()  # which is lost
     two.report()
     one.receive(two)
-    assert one.judge.verdict() is not None
+    assert one.judge.verdict()
 
 
 def test_a_snapshot_of_another_mode_keeps_what_both_have() -> None:
@@ -279,7 +282,7 @@ def test_strangers_and_old_entries_are_ignored() -> None:
     two.do("other")
     one.judge.receive("9", two.report())
     one.receive(two)
-    assert one.judge.verdict() is None, "entry 1 is long forgotten"
+    assert not one.judge.verdict(), "entry 1 is long forgotten"
     assert one.judge.agreed() == 0
 
 
@@ -327,7 +330,7 @@ def test_expired_keys_count() -> None:
         machine.track.end(1)
         machine.track.index = 1
     one.receive(two)
-    assert one.judge.verdict() is not None
+    assert one.judge.verdict()
 
 
 @given(st.sampled_from([OFF, SAMPLED, ALL]), WORDS, SUMS, SUMS | st.none(), PAIRS)
@@ -363,11 +366,9 @@ def test_notes_of_another_version_are_left_alone() -> None:
     assert decode(_entry.packb([0, 2, "whatever", {}])) is None
 
 
-def test_the_first_differing_entry_and_command_are_found() -> None:
+def test_the_first_differing_entry_is_found() -> None:
     assert first_difference([(1, 5), (2, 6), (3, 7)], [(2, 6), (3, 8), (4, 1)]) == 3
     assert first_difference([(1, 5)], [(2, 5)]) == 0
-    assert first_command([1, 2, 3], [1, 9, 9]) == 1
-    assert first_command([1], [1]) == -1
 
 
 def test_snapshots_carry_the_sums_and_old_ones_have_none(tmp_path: Path) -> None:

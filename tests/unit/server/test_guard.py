@@ -30,16 +30,6 @@ def twin(node: FakeNode, wrong: bool = False) -> DigestReport:
     return DigestReport(ALL, track.index, track.sampled, other, pairs)
 
 
-@pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make a diverged node wait for its peers' answers until the test calls `end_wait`."""
-    monkeypatch.setattr("pyraft_fast._server.divergence.guard.HALT_SECONDS", 600.0)
-
-
-def end_wait(node: FakeNode) -> None:
-    node.in_loop(service(node).shard.guard._stop)
-
-
 def test_in_mode_all_an_answer_waits_for_the_majority(tmp_path: Path) -> None:
     log = FakeLog()
     of_three(log)
@@ -73,7 +63,8 @@ def test_a_single_node_holds_back_no_reply(tmp_path: Path, mode: str) -> None:
         assert not node.log.notes
 
 
-def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path, patient: None) -> None:
+def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> None:
+    """The other nodes have not said that their release can repair."""
     log = FakeLog()
     of_three(log)
     with running(tmp_path, log, digests="all") as node, node.client() as client:
@@ -81,20 +72,17 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path, patien
         eventually(lambda: node.data.get("number") == "1")
         wrong = node.in_loop(lambda: twin(node, wrong=True))
         index = wrong.index
+        details = service(node).shard.guard.track.details(index)
         receive(node, "2", wrong)
+        receive(node, "2", DigestReply(index, index, wrong.pairs, [*details.digests[:-1], 5]))
         receive(node, "3", wrong)
         assert client.ended(), "no answer left"
-        asked = [decode(note) for nid, note in node.log.notes if nid]
-        assert asked == [DigestRequest(index, index)] * 2
-        details = service(node).shard.guard.track.details(index)
-        receive(node, "3", DigestReply(index, index, [], [*details.digests[:-1], 5]))
-        end_wait(node)
+        eventually(lambda: node.failures)
         ((text, status),) = node.failures
-        name, place = details.names[-1], len(details.names)
         assert status == EXIT_DIVERGED
         assert (tmp_path / "raft_1.diverged").read_text().startswith("data differ from those of")
-        assert f"since entry {index}: handler '{name}' (command {place} of the entry)" in text
-        assert "than on nodes 2, 3" in text and "Keep this node's files" in text
+        assert f"nodes 2, 3: in entry {index}, 'incr' had a different result" in text
+        assert "Keep this node's files" in text
         assert not re.search("delete|empty|those of the majority", text), "2 and 3 may differ too"
 
 
@@ -109,10 +97,10 @@ def test_without_an_answer_all_handlers_of_the_entry_are_named(tmp_path: Path) -
         receive(node, "2", wrong)
         receive(node, "3", wrong)
         eventually(lambda: node.failures)
-        assert "one of its handlers 'lpush', 'set' had a different result" in node.failures[0][0]
+        assert "one of 'lpush', 'set' had a different result" in node.failures[0][0]
 
 
-def test_an_inexact_difference_is_narrowed_down(tmp_path: Path, patient: None) -> None:
+def test_the_first_difference_is_found_although_a_later_one_shows_first(tmp_path: Path) -> None:
     log = FakeLog()
     of_three(log)
     with running(tmp_path, log, digests="all") as node:
@@ -120,15 +108,15 @@ def test_an_inexact_difference_is_narrowed_down(tmp_path: Path, patient: None) -
             log.append_commands(["set", "key", str(number)])
         node.in_loop(node.consensus().pump)
         eventually(lambda: node.data.get("key") == "4")
-        wrong = node.in_loop(lambda: twin(node, wrong=True))._replace(pairs=[])
-        receive(node, "2", wrong)
-        receive(node, "3", wrong)
+        receive(node, "2", node.in_loop(lambda: twin(node, wrong=True)))
         known = service(node).shard.guard.track.between(1, 6, 10)
         theirs = [(index, digest if index < 4 else 5) for index, digest in known]
         receive(node, "2", DigestReply(1, 6, theirs, []))
-        receive(node, "2", DigestReply(4, 4, [], [7]))
-        end_wait(node)
-        assert "since entry 4: handler 'set' (command 1 of" in node.failures[0][0]
+        asked = {decode(note) for nid, note in node.log.notes if nid == "2"}
+        assert asked == {DigestRequest(1, 6), DigestRequest(4, 4)}
+        receive(node, "2", DigestReply(4, 4, [(4, 5)], [7]))
+        search = service(node).shard.guard.search
+        assert search.describe([]) == "in entry 4, 'set' had a different result"
 
 
 def test_a_node_in_the_majority_names_the_odd_one_once(tmp_path: Path) -> None:

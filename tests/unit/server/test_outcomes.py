@@ -15,7 +15,7 @@ import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import scripts, strings
-from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._native import _entry
 from pyraft_fast._server.divergence.digests import DigestReport
 from pyraft_fast._server.divergence.running_digest import SAMPLED, Sum
@@ -127,7 +127,7 @@ def started(folder: Path, log: FakeLog, **settings: Any) -> Iterator[FakeNode]:
 def crash_after(folder: Path, *commands: str, **settings: Any) -> FakeLog:
     log = FakeLog()
     with started(folder, log, **settings) as node, node.client() as client:
-        assert client.ask("RAFT.UPGRADE") == 4
+        assert client.ask("RAFT.UPGRADE") == LEVEL
         client.ask("fill")
         for command in commands:
             assert not str(client.ask(command)).startswith("-")
@@ -190,9 +190,9 @@ def test_a_single_node_stops_if_a_script_replays_differently(tmp_path: Path) -> 
     log = FakeLog()
     with started(tmp_path, log) as node, node.client() as client:
         fields = " ".join(f"{number} 0" for number in range(LARGE))
-        assert client.ask("RAFT.UPGRADE", f"HSET h f 0 {fields}", SCRIPT) == [4, LARGE + 1, 0]
+        assert client.ask("RAFT.UPGRADE", f"HSET h f 0 {fields}", SCRIPT) == [LEVEL, LARGE + 1, 0]
     OUTSIDE["fee"] = 20
-    assert "'eval' has another outcome" in replay(tmp_path, log)[0]
+    assert f"'script {scripts.sha_of(SCRIPT.split(chr(34))[1])}' has" in replay(tmp_path, log)[0]
 
 
 @pytest.mark.parametrize("command", HANDLER_WRITES)
@@ -217,7 +217,7 @@ def test_answers_and_steps_on_the_way_are_no_outcome(tmp_path: Path) -> None:
 
 def test_recursion_ends_at_the_same_depth_whatever_the_node_is_doing(tmp_path: Path) -> None:
     with started(tmp_path, FakeLog()) as node, node.client() as client:
-        assert client.ask("RAFT.UPGRADE", "recurse") == [4, None]
+        assert client.ask("RAFT.UPGRADE", "recurse") == [LEVEL, None]
         alone = node.data["depth"]
         with node.client() as blocked:
             blocked.send("BLPOP nothing 0")  # entries are now applied through one more frame

@@ -25,6 +25,7 @@ CASES = {
     "a node differed and left": (
         {"up": WELL, "pyraft_differing_nodes": "0x9 1 stale"}, "PyraftDataDiffer",
     ),
+    "data were repaired": ({"up": WELL, "pyraft_repairs_uncleared": "1x20"}, "PyraftDataRepaired"),
 }  # fmt: skip
 
 

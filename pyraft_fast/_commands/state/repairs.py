@@ -1,0 +1,113 @@
+"""The record of repairs, and the commands that they have suspended. Both are replicated state.
+
+`_server.divergence.repair` declares a repair, and acts on its entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, NoReturn
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast.errors import CommandError
+
+REPAIR: Final = "repair"  # the name of the entry
+RECORD: Final = "repair:record"  # a store; no machine has such a name
+SUSPENDED: Final = "repair:suspended"  # another, with the code that each command had
+SUSPENDED_MAX: Final = 1000  # then the oldest suspension ends
+SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
+
+
+class Declaration(NamedTuple):
+    """The words of a REPAIR entry: only the data that node `nid` had at entry `at` count."""
+
+    number: int  # of this repair; of two entries with one number, the first takes effect
+    deadline_ms: int  # a node that was cut off must not overrule the others an hour later
+    nid: str
+    at: int
+    sums: list[int]  # see `Track.saved`
+    is_majority: bool  # a majority had those data
+    culprit: str  # the command to suspend, or ""
+    text: str  # what happened, for the operator
+
+
+def do_repair(context: Any, words: Any) -> None:
+    """Apply `REPAIR *declaration`."""
+    store, declaration = context.store, Declaration(*words[1:])
+    is_valid = store.level >= rules.REPAIRS and store.now_ms <= declaration.deadline_ms
+    if is_valid and declaration.number == store.databases.repairs.count + 1:
+        store.databases.repairs.record(declaration)
+
+
+def nothing_to_accept() -> NoReturn:
+    """Refuse RAFT.ACCEPT."""
+    raise CommandError("this node has no new results to accept")
+
+
+class Repairs:
+    """Reads and changes the two stores. The serving side sets the hooks."""
+
+    def __init__(self, databases: Any) -> None:
+        self._databases = databases
+        self.on_entry: Callable[[Declaration], None] = lambda declaration: None
+        self.accept: Callable[[], None] = nothing_to_accept  # for RAFT.ACCEPT
+
+    def _get(self, store: str, key: str) -> Any:
+        return self._databases.enter(store).data.get(key) if store in self._databases else None
+
+    def _put(self, name: str, key: str, value: object) -> None:
+        self._databases.change(name, REPAIR, lambda store: store.put(key, str(value)))
+
+    @property
+    def count(self) -> int:
+        """How many repairs there have been."""
+        return int(self._get(RECORD, "count") or 0)
+
+    def record(self, declaration: Declaration) -> None:
+        """Count a repair, and suspend its culprit."""
+        self._put(RECORD, "count", declaration.number)
+        self._put(RECORD, "last", declaration.text)
+        if declaration.culprit:
+            self._put(SUSPENDED, declaration.culprit, self._code_of(declaration.culprit))
+            for name in list(self._databases.enter(SUSPENDED).data)[:-SUSPENDED_MAX]:
+                self._databases.enter(SUSPENDED).delete(name)
+            self._renew_rows()
+        self.on_entry(declaration)
+
+    def clear(self) -> None:
+        """The operator has seen the repairs so far."""
+        self._put(RECORD, "cleared", self.count)
+
+    def resume(self) -> None:
+        """Lift all suspensions."""
+        self._databases.change(SUSPENDED, REPAIR, lambda store: store.flush())
+        self._renew_rows()
+
+    def _renew_rows(self) -> None:
+        main = self._databases.enter(0)
+        main.agree(main.agreement)
+
+    def _code_of(self, name: str) -> str:
+        """The agreed version of a handler, in whichever worker. A script is named by its code."""
+        agreed = self._databases.enter(0).agreement.commands
+        return str([[*agreed[key]] for key in sorted(agreed) if f":{key}".endswith(f":{name}")])
+
+    def refusal(self, name: str) -> CommandError | None:
+        """The error for a handler or script that is suspended."""
+        code = self._get(SUSPENDED, name)
+        if code is None or code != self._code_of(name):
+            return None
+        return CommandError(
+            f"'{name}' is suspended, because it had different results on different nodes; it runs "
+            "again when its code has changed, or after RAFT.REPAIR RESUME"
+        )
+
+    def info(self) -> dict[str, Any]:
+        """What INFO shows."""
+        names = self._databases.enter(SUSPENDED).data if SUSPENDED in self._databases else ()
+        uncleared = self.count - int(self._get(RECORD, "cleared") or 0)
+        return {
+            "repairs_uncleared": uncleared,
+            "last_repair": self._get(RECORD, "last") or "",
+            "commands_suspended": [name for name in list(names) if self.refusal(name)],
+        }
