@@ -90,6 +90,12 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
             problems.append(
                 f"these commands are refused until all nodes run the same code: {names}"
             )
+        if names := one.get("raft_commands_suspended"):
+            problems.append(
+                f"these commands are suspended, because nodes' results differed: {names}"
+            )
+        if int(one.get("raft_repairs_uncleared") or 0):
+            problems.append(f"data were repaired: {one.get('raft_last_repair', '')}")
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems])]
     if refusing and len(refusing) == len(infos):
         status["health"] = "unavailable"

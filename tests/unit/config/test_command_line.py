@@ -122,6 +122,13 @@ FULL = {"raft_writes_refused": "its disk is full"}
         ({}, FULL, "degraded", "b:1 refuses writes: its disk is full"),
         (FULL, FULL, "unavailable", "a:1 refuses writes"),
         ({"raft_commands_refused": "orders.add"}, {}, "degraded", "same code: orders.add"),
+        ({}, {"raft_commands_suspended": "up"}, "degraded", "results differed: up"),
+        (
+            {"raft_repairs_uncleared": "1", "raft_last_repair": "why"},
+            {},
+            "degraded",
+            "repaired: why",
+        ),
     ],
 )
 def test_healthy_means_that_writes_work(first: Any, second: Any, health: str, said: str) -> None:
