@@ -16,12 +16,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redis import RedisError
 
 from pyraft_fast._consensus.driver import TAIL_ENTRIES
 from pyraft_fast._tools.data.archive import Archive
 from pyraft_fast.client import Client
 from tests import ROOT
-from tests.e2e.cluster import WAIT_SECONDS, Node, eventually, free_port
+from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.e2e.zookeeper.ensembles import Ensemble, kazoo, wait_serving
 
 PROGRAM = """
@@ -42,12 +43,17 @@ class Orders(Machine):
 raise SystemExit(raft.make_default_node(machines=[Orders, Locks]).run())
 """
 HANDLER = """
+import os
 from pyraft_fast import raft
 
 def double(node, words):
     node.data[words[1]] = str(2 * int(words[2]))
 
+def stamp(node, words):
+    node.data[words[1]] = str(os.getpid())
+
 node = raft.make_default_node()
+node.worker.handler["stamp"] = [stamp, "we", 1, 1]
 node.worker.handler["double"] = [double, "we", 2, 2]
 raise SystemExit(node.run())
 """
@@ -60,7 +66,7 @@ def tool(*words: object, status: int = 0) -> str:
         [*TOOL, *map(str, words)], capture_output=True, text=True, cwd=ROOT, check=False
     )
     assert done.returncode == status, done.stderr
-    return done.stderr if status else done.stdout
+    return done.stdout + done.stderr if status else done.stdout
 
 
 def found(folder: Path, pattern: str) -> list[dict[str, Any]]:
@@ -239,3 +245,36 @@ def test_an_archive_leaves_a_node_that_has_lost_its_cluster(
         leader.client().set("key", "value")
         catch_up(archive, leader)
     assert found(archive, "^set key value")
+
+
+def test_a_restore_after_a_repair_has_the_data_that_the_cluster_chose(
+    nodes: Callable[..., Node], tmp_path: Path
+) -> None:
+    program, archive = tmp_path / "a.py", tmp_path / "archive"
+    program.write_text(HANDLER)
+    made = Cluster(tmp_path, 3, [str(program)])
+    try:
+        leader = made.start(*PATIENT).leader()
+        eventually(lambda: leader.client().execute_command("double", "n", 1) is None)
+        with following(made.follower(), archive):
+            with contextlib.suppress(RedisError):
+                leader.client().execute_command("stamp", "pid")
+            eventually(lambda: all("data were repaired" in node.text() for node in made.nodes))
+            chosen = eventually(lambda: leader.client().get("pid"))
+            repair = found(leader.folder, "^repair")[0]["index"]
+            eventually(lambda: Archive(str(archive)).backups[-1].last >= repair)
+            catch_up(archive, leader)
+    finally:
+        made.cleanup()
+    new = nodes("new", program=[str(program)])
+    words = ["restore", archive, "-i", "new", "--dir", new.folder, "--program", program]
+    newest = Path(Archive(str(archive)).backups[-1].path)
+    aside = newest.rename(tmp_path / newest.name)
+    assert f"entry {repair} is a repair" in tool(*words, status=1)
+    aside.rename(newest)
+    tool(*words)
+    new.start()
+    assert eventually(lambda: new.client().get("pid")) == chosen
+    assert "is a repair" in tool(
+        "replay", leader.folder, "--program", program, "--before", program, status=1
+    )

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from pyraft_fast._commands.state.agreement import AGREE
+from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import raw
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import header, records
@@ -140,7 +141,8 @@ class Archiver:
             for record in records(more, 0, 1):
                 head = header(record)
                 last, term = head.index, head.term
-                if system_commands(record, AGREE):  # so that one program can run what follows
+                # A restore cannot cross a repair, and runs only one version of a program.
+                if system_commands(record, REPAIR) or system_commands(record, AGREE):
                     self._needed_index = max(self._needed_index, last)
             data += more
             if last >= commit:

@@ -7,7 +7,7 @@ import sys
 from typing import Final, NamedTuple
 
 from pyraft_fast._storage.snapshot import verify_snapshot
-from pyraft_fast._tools.data.timeline import missing, reach, shown_time, starts, walk
+from pyraft_fast._tools.data.timeline import missing, reach, starts, walk
 from pyraft_fast._tools.replay.history import History, StartingPoint
 from pyraft_fast._tools.replay.program import ReplayProgram
 from pyraft_fast.errors import DamagedFile, StorageError
@@ -49,12 +49,15 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
     if not last:
         raise StorageError(problem or "the log has no entry before that moment")
     if problem:
-        later = [place.index + 1 for place in past.snapshots if place.index > last]
-        raise StorageError(
-            f"{problem}. The nearest moment is that of {shown_time(wall_ms)}, with --before-index "
-            f"{last + 1}" + (f"; the next snapshot is --before-index {later[0]}" if later else "")
-        )
+        raise _stopped(past, last, problem)
     return Moment(start, last, wall_ms)
+
+
+def _stopped(past: History, last: int, problem: str) -> StorageError:
+    """The error for a log that leads no further than entry `last`."""
+    later = [place.index + 1 for place in past.snapshots if place.index > last]
+    nearest = " and ".join(f"--before-index {index}" for index in (last + 1, *later[:1]))
+    return StorageError(f"{problem}. The nearest that can be restored: {nearest}")
 
 
 def _find_start(past: History, before_index: int, until_ms: int) -> tuple[StartingPoint, int]:
@@ -98,6 +101,9 @@ def write_moment(
                 "written with. Name the program of that time, or add --accept-changes to run the "
                 "log through this one, whatever that does to the data"
             )
+        for index in summary["repairs"]:
+            problem = f"entry {index} is a repair, and only a snapshot has the data that it chose"
+            raise _stopped(past, index - 1, problem)
         if summary["index"] != moment.last:
             raise StorageError(f"the files have changed meanwhile: {summary['ended']}")
         player.ask("save", os.path.abspath(path))

@@ -170,6 +170,8 @@ class Player(Engine):
                 continue
         if applier.index != index:
             raise DamagedFile(f"{path} belongs to entry {applier.index}, not {index}")
+        repairs: list[int] = []
+        self._host.store.databases.repairs.on_entry = lambda _: repairs.append(applier.index)
         gap, goes_on = "", False
         for record in self.past.entries(index):
             at = header(record).index
@@ -186,6 +188,7 @@ class Player(Engine):
             "missing": dict(applier.missing),
             "failures": applier.failures,
             "changed": applier.changed(),
+            "repairs": repairs,
             "goes_on": goes_on,
             "ended": gap or self.past.ended,
         }

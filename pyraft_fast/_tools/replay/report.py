@@ -30,6 +30,8 @@ def lines(verdict: Verdict, warnings: Sequence[str]) -> Iterator[str]:
         yield f"{before} has no handler {', '.join(verdict.unknown)}: is it the original?"
     if summary["changed"]:
         yield f"Code that changed since the log was written: {', '.join(summary['changed'])}."
+    for index in summary["repairs"]:
+        yield f"Entry {index} is a repair: the nodes went on with data that a replay may not give."
     if summary["failures"] and not before:
         failures = ", ".join(f"{name} ({count:,})" for name, count in summary["failures"].items())
         yield f"Handlers raised exceptions, as they may have done then: {failures}."

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
@@ -233,6 +234,15 @@ def test_an_archiver_outlasts_an_outage_a_restart_and_a_gap(cluster: Any, tmp_pa
     cluster.grow(2)
     follower.step()
     assert moment(tmp_path) == (30, 32)
+
+
+def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Path) -> None:
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    for command_ in ((0, ["set", "k", "v"]), (0, ["set", REPAIR, "v"]), (SYSTEM_OFFSET, [REPAIR])):
+        cluster.log.append(Entry.from_record(entry(cluster.log.last + 1, command_)))
+        cluster.grow(0)
+        follower.step()
+    assert [backup.last for backup in Archive(str(tmp_path)).backups] == [11, 13]
 
 
 def test_an_archiver_refuses_a_log_that_was_rewritten(cluster: Any, tmp_path: Path) -> None:
