@@ -12,8 +12,12 @@ read the spec.
 
 from __future__ import annotations
 
+import ast
 import inspect
+import logging
 import re
+import sys
+import textwrap
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
@@ -332,9 +336,27 @@ def spec_for(
     return replace(own, **fields)
 
 
+def _docstring(name: str, function: Callable[..., Any]) -> str:
+    """Permissions and slot checks depend on it, so under `python -OO` it comes from the source."""
+    text = getattr(function, "__doc__", None)
+    if text or sys.flags.optimize < 2:
+        return str(text or "")
+    try:
+        source: Any = ast.parse(textwrap.dedent(inspect.getsource(function))).body[0]
+        return ast.get_docstring(source) or ""
+    except TypeError:  # a lambda, or another callable that has none
+        return ""
+    except (OSError, SyntaxError):
+        logging.getLogger(__name__).warning(
+            "the keys of handler %r are unknown, because Python has dropped its docstring and its "
+            "source cannot be read; use -O instead of -OO, or PYTHONOPTIMIZE=1", name,
+        )  # fmt: skip
+        return ""
+
+
 def _documented(name: str, function: Callable[..., Any]) -> dict[str, Any]:
     function = function.func if isinstance(function, partial) else function
-    text = str(getattr(function, "__doc__", None) or "").strip().partition("\n")[0]
+    text = _docstring(name, function).strip().partition("\n")[0]
     found = _DOCUMENTED.match(text)
     if found is None or not (found[1][0] == "`" or found[1].lower() == name):
         return {"summary": text} if text else {}

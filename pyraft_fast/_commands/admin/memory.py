@@ -10,6 +10,7 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.footprint import POOLS_PER_SECOND, table_bytes
+from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.words import (
     Words,
     arity_error,
@@ -97,6 +98,9 @@ def _bytes_of(value: Any, samples: int) -> int:
         return own
     if isinstance(value, dict):
         parts = [sys.getsizeof(k) + _bytes_of(v, 1) for k, v in islice(value.items(), samples)]
+    elif isinstance(value, Stream):
+        entries = value.behind(0, samples)
+        parts = [sys.getsizeof(entry) + sum(map(sys.getsizeof, entry)) for entry in entries]
     else:
         parts = [_bytes_of(part, 1) for part in islice(value, samples)]
     per_slot = 100 if hasattr(value, "items") else 8

@@ -374,6 +374,8 @@ def do_lpos(context: Context, words: Words) -> Any:
         return None if count is None else []
     size, skipped = len(value), abs(rank) - 1
     sought = skipped + (count or size) if count is not None else skipped + 1
+    if context.store.allows(rules.HUGE_COUNTS):
+        sought = min(sought, size)
     places = _places(value, words[2], sought, most or size, rank < 0)[skipped:]
     if count is None:
         return places[0] if places else None

@@ -251,11 +251,12 @@ class Connection(Origin):
                 if verdict is WAIT:
                     self.hold()
                     break
-                self._refuse(row, words, verdict)
-                taken += 1
-                if self.closing:
-                    break
-                continue
+                if not transactions.is_checked_at_exec(self, row, words):
+                    self._refuse(row, words, verdict)
+                    taken += 1
+                    if self.closing:
+                        break
+                    continue
             sent = words
             if self.caller.is_restricted or front.translate is not None:
                 row, words = front.permissions.signed(self, row, words)

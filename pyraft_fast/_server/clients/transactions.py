@@ -349,6 +349,14 @@ def discard(connection: Connection) -> WatchEntry | None:
     return watched
 
 
+def is_checked_at_exec(connection: Connection, row: Row | None, words: list[str]) -> bool:
+    """Redis queues `RPOP key 0 0`, because only the command knows that it has too many words."""
+    if row is None or not isinstance(connection.transaction, Transaction):
+        return False
+    spec = row.spec
+    return spec.is_built_in and (row.read or row.write) and spec.least < spec.most < len(words) - 1
+
+
 def refused(connection: Connection, row: Row | None, error: RaftException) -> RaftException:
     """The gate has refused a command, which spoils its transaction. Returns the error to send."""
     if row is not None and row.name == "exec" and connection.caller.is_authenticated:

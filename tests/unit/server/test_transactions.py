@@ -358,3 +358,11 @@ def test_pipelined_transactions_that_only_read_obey_back_pressure(
         client.ask(f"SET big {value}")
         node.in_loop(lambda: client.send(*lines))
         assert [client.reply() for _ in lines].count([value] * 40) == 20
+
+
+@pytest.mark.parametrize("line", ["RPOP l 0 0", "LPOP none 1 1", "GET l l"])
+def test_surplus_words_fail_when_they_do_in_redis(tmp_path: Path, redis_client: Any, line) -> None:
+    lines = ["DEL l", "MULTI", "RPUSH l a", line, "EXEC", "LLEN l"]
+    port = redis_client.connection_pool.connection_kwargs["port"]
+    with running(tmp_path) as node, node.client() as ours, Client(port) as theirs:
+        assert ours.ask(*lines)[1:] == theirs.ask(*lines)[1:]
