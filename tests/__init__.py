@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from importlib.machinery import FileFinder, ModuleSpec, SourceFileLoader
 from pathlib import Path
 from types import ModuleType
@@ -26,25 +26,6 @@ BY_MYPYC: Final = {
 }
 
 
-class Source(SourceFileLoader):
-    """Loads a module from source, with the semantics that mypyc gives it.
-
-    mypyc compiles `data.get(key)` to the plain `dict.get`, which neither records the access nor
-    unpacks the value. The handlers rely on this, so their sources are rewritten in the same way.
-    """
-
-    GET: Final = re.compile(rb"((?:\w+\.)*\bdata)\.get\(")
-
-    def path_stats(self, path: str) -> Mapping[str, float]:
-        if self.get_data(path) != super().get_data(path):
-            raise OSError("no bytecode is kept: others would take it for that of the source")
-        return super().path_stats(path)
-
-    def get_data(self, path: str) -> bytes:
-        data = super().get_data(path)
-        return self.GET.sub(rb"dict.get(\1, ", data) if Path(path) in BY_MYPYC else data
-
-
 class FromSources:
     """Finds modules of the package that have Python sources, compiled or not."""
 
@@ -56,7 +37,7 @@ class FromSources:
         if not name.startswith("pyraft_fast.") or not path:
             return None
         for folder in path:
-            found = FileFinder(folder, (Source, [".py"])).find_spec(name)
+            found = FileFinder(folder, (SourceFileLoader, [".py"])).find_spec(name)
             if found is not None:
                 return found
         return None

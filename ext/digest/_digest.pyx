@@ -370,7 +370,7 @@ cdef class Keyspace(GrowingDict):
 
     After `pack`, it stores wide strings and rarely used collections in packed form, and unpacks
     them on access. The packed form is visible only through explicit calls such as
-    `dict.get(keyspace, key)`, and through `get` in code compiled by mypyc.
+    `dict.get(keyspace, key)`.
     """
 
     cdef KeyTracker tracker
@@ -594,10 +594,7 @@ cdef class Keyspace(GrowingDict):
         return value
 
     def get_for_update(self, key, bint is_digested, /):
-        """Like `get`, for built-in handlers that may change a container in place.
-
-        mypyc compiles `get` to a plain dict lookup, which would bypass the tracking.
-        """
+        """Like `get`, for built-in handlers that may change a container in place."""
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
 

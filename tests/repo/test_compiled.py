@@ -120,13 +120,16 @@ def test_make_compiles_anew_after_a_change_of_any_of_them() -> None:
 
 
 def test_nothing_is_compiled_that_would_do_something_else() -> None:
-    """Guards against two mypyc pitfalls.
+    """Guards against three mypyc pitfalls.
 
     An exception that asyncio throws into a compiled coroutine may not arrive. A variable assigned
-    in a `try` has the assigned type in the `finally`, even if the assignment never ran.
+    in a `try` has the assigned type in the `finally`, even if the assignment never ran. And `get`
+    is always that of `dict`, even for a subclass such as the keyspace.
     """
     for path, node in nodes_of(SOURCES):
         assert not isinstance(node, ast.AsyncFunctionDef | ast.Await), f"{path}:{node.lineno}"
+        if isinstance(node, ast.Attribute) and node.attr == "get":
+            assert ast.unparse(node.value).split(".")[-1] != "data", f"{path}:{node.lineno}"
         if isinstance(node, ast.Try):
             assigned = {name.id for name in names(node.body) if isinstance(name.ctx, ast.Store)}
             used = {name.id for name in names(node.finalbody)}

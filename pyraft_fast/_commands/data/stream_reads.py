@@ -232,7 +232,7 @@ def _estimate(context: Context, words: Words) -> int:
         return 0
     total = 0
     for key in asked.keys:
-        value: Any = context.store.data.get(key)  # may be packed; see `Store.find`
+        value: Any = context.store.get_raw(key)
         group = value.groups.get(asked.group) if type(value) is Stream else None
         if group is None:
             continue

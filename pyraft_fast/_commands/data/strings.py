@@ -104,7 +104,7 @@ def do_get(context: Context, words: Words) -> Any:
     store = context.store
     if key in store.deadlines and not store.check_ttl(key):
         return None
-    value = store.data.get(key)  # may be packed; see `Store.find`
+    value = store.get_raw(key)
     if type(value) is str or value is None:
         return value
     value = store.find(key)
@@ -524,7 +524,7 @@ def do_incr(context: Context, words: Words) -> int:
     key = words[1]
     if key in store.deadlines:
         store.drop_due(key)
-    old = store.data.get(key)  # may be packed; see `Store.find`
+    old = store.get_raw(key)
     if old is None:
         store.data[key] = "1"
         return 1

@@ -54,3 +54,4 @@ PYTHON_DICTS: Final = 5  # a machine's dict is assigned, combined and walked lik
 CARRIED_RULES: Final = 5  # RAFT.AS can carry the rules of a user whom only one node knows
 ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap
 FIELD_EDITS: Final = 5  # a slot move sends single fields of a hash whose fields expire
+HUGE_COUNTS: Final = 5  # the RANK and COUNT of LPOS may add up to more than 64 bits

@@ -120,6 +120,7 @@ class Store:
         "deadlines",
         "entry_ms",
         "fields",
+        "get_raw",
         "has_expiring_fields",
         "level",
         "libraries",
@@ -142,6 +143,8 @@ class Store:
         self.tracker = _digest.KeyTracker()
         self.outcome: _digest.Outcome = _digest.Outcome() if main is None else main.outcome
         self.data = _digest.Keyspace(self.tracker)
+        # What is stored at a key, which may be packed or expired. The access is not recorded.
+        self.get_raw: Callable[[Key], Any] = dict.get.__get__(self.data)
         self.deadlines = _digest.Keyspace(self.tracker)  # key -> deadline, see above
         self.data.live_by(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
@@ -374,7 +377,7 @@ class Store:
     def _stored(self, key: Key) -> Any:
         if key in self.deadlines and not self.check_ttl(key):
             return None
-        value = self.data.get(key)  # may be packed, because mypyc compiles this to `dict.get`
+        value = self.get_raw(key)
         return None if self.has_expiring_fields and self._is_over(key) else value
 
     def _is_over(self, key: Key) -> bool:
