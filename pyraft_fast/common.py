@@ -1,11 +1,17 @@
 """The contents of pyraft's `common` module, under the same names.
 
 The `ERROR_*` constants are shared instances for a handler to *return*. To raise an error, create a
-new `RaftException`.
+new `RaftException`. Programs also get some standard modules from `from common import *`.
 """
 
 from __future__ import annotations
 
+import logging
+import os
+import socket
+import sys
+import threading
+import time
 from typing import Final
 
 from pyraft_fast.errors import CommandError, RaftException, WrongType
@@ -25,6 +31,12 @@ __all__ = [
     "RaftException",
     "bytes_to_str",
     "intcast",
+    "logging",
+    "os",
+    "socket",
+    "sys",
+    "threading",
+    "time",
 ]
 
 LOG_MAX_DEFAULT: Final = 100_000

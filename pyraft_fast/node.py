@@ -30,7 +30,7 @@ from pyraft_fast._node.context_manager import NodeContextManager
 from pyraft_fast._node.peer import Peer
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.protected_mode import refuse_stranger
-from pyraft_fast._server.process.restore import import_snapshot
+from pyraft_fast._server.process.restore import import_snapshot, locate
 from pyraft_fast._server.tasks.lease import Lease
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.client.retrier import Retrier, RetryingCalls
@@ -405,7 +405,8 @@ class RaftNode(NodeContextManager):
         """
         if self.engine.running or self.engine.remote is not None:
             raise StartError("load() must be called before start()")
-        self.settings.load = import_snapshot(filename, self.settings)
+        self._loaded = locate(filename, self.settings)
+        self.settings.load = import_snapshot(self._loaded, self.settings)
         if not self.settings.load:
             self.log_warn(
                 f"this node has files in {self.settings.folder} and continues with them; "

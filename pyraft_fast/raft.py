@@ -18,6 +18,8 @@ import os
 import shlex
 import socket
 import sys
+import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from types import ModuleType
@@ -74,9 +76,15 @@ __all__ = [
     "bytes_to_str",
     "idle",
     "intcast",
+    "logging",
     "make_default_node",
+    "os",
     "parse_default_args",
     "settings_of",
+    "socket",
+    "sys",
+    "threading",
+    "time",
     "version",
 ]
 
@@ -152,6 +160,7 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
     section("-loglevel").add_argument(
         "-loglevel",
         action=_Store,
+        type=str.lower,
         choices=list(LOG_LEVELS),
         default="info",
         metavar="LEVEL",

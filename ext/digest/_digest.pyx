@@ -9,6 +9,8 @@ A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:
 - `shut`, for read handlers: refuse to set or remove anything.
 - `keeps`, for a program's write handlers: refuse values that a snapshot could not restore.
 
+While a thread has reserved the keyspace, no other thread may set or remove anything.
+
 A container that was fetched but not changed does not count, because nodes may read keys in
 different orders with the same effect. Replies do not count either: they are not data, and may name
 the node. This module only defines when two results are equal; others act on a difference.
@@ -64,6 +66,7 @@ cdef enum:
     KEYS_MAX = 1024  # tracked per command; beyond this, only the command's name counts
     SCAN_MAX = 4096  # keys scanned when a handler asks for all values
     CHECK_EVERY = 16  # one in this many runs of a read handler is checked
+    PLAIN_LIST_MAX = 10_000  # elements; copying more for each command would be too slow
     SHOWN_MAX = 128  # characters of a key in an error
     COOLED_AT_ONCE = 2  # collections considered for packing per newly unpacked one
 
@@ -91,6 +94,8 @@ cdef class KeyTracker:
     cdef readonly bint on
     cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
+    cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.handed`
+    cdef unsigned long owner  # the only thread that may change the data, or 0
     cdef bint keeps  # a program's write handler is running, so `stored` checks its values
     cdef StoredContainers stored
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
@@ -118,6 +123,10 @@ cdef class KeyTracker:
         self.written = {}
         self.fetched = {}
         self.hits = {}
+
+    def reserve(self, bint is_reserved, /):
+        """Let only this thread change the data, or all threads again."""
+        self.owner = PyThread_get_thread_ident() if is_reserved else 0
 
     def ask(self, dict asked, /):
         """Track which of these keys this thread touches. None stops the tracking.
@@ -237,7 +246,10 @@ cdef class KeyTracker:
 
     cdef inline bint refusing(self) noexcept:
         """Whether this thread may change nothing."""
-        return self.shut and self.thread == PyThread_get_thread_ident()
+        return (self.shut and self.thread == PyThread_get_thread_ident()) or self.is_stranger()
+
+    cdef inline bint is_stranger(self) noexcept:
+        return self.owner != 0 and self.owner != PyThread_get_thread_ident()
 
     cdef object unlock(self, Keyspace data):
         """Stop refusing changes. Returns a key that was changed in place, or `_nothing`."""
@@ -348,7 +360,25 @@ cdef class KeyTracker:
 
 
 cdef int refuse(object what) except -1:
-    raise RuntimeError(f"a handler that reads (flag 'r') may not change data: {shown(what)}")
+    raise RuntimeError(
+        f"only a handler that writes (flag 'we') may change data, or the nodes would differ: "
+        f"{shown(what)}; send a command instead, as in node.request('set', key, value)"
+    )
+
+
+class ReadOnlyList(list):
+    """A copy of a stored list, for code that may not change it."""
+
+    __slots__ = ()
+
+    def __reduce__(self):
+        return list, (list(self),)
+
+    def append(self, *args, **kwargs):
+        refuse("a list")
+
+    clear = extend = insert = pop = remove = reverse = sort = append
+    __setitem__ = __delitem__ = __iadd__ = __imul__ = append
 
 
 cdef str shown(object key):
@@ -570,16 +600,38 @@ cdef class Keyspace(GrowingDict):
         if self.tracker.noting():
             self.tracker.write(key)
 
+    cdef object handed(self, object key, object value):
+        """A fetched value as a program gets it. Its lists are real ones, which JSON needs.
+
+        A write handler replaces the stored deque, as it does on every node. Others get a copy.
+        """
+        cdef KeyTracker tracker = self.tracker
+        cdef bint is_keeping = tracker.keeping()
+        cdef bint is_list = (
+            tracker.has_plain_lists and (is_keeping or tracker.refusing())
+            and (isinstance(value, deque) or (type(value) is list and tracker.is_stranger()))
+            and len(value) <= PLAIN_LIST_MAX
+        )
+        if is_list and is_keeping:
+            value = list(value)
+            self.put(key, value)
+        return ReadOnlyList(value) if is_list and not is_keeping else value
+
+    cdef object fetched(self, object key, PyObject* found):
+        """The value `found` at `key`, as it is handed out and tracked."""
+        value = self.held(key, found)
+        given = self.handed(key, value)
+        if self.tracker.noting():
+            self.tracker.fetch(key, value if type(given) is ReadOnlyList else given)
+        return given
+
     def __getitem__(self, key, /):
         cdef PyObject* found = PyDict_GetItemWithError(self, key)
         if found is NULL:
             raise KeyError(key)
         if is_narrow(found):  # immutable
             return <object> found
-        value = self.held(key, found)
-        if self.tracker.noting():
-            self.tracker.fetch(key, value)
-        return value
+        return self.fetched(key, found)
 
     def get(self, key, default=None, /):
         """As `dict.get`."""
@@ -588,10 +640,7 @@ cdef class Keyspace(GrowingDict):
             return default
         if is_narrow(found):  # immutable
             return <object> found
-        value = self.held(key, found)
-        if self.tracker.noting():
-            self.tracker.fetch(key, value)
-        return value
+        return self.fetched(key, found)
 
     def get_for_update(self, key, bint is_digested, /):
         """Like `get`, for built-in handlers that may change a container in place."""
@@ -656,6 +705,7 @@ cdef class Keyspace(GrowingDict):
             refuse(key)
         value = thawed(<object> found) if is_packed(found) else <object> found
         if self.tracker.keeping():
+            value = self.handed(key, value)
             self.tracker.stored.take(key, value)
             self.clear_deadline(key)
         self.drop(key)
@@ -683,10 +733,7 @@ cdef class Keyspace(GrowingDict):
         if found is NULL:
             self[key] = default
             return default
-        value = self.held(key, found)
-        if self.tracker.noting():
-            self.tracker.fetch(key, value)
-        return value
+        return self.fetched(key, found)
 
     def update(self, *args, **kwargs):
         """As `dict.update`."""

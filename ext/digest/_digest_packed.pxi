@@ -212,12 +212,12 @@ class LiveItems(ItemsView):
     def __iter__(self):
         cdef Keyspace data = self._mapping
         for key in dict.keys(data):
-            yield key, data.live(key)
+            yield key, data.handed(key, data.live(key))
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
         for key in reversed(dict.keys(data)):
-            yield key, data.live(key)
+            yield key, data.handed(key, data.live(key))
 
 
 class LiveValues(ValuesView):
@@ -228,9 +228,9 @@ class LiveValues(ValuesView):
     def __iter__(self):
         cdef Keyspace data = self._mapping
         for key in dict.keys(data):
-            yield data.live(key)
+            yield data.handed(key, data.live(key))
 
     def __reversed__(self):
         cdef Keyspace data = self._mapping
         for key in reversed(dict.keys(data)):
-            yield data.live(key)
+            yield data.handed(key, data.live(key))

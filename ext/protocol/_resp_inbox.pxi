@@ -207,11 +207,22 @@ cdef class _Inbox:
             if buffer != few:
                 PyMem_Free(buffer)
         if words is None:
+            words = split_around_json(p[:text])
+        if words is None:
             self.fail("unbalanced quotes in request")
             return None
         self.start += length + 1
         self.scanned = 0
         return words
+
+
+cdef list split_around_json(bytes line):
+    """Split a line such as `tmk a {"x":1}` at its spaces, as pyraft does. None for other lines."""
+    cdef list words = line.split()
+    starts = {word[:1] for word in words}
+    if starts.isdisjoint((b"{", b"[")) or not starts.isdisjoint((b'"', b"'")):
+        return None
+    return [word_text(<bytes> word, len(word)) for word in words]
 
 
 cdef list split_words(const char* p, const char* end, char* buffer):

@@ -50,6 +50,7 @@ from pyraft_fast._limits import (
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.read_level import parse_level
 
+INITIAL_VALUES: Final = "node.data"  # in `Settings.load`, for values set before the start
 COMMANDS_MAX: Final = 2**63 - 1
 EVENTS: Final = "g$lshzxetd"  # the classes of keyspace notifications that A stands for
 UNITS: Final = {
@@ -958,6 +959,11 @@ class Settings:
                 "verifying certificates needs --tls-ca-cert-file; if clients need none, add "
                 "--tls-auth-clients no"
             )
+
+    @property
+    def backup(self) -> str:
+        """`load`, if it stands for a file of the user."""
+        return "" if self.load == INITIAL_VALUES else self.load
 
     @property
     def others(self) -> list[tuple[str, str]]:

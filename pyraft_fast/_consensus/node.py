@@ -176,7 +176,7 @@ class ConsensusNode:
         found_cluster = partial(
             recovery.found_cluster, settings, system, found, cluster, incarnation
         )
-        data = ", with the data of its backup" if settings.load else ""
+        data = ", with the data of its backup" if settings.backup else ""
         lost = await loop.run_in_executor(None, recovery.lost_log, settings, system.disk)
         if self._lock is not None and not self._lock.is_in_place:  # this process was restarted
             raise StartError(f"the files in {settings.folder} were removed while the node ran")
@@ -204,7 +204,7 @@ class ConsensusNode:
             await loop.run_in_executor(None, found_cluster, verdict.voters)
             return
         self.log(logging.INFO, f"joined cluster {verdict.cluster:016x}")
-        if settings.load and not joiner.is_backup_shared:
+        if settings.backup and not joiner.is_backup_shared:
             self.log(
                 logging.WARNING,
                 "the listed nodes have a cluster already, and this node takes its data: the file "

@@ -20,6 +20,7 @@ from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.exits import Exit, has_log_handler, print_error
+from pyraft_fast._server.process.first_data import keep_first_data
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
 from pyraft_fast._server.relay.shared_node import SharedNode
 from pyraft_fast._server.replica.roles import LETTERS
@@ -40,6 +41,7 @@ HTTP_BACKLOG: Final = 64
 READY_AGAIN_SECONDS: Final = 0.05  # interval between readiness checks
 # Delay before the first "not ready" warning, and later ones.
 READY_WARN_SECONDS: Final = (5.0, 30.0)
+PYRAFT_INTERNALS: Final = ("set_leader", "do_leader", "do_follower", "do_candidate", "append_entry")
 
 
 class _OpenProperty(Generic[T]):
@@ -77,6 +79,7 @@ class Lifecycle(DataView):
     machines: Machines
     data_lock: threading.RLock
     settings: Settings
+    _loaded = ""  # the file that `load` has read
     _feed: Feed  # publishes changes to machines
     _supervisor: TaskSupervisor  # runs the leader tasks
 
@@ -99,6 +102,20 @@ class Lifecycle(DataView):
         """`l` leader, `f` follower (or learner), `c` candidate (or not yet a member)."""
         return LETTERS.get(self.engine.role, "c")
 
+    @state.setter
+    def state(self, state: str) -> None:
+        # pyraft calls back before it changes the state, so its programs assign it themselves.
+        if state != self.state:
+            self.log_warn(
+                f"ignored node.state = {state!r}: only elections change it. To move the "
+                "leadership, call node.request_transfer()"
+            )
+
+    @_OpenProperty
+    def peer_lock(self) -> threading.RLock:
+        """A lock for pyraft's programs. They do not need it, because `peers` is a copy."""
+        return vars(self).setdefault("peer_lock", threading.RLock())  # type: ignore[no-any-return]
+
     @_OpenProperty
     def is_leader(self) -> bool:
         """Whether this node leads, as far as it knows. For work, use a leader task instead."""
@@ -118,6 +135,11 @@ class Lifecycle(DataView):
     def shutdown_flag(self) -> bool:
         """True from the moment the node is told to stop; background loops should test it."""
         return self.shutdown_event.is_set()
+
+    @shutdown_flag.setter
+    def shutdown_flag(self, is_set: bool) -> None:
+        if is_set:
+            self.shutdown()
 
     @property
     def exit_status(self) -> int:
@@ -153,6 +175,11 @@ class Lifecycle(DataView):
         if self.engine.running or self.engine.remote is not None:
             return
         check_host()
+        if unused := [name for name in PYRAFT_INTERNALS if callable(getattr(self, name, None))]:
+            self.log_warn(
+                f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "
+                "process; use callbacks such as on_leader"
+            )
         for offset, worker in self.worker_map.items():
             self._review.watch(offset, worker)
         is_shared = self.is_shared and self.engine.uses_folder
@@ -177,6 +204,8 @@ class Lifecycle(DataView):
 
     def _serve(self) -> None:
         """Run the node in this process."""
+        if self.engine.uses_folder and not self.store.version:
+            keep_first_data(self, self._loaded)
         self.store.clear()
         try:
             self._start_web()

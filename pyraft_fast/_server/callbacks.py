@@ -2,6 +2,9 @@
 
 A slow callback delays only later callbacks, and exceptions are logged. An event is queued after the
 node's state has changed, so its callback sees the change.
+
+The exception is an `on_start` that does not return, as in programs for pyraft that run their web
+server there. It has a thread of its own, and later callbacks wait for it only briefly.
 """
 
 from __future__ import annotations
@@ -11,11 +14,13 @@ import logging
 import queue
 import threading
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast._server.host import Host
 
 logger = logging.getLogger(__name__)
+
+ON_START_SECONDS: Final = 2.0  # for which later callbacks wait
 
 
 def finish(result: object) -> None:
@@ -65,11 +70,24 @@ class Callbacks:
 
     def _run(self) -> None:
         while (event := self._events.get()) is not None:
-            method: Any = getattr(self._host, event, None)
-            if method is None:
+            if event != "on_start":
+                self._call(event)
                 continue
-            try:
+            name = f"pyraft-on-start-{self._host.nid}"
+            thread = threading.Thread(target=self._call, args=(event,), name=name, daemon=True)
+            thread.start()
+            thread.join(ON_START_SECONDS)
+            if thread.is_alive():
+                self._host.log_warn(
+                    "on_start is still running, and later callbacks no longer wait for it; if they "
+                    "need its work, do that before node.start()"
+                )
+
+    def _call(self, event: str) -> None:
+        method: Any = getattr(self._host, event, None)
+        try:
+            if method is not None:
                 finish(method())
-            except BaseException:  # sys.exit() would end the thread, and all later callbacks
-                logger.exception("callback %s failed", event)
-                self.failures += 1
+        except BaseException:  # sys.exit() would end the thread, and all later callbacks
+            logger.exception("callback %s failed", event)
+            self.failures += 1

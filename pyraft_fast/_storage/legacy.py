@@ -1,4 +1,4 @@
-"""Reads snapshots of the original pyraft without executing them.
+"""Reads the files of the original pyraft without executing them.
 
 The original wrote `str(data)` and evaluated it to read it back. The text is a Python dict with the
 user's keys, optional metadata under `_META_`, and deadlines under `ttl`. Those two keys do not
@@ -13,13 +13,17 @@ from __future__ import annotations
 
 import ast
 import os
-from typing import Any, NamedTuple
+import re
+from collections.abc import Iterator
+from typing import Any, NamedTuple, TextIO
 
 from pyraft_fast._limits import LEGACY_BYTES_MAX
+from pyraft_fast._storage import names
 from pyraft_fast.errors import StorageError
 
 META_KEY = "_META_"
 TTL_KEY = "ttl"
+KEPT = "pyraft-files"  # the folder that they are moved to
 
 
 class LegacySnapshot(NamedTuple):
@@ -83,3 +87,67 @@ def _plain(error: ValueError) -> str:
     """Return the message of `literal_eval` without the memory address in it."""
     text = str(error)
     return "something in it is not a literal" if "malformed node" in text else text
+
+
+def is_legacy(path: str) -> bool:
+    """Whether a file is a snapshot or a log of pyraft. Ours begin with a length and a checksum."""
+    if not os.path.isfile(path):
+        return False
+    with open(path, "rb") as file:
+        top = file.read(64)
+    return top.startswith((b"*5\r\n:", b"{'", b'{"')) and b"\0" not in top
+
+
+def set_aside(folder: str, nid: str) -> bool:
+    """Move a node's files of pyraft, whose names are like ours, into KEPT. Raises OSError."""
+    own = re.compile(rf"(raft_{re.escape(nid)}_|{re.escape(names.prefix(nid))})[\d_]+\.(log|dat)")
+    listed = filter(own.fullmatch, os.listdir(folder) if os.path.isdir(folder) else ())
+    found = [name for name in listed if is_legacy(os.path.join(folder, name))]
+    for name in found:
+        os.makedirs(os.path.join(folder, KEPT), exist_ok=True)
+        os.rename(os.path.join(folder, name), os.path.join(folder, KEPT, name))
+    return bool(found)
+
+
+def writes_after(path: str, meta: dict[str, Any]) -> Iterator[tuple[int, float, int, list[Any]]]:
+    """The index, time, worker offset and words of each write in the log beside a snapshot.
+
+    Raises OSError, and StorageError if the log is damaged or has a gap.
+    """
+    folder, index = os.path.dirname(path) or ".", meta.get("index", 0)
+    own = re.compile(rf"raft_{re.escape(str(meta.get('id')))}_\d{{10}}\.log")
+    for name in sorted(filter(own.fullmatch, os.listdir(folder))):
+        if not is_legacy(log := os.path.join(folder, name)):
+            continue
+        with open(log, encoding="utf-8", errors="surrogateescape", newline="\r\n") as file:
+            try:
+                while True:
+                    _, at, seconds, offset, (command, *arguments) = _value(file)
+                    if at > index + 1:
+                        raise ValueError(f"the next one is entry {at}")
+                    if at > index:
+                        index = at
+                        yield at, float(seconds), offset, [str(command), *arguments]
+            except EOFError:  # perhaps in the middle of a write that was never answered
+                continue
+            except (ValueError, TypeError, RecursionError) as error:
+                raise StorageError(
+                    f"pyraft's log {log} cannot be read after entry {index}: {error}. Move it and "
+                    "the later ones away to start without their writes"
+                ) from None
+
+
+def _value(file: TextIO) -> Any:
+    """Read RESP as pyraft writes it, with lengths in characters."""
+    line = file.readline(LEGACY_BYTES_MAX)
+    if not line.endswith("\r\n"):
+        raise EOFError
+    kind, text = line[0], line[1:-2]
+    if kind == "*":
+        return [_value(file) for _ in range(int(text))]
+    if kind == "$" and text != "-1":
+        text = file.read(size := min(abs(int(text)), LEGACY_BYTES_MAX) + 2)
+        if len(text) < size:
+            raise EOFError
+        return text[:-2]
+    return text if kind == "+" else None if kind == "$" else int(text)

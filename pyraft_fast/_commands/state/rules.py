@@ -50,6 +50,7 @@ COMPUTED_WRITES: Final = 5  # the leader runs a machine's write, and the log car
 EXACT_CALLS: Final = 5  # calls keep time zones, and Redis clients get pydantic's own output
 ZOOKEEPER_EXTRAS: Final = 5  # the ZooKeeper port has TTL nodes, a super user and an import
 REPAIRS: Final = 5  # an entry declares whose data count, and suspends the command that differed
+PLAIN_LISTS: Final = 5  # a program's handlers see the lists of Redis' commands as `list`
 PYTHON_DICTS: Final = 5  # a machine's dict is assigned, combined and walked like Python's
 CARRIED_RULES: Final = 5  # RAFT.AS can carry the rules of a user whom only one node knows
 ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap

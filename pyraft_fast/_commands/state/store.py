@@ -189,6 +189,7 @@ class Store:
         self.level = agreement.level
         self.shift_ms = agreement.shift_ms
         self.outcome.is_on = self.level >= rules.OUTCOMES
+        self.tracker.has_plain_lists = self.level >= rules.PLAIN_LISTS
         for store in [self, *self._others.values()]:
             store.tracker.digests_bytes = self.level >= rules.BYTE_DIGESTS
         if self.agreed is not None:

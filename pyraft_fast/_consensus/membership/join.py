@@ -219,7 +219,7 @@ class Joiner:
         look_up: Callable[[str], Awaitable[list[Address]]] = look_up,
         auth: Authenticator | None = None,
     ) -> None:
-        backup = settings.load
+        backup = settings.backup
         self._me = ProbeReply(
             me.nid, me.addr, me.incarnation, 0, bool(backup), False, (), "", backup,
             observes=settings.observer,

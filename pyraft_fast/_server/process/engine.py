@@ -333,6 +333,7 @@ class Engine:
         asyncio.set_event_loop(loop)
         run_greenlets(loop)
         self._ident = threading.get_ident()
+        self._host.store.tracker.reserve(True)
         try:
             while not service.stopped.done():
                 try:
@@ -345,6 +346,7 @@ class Engine:
         finally:
             asyncio.set_event_loop(None)
             loop.close()
+            self._host.store.tracker.reserve(False)
             self._ident = 0
             self._ended.set()
             self._refuse_calls()  # from now on `submit` sees `_ended` and refuses calls itself
@@ -393,6 +395,7 @@ class Engine:
     def forked(self) -> None:
         """In a forked child: release the copies of the node's descriptors."""
         self._loop = None
+        self._host.store.tracker.reserve(False)
         if not self.in_loop():
             self._ident = 0  # a new thread may get the same id
         self._release_resources()

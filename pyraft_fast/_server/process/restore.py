@@ -19,6 +19,7 @@ from typing import Any, Final
 from pyraft_fast._commands.state.agreement import Agreement, read_agreement
 from pyraft_fast._commands.state.codes import TREE, WATCH, freeze, shift_clock, thaw
 from pyraft_fast._commands.state.counters import advance_counters
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import MIB
@@ -49,6 +50,16 @@ def import_snapshot(path: str, settings: Settings) -> str:
     return put_beside(path, settings.folder, settings.nid)
 
 
+def locate(path: str, settings: Settings) -> str:
+    """Move pyraft's files out of the node's way, and return where `path` is then."""
+    try:
+        legacy.set_aside(settings.folder, settings.nid)
+    except OSError as error:
+        raise failed("move pyraft's files in", settings.folder, error) from error
+    moved = os.path.join(os.path.dirname(path), legacy.KEPT, os.path.basename(path))
+    return moved if os.path.exists(moved) and not os.path.exists(path) else path
+
+
 def has_log(folder: str, nid: str) -> bool:
     """Whether a node has a log that was ever used. Raises StorageError."""
     return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
@@ -61,7 +72,7 @@ def put_beside(path: str, folder: str, nid: str) -> str:
     """
     top = _top(path)
     if top.lstrip().startswith(_TEXT_STARTS):
-        items, now = legacy_items(path), time.time_ns() // 1_000_000
+        items, now = legacy_items(path, legacy.read(path)), time.time_ns() // 1_000_000
     elif snapshot.MAGIC.encode() not in top and not path.endswith(names.SNAPSHOT):
         raise StorageError(f"{path} is not a snapshot of this program or of pyraft")
     else:
@@ -70,6 +81,18 @@ def put_beside(path: str, folder: str, nid: str) -> str:
         now = meta.time_ms + agreement.shift_ms
         items = _by_the_wall(refuse_part(path, snapshot.read_items(path)), agreement.shift_ms)
         items = advance_counters(items, agreement, max(time.time_ns() // 1000, now * 1000))
+    _write(items, now, folder, nid)
+    return _fingerprint(path)
+
+
+def write_first(store: Store, folder: str, nid: str) -> None:
+    """Write a store's keys as a new cluster's first snapshot. Raises StorageError, CommandError."""
+    ends = {key: abs(deadline) for key, deadline in store.deadlines.items()}
+    items = [(key, *freeze(value), ends.get(key)) for key, value in store.data.pairs()]
+    _write(iter(items), time.time_ns() // 1_000_000, folder, nid)
+
+
+def _write(items: Items, now: int, folder: str, nid: str) -> None:
     target = names.joined(folder, names.load_name(nid))
     head = snapshot.Meta(
         cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
@@ -77,7 +100,6 @@ def put_beside(path: str, folder: str, nid: str) -> str:
     with contextlib.suppress(OSError):  # left by an interrupted start
         os.unlink(target + names.TEMPORARY)
     snapshot.write_snapshot(target, head, items)
-    return _fingerprint(path)
 
 
 def restore(path: str, folder: str, nid: str) -> None:
@@ -144,12 +166,11 @@ def _top(path: str) -> bytes:
         raise StorageError(f"cannot read {path}: {error.strerror}") from None
 
 
-def legacy_items(path: str) -> Items:
+def legacy_items(path: str, found: legacy.LegacySnapshot) -> Items:
     """Yield the items of a pyraft snapshot, converted to our types.
 
     Raises StorageError with the key whose value cannot be stored.
     """
-    found = legacy.read(path)
     for key, value in found.items.items():
         deadline = found.ttl.get(key)
         try:

@@ -150,6 +150,8 @@ class Rows:
         elif not spec.local:
             run = self._host.store.changes.observed_read(spec, self._reading(spec, run))
             run = self._bind(spec, offset, run, writes=False)
+        else:
+            run = self._reading(spec, run)
         row = self._row(spec, run)
         row.offset, row.route = offset, self.router.route(spec.name)
         if spec.is_long is not None:

@@ -19,8 +19,9 @@ import logging
 import secrets
 import time
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+from typing import Any, Final, Protocol, cast
 
+from pyraft_fast import Login, Node
 from pyraft_fast._commands.state import rules
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
@@ -42,9 +43,6 @@ from pyraft_fast._server.zookeeper.znodes import (
     split,
 )
 from pyraft_fast.errors import SURELY_NOT, OutOfMemory, RaftException, WrongPass
-
-if TYPE_CHECKING:
-    from pyraft_fast import Login, Node
 
 logger = logging.getLogger(__name__)
 

@@ -7,15 +7,12 @@ import os
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from pyraft_fast import __version__
+from pyraft_fast import Node, __version__
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.tree import TIMEOUT_MS_MAX, TIMEOUT_MS_MIN
 from pyraft_fast.errors import RaftException
-
-if TYPE_CHECKING:
-    from pyraft_fast import Node
 
 BUILT: Final = time.strftime("%m/%d/%Y %H:%M GMT", time.gmtime(os.path.getmtime(__file__)))
 # Clients choose features by the first part.

@@ -12,14 +12,12 @@ import contextlib
 import itertools
 import time
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from pyraft_fast import Node
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
 from pyraft_fast.errors import Unavailable
-
-if TYPE_CHECKING:
-    from pyraft_fast import Node
 
 TICK_MS: Final = 250
 GRACE_MS: Final = 1000  # for a ping that its node has answered, but not reported yet
@@ -40,13 +38,15 @@ class Reaper:
         self._silent_ms: dict[int, int] = {}
 
     async def count(self) -> None:
-        """Count each session's silence. Unlike a clock, ticks leave out a pause of this node."""
-        mirror = self._mirror
+        """Count each session's silence. A pause of this node counts as two ticks at most."""
+        mirror, clock = self._mirror, asyncio.get_running_loop().time
         while True:
+            began = clock()
             await asyncio.sleep(TICK_MS / 1000)
+            passed_ms = min(round((clock() - began) * 1000), 2 * TICK_MS)
             term = self._node.term if self._node.leader else 0
             silent = mirror.sessions.keys() - mirror.touched if term == self._term != 0 else ()
-            self._silent_ms = {id: self._silent_ms.get(id, 0) + TICK_MS for id in silent}
+            self._silent_ms = {id: self._silent_ms.get(id, 0) + passed_ms for id in silent}
             self._term = term
             mirror.touched.clear()
 

@@ -12,17 +12,15 @@ import resource
 import socket
 import time
 from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from pyraft_fast import Node
 from pyraft_fast._server.zookeeper.connection import AGAIN_SECONDS, LOGIN_SECONDS, ZkConnection
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic, answer_word
 from pyraft_fast._server.zookeeper.reaper import Reaper
 from pyraft_fast._server.zookeeper.tree import NoSession, Tree
 from pyraft_fast.errors import RaftException, StartError, Unavailable
-
-if TYPE_CHECKING:
-    from pyraft_fast import Node
 
 logger = logging.getLogger(__name__)
 

@@ -81,6 +81,16 @@ def bulk_at(data: bytes, at: int, size: int) -> tuple[bytes, int]:
 
 
 def split_line(line: bytes) -> list[str]:
+    """Words as redis-cli quotes them, or else as pyraft splits a line with JSON in it."""
+    try:
+        return split_quoted(line)
+    except ProtocolError:
+        if re.search(rb"(^|\s)[\"']", line) or not re.search(rb"(^|\s)[{[]", line):
+            raise
+        return [*map(word, line.split())]
+
+
+def split_quoted(line: bytes) -> list[str]:
     """Words as redis-cli quotes them. Raises ProtocolError for unbalanced quotes."""
     units = [line[i : i + 1] for i in range(len(line))]
     words: list[str] = []

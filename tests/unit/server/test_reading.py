@@ -73,7 +73,7 @@ def test_a_read_that_changes_the_keyspace_is_refused(
         for _ in range(3):
             client.send(*pipeline)
             told = [client.reply() for _ in pipeline][-1]
-            assert told.startswith("-ERR handler 'peek' failed: RuntimeError: a handler that reads")
+            assert told.startswith("-ERR handler 'peek' failed: RuntimeError: only a handler that")
         assert seen(node) == before
         assert "handler 'peek' failed" in caplog.text
         assert client.ask("SET k 3", "GET k") == ["OK", "3"]

@@ -1,0 +1,65 @@
+"""The data that a program brings along to a new cluster, as programs for pyraft do.
+
+These are values that it has put into `node.data` before the start, or the writes that pyraft has
+logged since the snapshot of `-l`. Either way they become the new cluster's first snapshot. A node
+that has a log, or finds a cluster, takes its data from there.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._commands.state.value_check import writing
+from pyraft_fast._config.settings import INITIAL_VALUES
+from pyraft_fast._server.process.restore import has_log, legacy_items, write_first
+from pyraft_fast._storage import legacy, names
+from pyraft_fast.errors import CommandError, StartError, StorageError
+
+
+def keep_first_data(node: Any, loaded: str) -> None:
+    """Call it before the node's first start. `loaded` is the file of `-l`. Raises StartError."""
+    settings, store = node.settings, node.store
+    try:
+        if legacy.set_aside(settings.folder, node.nid):
+            kept = os.path.join(settings.folder, legacy.KEPT)
+            node.log_warn(f"moved pyraft's files to {kept}; only -l SNAPSHOT loads their data")
+        if settings.load and legacy.is_legacy(loaded):
+            _replay(node, loaded)
+        elif settings.load or not node.data:
+            return
+        else:
+            os.makedirs(settings.folder, exist_ok=True)
+            has_snapshot = names.snapshots(os.listdir(settings.folder), node.nid)
+            if has_snapshot or has_log(settings.folder, node.nid):
+                return
+            settings.load = INITIAL_VALUES
+        write_first(store, settings.folder, node.nid)
+    except CommandError as error:
+        raise StartError(f"node.data cannot be stored: {error}") from None
+    except (OSError, StorageError) as error:
+        raise StartError(str(error)) from None
+    finally:
+        store.version = 0
+
+
+def _replay(node: Any, path: str) -> None:
+    """Load a snapshot of pyraft, and run the writes that follow it through today's handlers."""
+    node.store.clear()
+    node.store.agree(Agreement(level=LEVEL))
+    found = legacy.read(path)
+    for item in legacy_items(path, found):
+        node.store.load_item(*item)
+    for index, seconds, offset, words in legacy.writes_after(path, found.meta):
+        node.store.begin(round(seconds * 1000))
+        try:
+            if words[0].lower() not in ("add_node", "del_node", "shutdown"):
+                function = node.get_handler_func(words[0], offset)
+                if function is None:
+                    raise CommandError("this program has no such command")
+                is_built_in = getattr(SPECS.get(words[0].lower()), "function", None) is function
+                (function if is_built_in else writing(function, node.store))(node, words)
+        except Exception as error:  # pyraft logs failing commands too
+            node.log_warn(f"entry {index} of pyraft's log, {words[0]!r:.100}, failed: {error}")
