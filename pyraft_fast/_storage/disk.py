@@ -20,7 +20,7 @@ import contextlib
 import errno
 import mmap
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Protocol
 
 from pyraft_fast._storage.names import TEMPORARY
@@ -191,13 +191,15 @@ def write_all(disk: Disk, fd: int, data: bytes | bytearray | memoryview, offset:
         done += taken
 
 
-def replace_file(
-    disk: Disk, path: str, pieces: Iterable[bytes], check: Callable[[str], object] | None = None
-) -> None:
-    """Give a file this content, durably and atomically. Raises OSError.
+def replace_file(disk: Disk, path: str, pieces: Iterable[bytes]) -> None:
+    """Give a file this content, durably and atomically. Raises OSError."""
+    with replacing_file(disk, path, pieces):
+        pass
 
-    `check` gets the path of the finished temporary file, and may raise to keep the old content.
-    """
+
+@contextlib.contextmanager
+def replacing_file(disk: Disk, path: str, pieces: Iterable[bytes]) -> Iterator[str]:
+    """Like `replace_file`, but first yields the temporary file, so that the block can reject it."""
     temporary = path + TEMPORARY
     with contextlib.suppress(FileNotFoundError):
         disk.unlink(temporary)
@@ -210,8 +212,7 @@ def replace_file(
             disk.fdatasync(fd)
         finally:
             disk.close(fd)
-        if check is not None:
-            check(temporary)
+        yield temporary
         disk.rename(temporary, path)
     except BaseException:
         with contextlib.suppress(OSError):

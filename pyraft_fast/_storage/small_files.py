@@ -6,14 +6,11 @@ without.
 
 from __future__ import annotations
 
-import contextlib
-import os
 from typing import Any, Final
 
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._serialization import packb, unpackb
-from pyraft_fast._storage.disk import OS_DISK, Disk, read_exactly, write_all
-from pyraft_fast._storage.names import TEMPORARY
+from pyraft_fast._storage.disk import OS_DISK, Disk, read_exactly, replace_file
 from pyraft_fast.errors import RaftException
 
 CHECK_BYTES: Final = 4
@@ -25,16 +22,7 @@ def write_small(path: str, value: Any, disk: Disk = OS_DISK) -> bool:
     data = packb([value])
     data = crc32c(data).to_bytes(CHECK_BYTES, "little") + data
     try:
-        with contextlib.suppress(FileNotFoundError):
-            disk.unlink(path + TEMPORARY)
-        fd = disk.create(path + TEMPORARY)
-        try:
-            write_all(disk, fd, data, 0)
-            disk.fdatasync(fd)
-        finally:
-            disk.close(fd)
-        disk.rename(path + TEMPORARY, path)
-        disk.fsync_dir(os.path.dirname(path) or ".")
+        replace_file(disk, path, [data])
     except OSError:
         return False
     return True

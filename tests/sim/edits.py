@@ -52,7 +52,7 @@ def find(name: str) -> FunctionType:
         found = found.__func__
     if not isinstance(found, FunctionType):
         raise Misfit(f"{name} is no function of the product")
-    return found
+    return inspect.unwrap(found) if inspect.isgeneratorfunction(inspect.unwrap(found)) else found
 
 
 @cache

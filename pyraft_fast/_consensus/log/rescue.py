@@ -34,7 +34,7 @@ from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly, write_all
+from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly, replace_file
 from pyraft_fast._storage.reader import OpenSegment, read_entries
 from pyraft_fast._storage.segments import LogIdentity, LogOnDisk, read_log
 from pyraft_fast._storage.write_groups import StoredHardState
@@ -397,17 +397,7 @@ def _file_of(found: snapshots.VerifiedSnapshot) -> SnapshotFile:
 def _write_mark(disk: Disk, folder: str, nid: str, backup: str) -> None:
     """Write the marker. Once it is durable, there is no way back. Raises OSError."""
     path = names.joined(folder, names.recover_marks(nid)[0])
-    temporary = path + names.TEMPORARY
-    with contextlib.suppress(FileNotFoundError):
-        disk.unlink(temporary)
-    fd = disk.create(temporary)
-    try:
-        write_all(disk, fd, backup.encode("utf-8", "surrogateescape"), 0)
-        disk.fdatasync(fd)
-    finally:
-        disk.close(fd)
-    disk.rename(temporary, path)
-    disk.fsync_dir(folder)
+    replace_file(disk, path, [backup.encode("utf-8", "surrogateescape")])
 
 
 def _read_mark(disk: Disk, folder: str, path: str) -> str:

@@ -27,7 +27,7 @@ from pyraft_fast._native._entry import crc32c
 from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._server.sharding.backups import refuse_old_groups, refuse_part
 from pyraft_fast._storage import legacy, names, snapshot
-from pyraft_fast._storage.disk import OS_DISK, failed
+from pyraft_fast._storage.disk import OS_DISK, failed, replace_file
 from pyraft_fast._storage.segments import is_blank
 from pyraft_fast.errors import CommandError, StorageError
 
@@ -108,11 +108,7 @@ def restore(path: str, folder: str, nid: str) -> None:
     message = put_beside(path, folder, nid)
     mark = names.joined(folder, names.restore_name(nid))
     try:
-        with open(mark, "w") as file:
-            file.write(message)
-            file.flush()
-            os.fsync(file.fileno())
-        OS_DISK.fsync_dir(folder)
+        replace_file(OS_DISK, mark, [message.encode()])
     except OSError as error:
         raise failed("write", mark, error) from error
 

@@ -55,8 +55,8 @@ class SnapshotScheduler:
         self._rows = rows
         self._applier = applier
         self._owner = owner
-        self.writer = make_writer(loop, settings.folder, settings.nid, self._taken)
-        self._aside = make_writer(loop, settings.folder, settings.nid, lambda *_: None)
+        self.writer = make_writer(loop, settings.folder, settings.nid, self._taken, system.disk)
+        self._aside = make_writer(loop, settings.folder, settings.nid, lambda *_: None, system.disk)
         self.backups = Backups(loop, self.want)
         self.index = 0  # the last entry in the newest snapshot
         self.seconds = 0  # when this process last wrote a snapshot

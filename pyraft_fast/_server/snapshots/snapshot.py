@@ -17,7 +17,6 @@ import contextlib
 import gc
 import logging
 import os
-import shutil
 import signal
 import time
 import warnings
@@ -27,7 +26,7 @@ from typing import Any, Final, NoReturn
 from pyraft_fast import common
 from pyraft_fast._ipc.scheduling_policy import has_default_policy, set_batch
 from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
-from pyraft_fast._storage.disk import FULL, OS_DISK
+from pyraft_fast._storage.disk import FULL, Disk, read_exactly, replace_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
 from pyraft_fast.errors import RaftException, StorageError
@@ -59,12 +58,12 @@ class SnapshotWriter:
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, folder: str, nid: str, taken: Taken
+        self, loop: asyncio.AbstractEventLoop, folder: str, nid: str, taken: Taken, disk: Disk
     ) -> None:
         self._loop = loop
         self._folder = folder
         self._nid = nid
-        self._taken = taken
+        self._taken, self._disk = taken, disk
         self.target = ""  # where to write, if not among the node's snapshots
         self._pid = 0
         self._pipe = -1
@@ -203,7 +202,9 @@ class SnapshotWriter:
             if copy_to is None:
                 future.set(self._path)
             else:
-                self._loop.run_in_executor(None, copy_and_answer, self._path, copy_to, future)
+                self._loop.run_in_executor(
+                    None, copy_and_answer, self._disk, self._path, copy_to, future
+                )
 
     def stop(self) -> None:
         """Kill the child if it is still writing, and notify the waiters."""
@@ -236,17 +237,15 @@ def fail_all(waiters: list[Waiter], error: RaftException) -> None:
         future.set(error)
 
 
-def copy_and_answer(path: str, copy_to: str, future: Future) -> None:
+def copy_and_answer(disk: Disk, path: str, copy_to: str, future: Future) -> None:
     """Copy a snapshot atomically to the path that the caller asked for."""
     try:
-        with open(path, "rb") as source, open(copy_to + ".tmp", "wb") as copy:
-            with contextlib.suppress(OSError):  # not every file system has modes
-                shutil.copymode(path, copy.name)
-            shutil.copyfileobj(source, copy)
-            copy.flush()
-            os.fsync(copy.fileno())
-        os.replace(copy_to + ".tmp", copy_to)
-        OS_DISK.fsync_dir(os.path.dirname(copy_to) or ".")
+        fd = disk.open(path)
+        try:
+            offsets = range(0, disk.size(fd), MIB)
+            replace_file(disk, copy_to, (read_exactly(disk, fd, MIB, at) for at in offsets))
+        finally:
+            disk.close(fd)
     except OSError as error:
         future.set(StorageError(f"snapshot {path} cannot be copied to {copy_to}: {error.strerror}"))
     else:

@@ -9,8 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from pyraft_fast._commands.words import raw
-from pyraft_fast._storage.disk import OS_DISK, failed
-from pyraft_fast._storage.names import TEMPORARY
+from pyraft_fast._storage.disk import OsDisk, failed, replacing_file
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._tools.data.progress import ProgressLine, size_of
 from pyraft_fast._tools.data.timeline import wall_ms_of
@@ -55,22 +54,9 @@ def download(client: Client, name: str, progress: ProgressLine, title: str = "")
 @contextlib.contextmanager
 def replacing(path: str, pieces: Iterable[bytes]) -> Iterator[str]:
     """Write a temporary file and yield its path. It becomes `path` if the block succeeds."""
-    temporary = path + TEMPORARY
     try:
-        fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
-            with open(fd, "wb") as file:
-                for piece in pieces:
-                    file.write(piece)
-                file.flush()
-                os.fsync(fd)
+        with replacing_file(OsDisk(mode=0o600), path, pieces) as temporary:
             yield temporary
-            os.replace(temporary, path)
-            OS_DISK.fsync_dir(os.path.dirname(path) or ".")
-        except BaseException:
-            with contextlib.suppress(OSError):
-                os.unlink(temporary)
-            raise
     except OSError as error:
         raise failed("write", path, error) from error
 

@@ -1,4 +1,4 @@
-"""Snapshots and `recover` survive the worst power cut after each step, so every sync is needed.
+"""Files and `recover` survive the worst power cut after each step, so every sync is needed.
 
 `FakeDisk` loses a random part of what was not synced, and may miss a missing sync by luck.
 """
@@ -12,11 +12,17 @@ from itertools import count
 
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._limits import MIB
+from pyraft_fast._server.snapshots.snapshot import copy_and_answer
 from pyraft_fast._storage import snapshot
+from pyraft_fast._storage.manifest import write_manifest
+from pyraft_fast._storage.old_files import OldFiles
+from pyraft_fast._storage.outcomes import OutcomeFiles
+from pyraft_fast._storage.spares import Spares
+from pyraft_fast.future import Future
 from tests.sim.disk import AFTER, FakeDisk, File, Trap
 from tests.sim.loop import PowerLoss
 from tests.unit.consensus.survivor import ME, NEW, NID, OLD, SEGMENT, write_log
-from tests.unit.storage.model import meta
+from tests.unit.storage.model import meta, opened
 
 FOLDER = "/f"
 PATH = snapshot.snapshot_path(FOLDER, NID, 100, 40)
@@ -143,3 +149,59 @@ def test_recovery_keeps_the_old_files_and_ends_with_the_new_ones() -> None:
             continue
         assert rescue.examine(FOLDER, NID, disk) == new
         assert {*old_files.values()} <= {*disk.copy().values()}
+
+
+def test_the_copy_of_a_snapshot_is_whole_and_stays() -> None:
+    """It stands for all that `replace_file` writes: backups, marks and small files."""
+    data, path = bytes(range(256)) * (MIB // 200), f"{FOLDER}/copy"
+    files = {PATH: data, path: b"older"}
+    for disk, is_done in power_cuts(lambda one: copy_and_answer(one, PATH, path, Future()), files):
+        assert disk.copy()[path] in ([data] if is_done else [data, b"older"])
+
+
+def test_synced_outcomes_stay() -> None:
+    """That includes those in a file that was rotated before they were synced."""
+
+    def record(disk: StrictDisk) -> None:
+        files = OutcomeFiles(FOLDER, NID, 7, disk)
+        files.append(files.encode(0, 1, 1, 2, 3))
+        files.rotate()
+        files.append(files.encode(1, 2, 1, 4, 5))
+        files.sync()
+
+    for disk, is_done in power_cuts(record, {}):
+        indexes = [one.index for one in OutcomeFiles(FOLDER, NID, 7, disk).read()]
+        assert indexes == [1, 2] or not is_done
+
+
+def test_a_manifest_names_no_segment_that_can_be_lost() -> None:
+    segment = f"{FOLDER}/segment"
+    head = opened(FakeDisk()).wal.segments[0].head
+
+    def rotate(disk: StrictDisk) -> None:
+        disk.close(disk.create(segment))
+        write_manifest(FOLDER, head, disk)
+
+    for disk, _ in power_cuts(rotate, {}):
+        assert segment in disk.files or not any(path.endswith(".manifest") for path in disk.files)
+
+
+def test_old_segments_go_oldest_first() -> None:
+    """A gap in the log would keep the node from starting."""
+    paths = [f"{FOLDER}/{number}" for number in range(3)]
+
+    def delete(disk: StrictDisk) -> None:
+        old = OldFiles(disk, lambda: disk.fsync_dir(FOLDER))
+        old.add(paths)
+        old.delete_all()
+
+    for disk, _ in power_cuts(delete, dict.fromkeys(paths, b"x")):
+        assert sorted(disk.files) == paths[len(paths) - len(disk.files) :]
+
+
+def test_a_spare_segment_is_synced_as_it_is_filled() -> None:
+    """Otherwise the first write to it would wait for all its zeros."""
+    disk = FakeDisk()
+    Spares(disk, FOLDER, NID, SEGMENT).prepare()
+    (file,) = disk.files.values()
+    assert len(file.durable) >= SEGMENT and not file.pending
