@@ -9,11 +9,22 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+import msgspec
+
+from pyraft_fast._commands.state.agreement import MACHINES, Agreement, Meaning
+from pyraft_fast._commands.state.computed import Computer
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 
 MIGRATE: Final = "migrate"  # begins the name of each log entry that changes the machines' catalog
+COMPUTED_STEP: Final = f"{MIGRATE} computed"  # one whose effect the leader's stage computes
+
+
+def is_converting(store: Store) -> bool:
+    """Whether the catalog has a machine whose items are being converted."""
+    entries = map(msgspec.json.decode, store.databases.enter(MACHINES).data.values())
+    return any("converting" in entry for entry in entries)
 
 
 class MachineOffer(NamedTuple):
@@ -51,8 +62,8 @@ class MigrationHost(Protocol):
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         """The machines of each node that counts; none for a node that has not spoken yet."""
 
-    def meanings(self, machine: str, version: int) -> dict[str, Any]:
-        """What the agreement must say about a machine's commands once it has this version."""
+    def is_known(self, level: int) -> bool:
+        """Whether all members, including absent ones, have reported at least this level."""
 
     def propose(self, words: list[Any]) -> None:
         """Put a system entry into the log."""
@@ -69,6 +80,8 @@ class MigrationHost(Protocol):
 
 class MachineVersions:
     """What the serving side needs from a node's machines. This base class has none."""
+
+    computer = Computer()
 
     def attach(self, cluster: MigrationHost) -> None:
         """The node starts serving."""
@@ -92,6 +105,14 @@ class MachineVersions:
     def stored_version(self, machine: str) -> int:
         """The version of a machine's state; 0 if it has none yet."""
         return 0
+
+    def active_version(self, command: str) -> int:
+        """The version in which a command of this program's machines runs now."""
+        return 1
+
+    def is_built_in(self, command: str) -> bool:
+        """Whether a machine's command comes with this package."""
+        return False
 
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
         """Why the stored state keeps this node from running a command, if it does."""

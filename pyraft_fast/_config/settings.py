@@ -709,8 +709,7 @@ class Settings:
         Setting(
             "--check-machines",
             "",
-            "for development, on all nodes: watch commands of typed machines as they run, and "
-            "refuse those that are not deterministic",
+            "has no effect, since writes of typed machines need not be deterministic",
         ),
     ] = False
 

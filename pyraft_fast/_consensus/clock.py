@@ -37,22 +37,22 @@ class ClusterClock:
         self._source = source
         self._cluster = cluster
         self._path = names.joined(folder, names.clock_name(nid))
-        self._steady_ms = self._system.steady_ms()
-        self._now_ms = source.clock_ms  # the cluster time at `_steady_ms`
+        self.steady_ms = self._system.steady_ms()
+        self._now_ms = source.clock_ms  # the cluster time at `steady_ms`
         self.follows_wall = False
         noted = self._read()
         self.is_sure = noted is not None
         self._noted = 0 if noted is None else noted  # the offset stored in the file
         if noted is not None:
-            self._now_ms = max(self._now_ms, self._steady_ms + noted)
+            self._now_ms = max(self._now_ms, self.steady_ms + noted)
 
     def now(self) -> int:
         """The cluster time, after catching up with any later time that peers have sent."""
         steady = self._system.steady_ms()
-        now = self._now_ms + steady - self._steady_ms
+        now = self._now_ms + steady - self.steady_ms
         if self._source.clock_ms > now:
             now = self._source.clock_ms
-        self._steady_ms, self._now_ms = steady, now
+        self.steady_ms, self._now_ms = steady, now
         return self._system.wall_ms() if self.follows_wall else now
 
     def advance(self, by_ms: int) -> None:
@@ -70,7 +70,7 @@ class ClusterClock:
         """Mark the time as correct, and save it for restarts until the next reboot."""
         self.is_sure = True
         self.now()
-        difference = self._now_ms - self._steady_ms
+        difference = self._now_ms - self.steady_ms
         if abs(difference - self._noted) > MOVED_MS:
             self._noted = difference
             write_small(

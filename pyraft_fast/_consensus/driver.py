@@ -242,6 +242,9 @@ class Driver:
             self._links.send(leader, encode_forward(proposal))
 
     def _propose(self, proposal: Proposal) -> bool:
+        if proposal.code:
+            self._serving.compute(proposal)
+            return True
         took = self.raft.propose(
             _entry.KIND_COMMANDS,
             proposal.payload,
@@ -249,7 +252,7 @@ class Driver:
             proposal.incarnation,
             proposal.start,
             proposal.batch,
-            self.clock.now(),
+            proposal.time_ms or self.clock.now(),
         )
         self.wake()
         return took

@@ -45,6 +45,7 @@ from pyraft_fast._consensus.transport.identity import (
     judge_hello,
 )
 from pyraft_fast._consensus.transport.peers import PeerLinks
+from pyraft_fast._consensus.transport.proposals import Proposal
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
@@ -285,6 +286,11 @@ class ConsensusNode:
         """Propose a batch that came through the pipe instead of the mailbox."""
         if self._driver is not None:
             self._driver.intake.propose(start, batch, count, payload)
+
+    def pass_on(self, proposal: Proposal) -> None:
+        """Propose a batch that is on its way to or from the stage."""
+        if self._driver is not None:
+            self._driver.intake.pass_on(proposal)
 
     def on_wakeup(self) -> None:
         """Handle the wakeup: the mailbox has a batch or the ring has room. Replaced in `_drive`."""

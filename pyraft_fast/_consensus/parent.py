@@ -12,8 +12,9 @@ import os
 from collections.abc import Callable
 from typing import Final, NoReturn, Protocol, cast
 
+from pyraft_fast._consensus.transport.proposals import Proposal
 from pyraft_fast._ipc import pipe
-from pyraft_fast._limits import MIB
+from pyraft_fast._limits import MIB, PENDING_BYTES_MAX
 from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartError
 
 ORPHAN_SECONDS: Final = 0.25  # between checks of the parent's pid
@@ -28,6 +29,7 @@ class PipeHost(Protocol):
     """What the serving side may ask for; see node.Node."""
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> None: ...
+    def pass_on(self, proposal: Proposal) -> None: ...
     def on_wakeup(self) -> None: ...
     def read(self, context: int, by_lease: bool) -> None: ...
     def applied(self, index: int) -> None: ...
@@ -104,6 +106,8 @@ class ParentPipe(asyncio.BufferedProtocol):
             raise ProtocolError(f"{type(message).__name__} came before START")
         elif isinstance(message, pipe.Propose):
             served.propose(message.start, message.batch, message.count, message.payload)
+        elif isinstance(message, (pipe.Uncomputed, pipe.Computed)):
+            served.pass_on(_proposal_of(message))
         elif isinstance(message, pipe.ReadRequest):
             served.read(message.context, message.by_lease)
         elif isinstance(message, pipe.AppliedIndex):
@@ -159,6 +163,13 @@ class ParentPipe(asyncio.BufferedProtocol):
         """See serving_side.Serving."""
         self._send(pipe.Resend())
 
+    def compute(self, one: Proposal) -> None:
+        """See serving_side.Serving."""
+        transport = self._transport
+        if transport is not None and transport.get_write_buffer_size() <= PENDING_BYTES_MAX:
+            fields = one.incarnation, one.start, one.batch, one.count, one.code, one.payload
+            self._send(pipe.Uncomputed(*fields))
+
     def want_snapshot(self) -> None:
         """See serving_side.Serving."""
         self._send(pipe.SnapshotRequest())
@@ -191,6 +202,15 @@ class ParentPipe(asyncio.BufferedProtocol):
             text = f"{text} [{self._describe()}]"
         self._send(pipe.Fatal(status, text))
         asyncio.get_running_loop().call_later(LAST_WORDS_SECONDS, self._exit, status)
+
+
+def _proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
+    proposal = Proposal(one.incarnation, one.start, one.batch, one.count, one.payload)
+    if isinstance(one, pipe.Computed):
+        proposal.time_ms = one.time_ms
+    else:
+        proposal.code = one.code
+    return proposal
 
 
 def _where(error: BaseException) -> str:

@@ -25,6 +25,10 @@ class ServingSide(Protocol):
         """Request all pending batches again, in order, because some may have been lost."""
         ...
 
+    def compute(self, proposal: Proposal) -> None:
+        """Pass a batch to the stage, which proposes it again. It may be lost."""
+        ...
+
     def digests(self, nid: str, note: bytes) -> None:
         """Deliver a note from the divergence guard of member `nid`."""
         ...
@@ -61,6 +65,11 @@ class BatchIntake:
         """Propose a batch from the pipe, after any older ones in the mailbox."""
         self.take()
         self._offer(start, number, count, payload)
+
+    def pass_on(self, proposal: Proposal) -> None:
+        """The same for a batch of any node, on its way to or from the stage."""
+        self.take()
+        self._propose(proposal)
 
     def _offer(self, start: int, number: int, count: int, payload: bytes) -> None:
         self._propose(Proposal(self._incarnation, start, number, count, payload))

@@ -45,7 +45,7 @@ def status_of(
         "cluster": me.cluster,
         "incarnation": me.incarnation,
         "clock_ms": driver.clock.now(),
-        "steady_ms": driver.system.steady_ms(),
+        "steady_ms": driver.clock.steady_ms,  # of that very reading
         "clock_shift_ms": driver.clock.shift_ms,
         "clock_is_sure": driver.clock.is_sure,
     }

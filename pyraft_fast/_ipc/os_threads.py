@@ -89,6 +89,17 @@ def start_thread(
     return None
 
 
+def start_ticker(function: Callable[[], bool], seconds: float) -> None:
+    """Call a function regularly in a thread until it returns False. Not under gevent."""
+
+    def run() -> None:
+        while function():
+            time.sleep(seconds)
+
+    if not has_greenlets():
+        start_thread(run, "pyraft-ticker")
+
+
 def join_thread(thread: threading.Thread) -> None:
     """Wait for a thread that is about to end, unless it is a greenlet of another real thread."""
     if not has_greenlets():

@@ -53,6 +53,31 @@ class Propose(_Message):
     payload: bytes
 
 
+class Uncomputed(_Message):
+    """A batch on its way to the leader's stage, through the pipes of both nodes.
+
+    `code` stands for the types of its calls to machines, and is never 0.
+    """
+
+    incarnation: Unsigned
+    start: Unsigned
+    batch: Unsigned
+    count: Unsigned
+    code: Unsigned
+    payload: bytes
+
+
+class Computed(_Message):
+    """Any node's batch, as it leaves the stage. It is stamped `time_ms`, if that is possible."""
+
+    incarnation: Unsigned
+    start: Unsigned
+    batch: Unsigned
+    count: Unsigned
+    time_ms: Unsigned  # 0 asks for the current time
+    payload: bytes
+
+
 class ReadRequest(_Message):
     """Request a read index. The answer comes through the ring, with the same context.
 
@@ -223,6 +248,8 @@ class Fatal(_Message):
 ToConsensus: TypeAlias = (
     Start
     | Propose
+    | Uncomputed
+    | Computed
     | ReadRequest
     | AppliedIndex
     | SnapshotTaken
@@ -238,7 +265,15 @@ ToConsensus: TypeAlias = (
     | Shutdown
 )
 ToServing: TypeAlias = (
-    Ready | RoleStatus | Resend | RequestResult | LogLine | Fatal | DigestsFrom | SnapshotRequest
+    Ready
+    | RoleStatus
+    | Resend
+    | RequestResult
+    | Uncomputed
+    | LogLine
+    | Fatal
+    | DigestsFrom
+    | SnapshotRequest
 )
 Message: TypeAlias = ToConsensus | ToServing
 
@@ -258,6 +293,8 @@ _TYPES: Final[dict[int, type[Message]]] = {
     12: ClockUpdate,
     13: Leave,
     14: HasWaiters,
+    15: Uncomputed,
+    16: Computed,
     20: EntriesRequest,
     33: Ready,
     34: RoleStatus,
@@ -268,6 +305,7 @@ _TYPES: Final[dict[int, type[Message]]] = {
     39: DigestsFrom,
     40: SnapshotRequest,
 }
+_FREQUENT: Final = (ReadRequest, Uncomputed, Computed)  # they get the compiled codec
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
 
 
@@ -281,7 +319,7 @@ def encode(message: Message) -> bytes:
         payload = message.payload
         return propose_head(message.start, message.batch, message.count, len(payload)) + payload
     fields = message if isinstance(message, RoleStatus) else structs.astuple(message)
-    payload = _entry.packb(fields) if isinstance(message, ReadRequest) else packb(fields)
+    payload = _entry.packb(fields) if type(message) in _FREQUENT else packb(fields)
     return _prefix(_NUMBERS[type(message)], len(payload)) + payload
 
 
@@ -372,6 +410,5 @@ def _decode(number: int, payload: memoryview) -> Message:
         start, batch, count = PROPOSE_HEAD.unpack_from(payload)
         return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
     kind = _TYPES[number]
-    # One per round of reads.
-    fields = _entry.unpackb(payload) if kind is ReadRequest else unpackb(payload)
+    fields = _entry.unpackb(payload) if kind in _FREQUENT else unpackb(payload)
     return convert(fields, kind, kind.__name__)

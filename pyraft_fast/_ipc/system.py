@@ -17,6 +17,7 @@ from random import Random
 from typing import Final, NoReturn
 
 from pyraft_fast._ipc import spawn
+from pyraft_fast._ipc.os_threads import start_ticker
 from pyraft_fast._native import _system
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
@@ -48,6 +49,7 @@ class System:
     start_child: Callable[..., spawn.Child] = spawn.start_child
     wake: Callable[[int], None] = _system.wake  # see `ring`
     clear: Callable[[int], None] = _system.clear
+    start_ticker: Callable[[Callable[[], bool], float], None] = start_ticker
     yield_cpu: Callable[[], None] = os.sched_yield
     set_batch: Callable[[bool], None] = lambda is_batch: None  # only for a process of our own
     exit: Callable[[int], NoReturn] = os._exit

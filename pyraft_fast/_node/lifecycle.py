@@ -29,7 +29,6 @@ from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.feed import Feed
-from pyraft_fast.machines.purity.handlers import HandlerReview
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:
@@ -95,7 +94,6 @@ class Lifecycle(DataView):
         self._stopped.set()
         self._this_run = _Run()
         self._web: Web | None = None
-        self._review = HandlerReview(self.log_warn)
 
     @property
     def state(self) -> str:
@@ -180,8 +178,6 @@ class Lifecycle(DataView):
                 f"nothing calls {', '.join(unused)} of pyraft here, since Raft runs in another "
                 "process; use callbacks such as on_leader"
             )
-        for offset, worker in self.worker_map.items():
-            self._review.watch(offset, worker)
         is_shared = self.is_shared and self.engine.uses_folder
         run = self._this_run = _Run()
         if is_shared:

@@ -20,6 +20,7 @@ from pyraft_fast.errors import (
     blend,
 )
 from pyraft_fast.protocol.failures import Details, read_details
+from pyraft_fast.protocol.failures import RemoteTraceback as RemoteTraceback
 
 Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
 FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")  # as `Row.failure` puts it
@@ -27,10 +28,6 @@ FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")  # as `Row.fa
 
 class HandlerFailed(HandlerError, CommandError):
     """A handler's exception as a client gets it. Any other ERR reply is a CommandError, too."""
-
-
-class RemoteTraceback(Exception):
-    """The cause of a client's error. Its message says where the command raised it."""
 
 
 def _ours() -> dict[str, type[RaftException]]:
@@ -109,8 +106,7 @@ def _restore(error: RaftException, details: Details) -> None:
     if isinstance(notes, list):
         vars(error)["__notes__"] = [*map(str, notes)]
     if details.frames:
-        lines = (f'  File "{file}", line {line}, in {name}' for file, line, name in details.frames)
-        error.__cause__ = RemoteTraceback("\n".join(["the command failed on the node at:", *lines]))
+        error.__cause__ = RemoteTraceback.at(details.frames)
 
 
 def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> list[type]:

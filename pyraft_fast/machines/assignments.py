@@ -122,6 +122,21 @@ class Assignments:
                 if seconds is not None:
                     table.expire(table.key_of(name), seconds)
 
+    def checkpoint(self, keep: Callable[[Any], None]) -> Callable[[], None]:
+        """Return a function that brings back today's assignments after `undo`.
+
+        `keep` is called with each assigned dict, to restore its contents.
+        """
+        places = {title: (*place, place[1][place[2]]) for title, place in self._places.items()}
+        for *_, value in places.values():
+            keep(value)
+
+        def restore() -> None:
+            for title, (table, attributes, name, value) in places.items():
+                attributes[name], self._places[title] = value, (table, attributes, name)
+
+        return restore
+
     def undo(self) -> None:
         """Let the attributes name their tables again."""
         for table, attributes, name in self._places.values():

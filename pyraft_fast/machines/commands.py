@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from pyraft_fast._commands.blocking import Wait
@@ -12,20 +12,21 @@ from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.upgrades import NoPins
+from pyraft_fast._commands.upgrades import COMPUTED_STEP, NoPins
 from pyraft_fast._commands.words import Handler, Words, arity_error
 from pyraft_fast.errors import CommandError, ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.arguments import Preparation
 from pyraft_fast.machines.attributes import reset_caches
 from pyraft_fast.machines.calls import Ask
+from pyraft_fast.machines.computer import MachineComputer
 from pyraft_fast.machines.feed import Feed
-from pyraft_fast.machines.guard import guarding
 from pyraft_fast.machines.machine import Machine, NothingYet
-from pyraft_fast.machines.purity import check_pure
 from pyraft_fast.machines.runner import CommandRun, GapScreen
+from pyraft_fast.machines.savepoints import OtherMachine
 from pyraft_fast.machines.shape import Method, Parameter, Shape, shape_of
-from pyraft_fast.machines.state import StoredFields, Work
+from pyraft_fast.machines.state import Part, StoredFields, Work
+from pyraft_fast.machines.versions.catalog import checksum
 from pyraft_fast.machines.versions.lineage import Lineage, Release, classes_of
 from pyraft_fast.machines.versions.registry import Registry
 
@@ -57,19 +58,18 @@ def changed_key(kind: type[Machine]) -> tuple[str, str]:
 class Machines:
     """A node's machines. Every node adds the same ones before it starts."""
 
-    def __init__(
-        self, node: MachineHost, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
-    ) -> None:
+    def __init__(self, node: MachineHost, in_direct_read: Callable[[], bool] = bool) -> None:
         self._node = node
         self._work = Work(node.store)
         self._work.in_direct_read = in_direct_read
         self.feed = Feed(self._work)
         node.store.changes.on_replaced = self.feed.replaced
-        self.versions = Registry(self._work)
+        self._computer = MachineComputer(self._work, self._find_part)
+        self.versions = self._computer.steps = Registry(self._work, self._computer)
+        self._parts: dict[str, tuple[Lineage, dict[int, Part]]] = {}  # by title and version
+        self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
         self.methods: dict[str, tuple[Method, str]] = {}  # the newest by name, and its pinned name
-        self.checks = is_checked  # check every read for changes, not one in 16
-        self._is_guarded = is_checked  # watch what writes do
 
     def __contains__(self, kind: type[Machine]) -> bool:
         return kind in self._known
@@ -95,13 +95,17 @@ class Machines:
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(one) for one in classes_of(kind).values()]
-        _check_writes(kind)  # type: ignore[arg-type]  # mypy thinks the class is unhashable
         lineage = Lineage(self._work, [self._make(shape) for shape in shapes])
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         for name, method in lineage.newest.methods.items():
             self.methods[name] = (method, method.pinned)
         releases = lineage.releases.values()
+        self._computer.codes[COMPUTED_STEP] = 0
+        for release in releases:
+            self._others[id(release.machine)] = OtherMachine(release.machine)
+            for part in (release.machine._fields, *release.tables.values()):
+                self._parts.setdefault(part.title, (lineage, {}))[1][release.version] = part
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             methods = {one.version: one.methods[name] for one in releases if name in one.methods}
@@ -130,10 +134,21 @@ class Machines:
             vars(machine)[name] = index.over(tables[index.table])
         vars(machine).update(
             tables, _work=work, _fields=fields, _others=partial(self._other, title),
-            _random=lambda: self._node.random,
+            _random=self._random,
         )  # fmt: skip
         reset_caches(machine)
         return machine
+
+    def _random(self) -> random.Random:
+        return self._node.random if self._work.captured is None else self._computer.random
+
+    def _find_part(self, title: str) -> Part | None:
+        """The part through which the class in charge sees a store."""
+        found = self._parts.get(title)
+        if found is None:
+            return None
+        lineage, parts = found
+        return parts.get(lineage.active if len(lineage.releases) > 1 else lineage.newest.version)
 
     def find(self, kind: type[M]) -> M:
         """This node's instance of a class. Raises ConfigError if it has none."""
@@ -163,9 +178,10 @@ class Machines:
         if work.is_write:
             lineage.check_writable(work.command)
             lineage.stamp(lineage.releases[active])
-        elif lineage.conflict:
+        if lineage.conflict and (lineage.is_computed or not work.is_write):
             raise TryAgain(f"'{work.command}' was not executed: {lineage.conflict}")
-        return lineage.releases[active].machine
+        machine = lineage.releases[active].machine
+        return self._others[id(machine)] if lineage.is_computed else machine
 
     def submit_pinned(self, submit: Ask, words: list[Any]) -> Future:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""
@@ -203,7 +219,7 @@ class Machines:
             self._work, machine, look.__name__, look, [], [], None, lambda value, _: value,
             lambda words, nothing: _waiting(lineage, run, False, words, nothing), True, admit,
         )  # fmt: skip
-        return lambda: run.read([look.__name__], False)
+        return lambda: run.read([look.__name__])
 
     def _run(self, lineage: Lineage, release: Release, method: Method) -> CommandRun:
         def is_plain(one: Parameter) -> bool:
@@ -214,11 +230,9 @@ class Machines:
                 return form.answer(value, is_exact)
             return form.reply(value, run.is_typed)
 
-        function, form, store = method.positional, method.answer, self._node.store
-        if self._is_guarded and method.is_write:
-            function = _guarded(function, method.name)
+        form, store = method.answer, self._node.store
         run = CommandRun(
-            self._work, release.machine, method.name, function,
+            self._work, release.machine, method.name, method.positional,
             [one.form.kind if is_plain(one) else None for one in method.parameters],
             [_reader(method, one) for one in method.parameters],
             None if method.more is None else _reader(method, method.more),
@@ -284,12 +298,14 @@ class Machines:
                 return run.write(node, words)
 
             def dry_run(node: Any, words: Words) -> Any:
+                if lineage.is_computed and not method.waits and name not in self._computer.idle:
+                    return NotImplemented  # so that an ordinary write runs only once
                 return current(words).dry_run(words)
 
             def read(node: Any, words: Words) -> Any:
                 if work.is_open and work.in_direct_read():
                     return _in_between(work, current(words), words)
-                return current(words).read(words, self.checks)
+                return current(words).read(words)
 
             handler = write if method.is_write else read
             handler.__doc__ = method.help
@@ -306,6 +322,10 @@ class Machines:
                 mark(handler, prepare=self._preparing(lineage, release, method))
             return handler
 
+        if is_write:
+            code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
+            for spelling in (name, *(method.pinned for method in methods.values())):
+                self._computer.writes[spelling], self._computer.codes[spelling] = current, code
         earlier = {version: handler_of(version) for version in methods}
         version, newest = earlier.popitem()
         if is_write and lineage.newest.machine.machine_version:
@@ -319,7 +339,7 @@ def _in_between(work: Work, run: CommandRun, words: Words) -> Any:
     """Run a signal handler's read, and let the read that it has interrupted go on."""
     command, is_write = work.command, work.is_write
     try:
-        return run.read(words, False)
+        return run.read(words)
     finally:
         work.command, work.is_write, work.is_open = command, is_write, True
 
@@ -339,26 +359,6 @@ class _Fallback(Future):
         self.follow(source, lambda value: value)
 
 
-@lru_cache(maxsize=256)
-def _check_writes(kind: type[Machine]) -> None:
-    """Raise a ConfigError that lists everything nondeterministic in a machine's writes."""
-    writes = {one.name: one.function for one in shape_of(kind).methods.values() if one.is_write}
-    writes[f"{kind.machine_name}.migrate"] = kind.migrate
-    converters = [
-        (f"{kind.machine_name}.{step.function.__name__}", step.function)
-        for one in classes_of(kind).values()
-        for step in shape_of(one).steps.values()
-    ]
-    found = []
-    for name, function in (*writes.items(), *converters):
-        try:
-            check_pure(function, name, kind)
-        except ConfigError as error:
-            found.append(str(error))
-    if found:
-        raise ConfigError("\n".join(found))
-
-
 def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
     """What parses an argument while its command runs. A write's were checked before the log."""
     intake = parameter.intake
@@ -370,16 +370,6 @@ def _screen(method: Method) -> GapScreen | None:
     forms, more = [one.form for one in method.parameters], method.more.form if method.more else None
     is_needed = any(form.generated_gaps for form in (*forms, more) if form)
     return GapScreen(forms, more) if is_needed else None
-
-
-def _guarded(function: Callable[..., Any], command: str) -> Callable[..., Any]:
-    """Wrap a write so that nondeterministic operations raise an error."""
-
-    def run(*args: Any) -> Any:
-        with guarding(command):
-            return function(*args)
-
-    return run
 
 
 def _waiting(
@@ -409,7 +399,7 @@ def _waiting(
 def _finds(run: CommandRun, is_write: bool, words: Words) -> bool:
     """Whether a blocked command could finish now."""
     try:
-        answer = run.dry_run(words) if is_write else run.read(words, False)
+        answer = run.dry_run(words) if is_write else run.read(words)
     except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

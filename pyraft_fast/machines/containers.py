@@ -105,8 +105,14 @@ class LeaseTable(StoredDict):
         if not self.work.is_write:
             self.store.now_ms = self.work.store.entry_ms
 
-    def put(self, store: Store) -> None:
+    def capture(self, captured: list[Any]) -> None:
         """Also record that this table has leases."""
+        if self.deadlines and self.title not in self.work.databases.enter(leases.TABLES).data:
+            captured.append((leases.TABLES, {self.title: True}, {}, ()))
+        super().capture(captured)
+
+    def put(self, store: Store) -> None:
+        """The same for a write that has run on every node."""
         if self.deadlines and self.work.store.level >= rules.LEASES:
             leases.register(self.work.databases, self.title)
         super().put(store)

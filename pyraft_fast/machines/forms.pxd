@@ -17,7 +17,6 @@ cdef class Form:
     cdef public bint is_parted
     cdef public bint has_spellings
     cdef public bint needs_codec
-    cdef public bint grows_when_read
     cdef public bint has_rules
     cdef public bint takes_bytes
     cdef public object check

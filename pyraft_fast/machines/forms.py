@@ -26,7 +26,6 @@ from pyraft_fast._native._digest import storable
 from pyraft_fast._native._zones import may_have_zone
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines.codecs import (
-    DefaultMap,
     Foreign,
     ItemsCodec,
     MapCodec,
@@ -132,7 +131,6 @@ class Form:
                 known = _parts(kinds.type_info(kind), set())
                 self.classes = [part.cls for part in known if hasattr(part, "cls")]
         self.needs_codec = self._decode is None
-        self.grows_when_read = any(isinstance(part, DefaultMap) for part in parts)
         self.gaps = gaps_of(self.codec, is_generated=False)
         self.generated_gaps = gaps_of(self.codec, is_generated=True)
         self.has_rules = self.gaps is not None or self.check is not None

@@ -176,13 +176,11 @@ class Order(View):
 
     def _refresh(self, name: str) -> None:
         table, entry = self.table, None
-        stored = table.data.get(name)
+        stored = table.raw(name)
         if self._incomplete:
             self._incomplete.discard(name)
         if stored is not None:
             try:
-                if table.conversion is not None:
-                    stored = table.conversion.current(name, stored)
                 entry = self._entry(name, table.form.fetch(stored))
                 gaps = table.form.generated_gaps
                 if table.is_incomplete and gaps is not None and gaps.in_stored(stored):
@@ -211,7 +209,7 @@ class Order(View):
         table = self.table
         table.walk()
         self._complete()
-        if self._incomplete and table.work.is_complete:
+        if self._incomplete and table.work.is_complete and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
         first, last = _bound(low), (*_bound(high), _Top())
         held, values = {*table.held, *table.changes}, self.assigned()
@@ -226,7 +224,7 @@ class Order(View):
         """The names of the items within the bounds, in order."""
         first, last, held, own = self._range(low, high)
         found = self._sorted.irange(first, last, reverse=reverse)
-        if held or self.table.store.has_due:
+        if held or self.table.may_have_due:
             found = (one for one in found if one[-1] not in held and self.table.was_there(one[-1]))
             found = heapq.merge(found, sorted(own, reverse=reverse), reverse=reverse)
         return [one[-1] for one in islice(found, limit)]
@@ -234,7 +232,7 @@ class Order(View):
     def count(self, low: Any, high: Any) -> int:
         """How many items lie within the bounds."""
         first, last, held, own = self._range(low, high)
-        if self.table.store.has_due:
+        if self.table.may_have_due:
             return len(self.names(low, high, None, False))
         try:
             stored: int = max(0, self._sorted.bisect_left(last) - self._sorted.bisect_left(first))

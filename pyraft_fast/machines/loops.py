@@ -80,7 +80,7 @@ def _guarded(table: Any, items: Iterator[Any], resizes: int) -> Iterator[Any]:
 
 def _values(table: Any, names: Iterator[str]) -> Iterator[Any]:
     form = table.form
-    if form.is_fixed or form.is_opaque or table.is_incomplete:
+    if form.is_fixed or form.is_opaque or table.is_incomplete or table.work.savepoint is not None:
         return map(table.fetch, names)
     return _borrowed_values(table, names, frozenset(form.classes))
 
@@ -91,7 +91,7 @@ def _borrowed_values(table: Any, names: Iterator[str], records: frozenset[type])
     while chunk := [*islice(names, count)]:
         held, changes = table.held, table.changes
         new = [name for name in chunk if name not in held and name not in changes]
-        held.update(zip(new, table.form.fetch_all([*map(table.before, new)]), strict=True))
+        held.update(zip(new, table.fetch_all(new), strict=True))
         borrowed.append(Borrowed(held, new, records))
         for name in chunk:
             yield held[name] if name in held else table.fetch(name)

@@ -120,10 +120,11 @@ def write(
     method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None,
     internal: bool = False,
 ) -> Any:  # fmt: skip
-    """A command that changes its machine: it runs on every node, in one order, exactly once.
+    """A command that changes its machine. It takes effect once, on every node, in one order.
 
-    An exception undoes its changes. With `waits`, it may call `self.wait`. Pass `grows=False` if it
-    needs no more memory than it frees, so that it still runs at `maxmemory`.
+    The leader runs it, so it may be any Python. It may run more than once, and only one result
+    counts. An exception undoes its changes. With `waits`, it may call `self.wait`. Pass
+    `grows=False` if it needs no more memory than it frees, so that it still runs at `maxmemory`.
 
     `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
     any of those versions are then served throughout a rollout.
@@ -235,16 +236,19 @@ class Machine:
 
     @property
     def now(self) -> datetime:
-        """The time of the command, which is the same on every node."""
+        """The time of the command by the cluster's clock, which also decides when items expire."""
         return EPOCH + timedelta(milliseconds=self._work.store.wall_ms)
 
     @property
     def random(self) -> random.Random:
-        """A random generator that gives the same numbers on every node."""
+        """A random generator. In a test cluster, it gives the same numbers in every run."""
         return self._random()
 
     def other(self, machine: type[M]) -> M:
-        """Another machine of this node. Changes to it are part of the running command."""
+        """Another machine of this node. Its changes are part of the running command.
+
+        A call to one of its commands is checked like one from outside, and undone if it raises.
+        """
         return self._others(machine)  # type: ignore[return-value]
 
     def wait(

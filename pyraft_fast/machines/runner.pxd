@@ -31,14 +31,13 @@ cdef class CommandRun:
     cdef public object admitted_name
     cdef public bint is_typed
     cdef public Py_ssize_t count
-    cdef public Py_ssize_t reads
     cdef public GapScreen screen
 
     cdef bint enter(self, name) except -1
     cdef value(self, words, Py_ssize_t at)
-    @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
     cdef call(self, words)
+    @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
+    cpdef _call(self, words)
     cpdef write(self, node, words)
     cpdef dry_run(self, words)
-    @cython.locals(is_migrated=bint)
-    cpdef read(self, words, bint is_checked)
+    cpdef read(self, words)

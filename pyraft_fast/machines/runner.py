@@ -8,7 +8,9 @@ exception at any earlier point leaves the state untouched.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from contextvars import Context
+from decimal import setcontext
+from typing import Any
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.words import arity_error
@@ -17,8 +19,6 @@ from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.machine import Machine, NothingYet
 from pyraft_fast.machines.state import Work
-
-CHECK_EVERY: Final = 16  # one read in this many is checked for in-place changes
 
 
 class GapScreen:
@@ -36,6 +36,11 @@ class GapScreen:
             if form is not None and form.lacks_generated(words[at]):
                 return True
         return False
+
+    def refuse(self, name: str, words: Any) -> None:
+        """Raise TryAgain for such a command, since each node would make up another value."""
+        if self.finds(words):
+            raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
 
     def prepare(self, complete: Callable[[Any], None], words: Any) -> None:
         """Call `complete` for the few commands that need it."""
@@ -84,7 +89,6 @@ class CommandRun:
         self.admitted_name: Any = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
         self.count = len(self.readers)
-        self.reads = 0
         self.screen: GapScreen | None = None  # for writes prepared before a migration's switch
 
     def enter(self, name: Any) -> bool:
@@ -108,9 +112,14 @@ class CommandRun:
         return self.readers[at - 1](word, self.work.is_exact, self.is_typed)
 
     def call(self, words: Any) -> Any:
-        """Call the method with parsed arguments. Up to three are passed without building a list."""
-        if self.screen is not None and self.work.is_complete and self.screen.finds(words):
-            raise TryAgain(f"'{self.name}' was not executed: it crossed an upgrade; send it again")
+        """Call the method, in a context that is the same in every thread."""
+        if self.screen is not None and self.work.captured is None and self.work.is_complete:
+            self.screen.refuse(self.name, words)
+        return Context().run(self._call, words)
+
+    def _call(self, words: Any) -> Any:
+        """Up to three arguments are passed without building a list."""
+        setcontext(self.work.decimals.copy())
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))
@@ -123,7 +132,7 @@ class CommandRun:
         return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
 
     def write(self, node: Any, words: Any) -> Any:
-        """Apply the command from the log."""
+        """Run the command as a write: on the stage, or from a log below level 5."""
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
@@ -152,18 +161,14 @@ class CommandRun:
         finally:
             work.end()
 
-    def read(self, words: Any, is_checked: bool) -> Any:
-        """Run the command as a read. A sample of reads is checked for in-place changes."""
+    def read(self, words: Any) -> Any:
+        """Run the command as a read. What it does to its copies has no effect."""
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
-            is_migrated = self.enter(words[0])
+            self.enter(words[0])
             work.is_write = False
-            value = self.answer(self.call(words), work.is_exact)
-            self.reads += 1
-            if (is_checked or self.reads % CHECK_EVERY == 0) and not is_migrated:
-                work.settle()
-            return value
+            return self.answer(self.call(words), work.is_exact)
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:

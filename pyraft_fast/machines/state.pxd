@@ -2,6 +2,7 @@ cimport cython
 
 from pyraft_fast._native._digest cimport asked, lying, storable
 from pyraft_fast.machines.forms cimport Form
+from pyraft_fast.machines.overlay cimport Overlay
 
 cdef class StoredFields(Part)
 
@@ -26,6 +27,11 @@ cdef class Work:
     cdef public list looks
     cdef public object feed
     cdef public object assignments
+    cdef public dict overlays
+    cdef public list captured
+    cdef public object unknown
+    cdef public object savepoint
+    cdef public object decimals
     cdef public object in_direct_read
 
     @cython.locals(level=int)
@@ -38,6 +44,8 @@ cdef class Work:
     cpdef bint is_noop(self) except -1
     @cython.locals(part=Part)
     cpdef commit(self)
+    @cython.locals(overlay=Overlay)
+    cpdef Overlay overlay_of(self, str title)
 
 
 cdef class Part:
@@ -59,10 +67,16 @@ cdef class Part:
     cdef public bint is_incomplete
     cdef public object key
     cdef tuple alone
+    cdef public Overlay overlay
 
     cpdef Form form_of(self, str name)
     cpdef before(self, str name)
+    @cython.locals(overlay=Overlay)
     cdef found(self, str name)
+    @cython.locals(overlay=Overlay)
+    cpdef raw(self, str name)
+    cpdef bint has_deadlines(self) except -1
+    cpdef stored_deadline(self, str name)
     cpdef forget(self)
     cpdef enter(self)
     @cython.locals(form=Form)
@@ -74,8 +88,13 @@ cdef class Part:
     cpdef kept(self, Form form, str name, value, before=*)
     @cython.locals(is_set=bint, form=Form)
     cpdef settle(self)
-    @cython.locals(data=object, ends=object)
+    @cython.locals(changes=dict, deadlines=dict)
+    cpdef capture(self, list captured)
+    cpdef take(self, store)
     cpdef put(self, store)
+    @cython.locals(data=object, ends=object)
+    cdef _write(self, store)
+    cdef _report(self)
     cpdef touched(self, names)
 
 

@@ -7,10 +7,14 @@ changed values are stored. If it raises, none are.
 
 For example, `self.orders["a"].state = "shipped"` decodes the order. After the command the order is
 encoded again, and stored because its bytes differ.
+
+On the leader's stage a write sees the stores through overlays, and its changes are captured for the
+log instead of stored; see `computer`.
 """
 
 from __future__ import annotations
 
+import decimal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from decimal import Decimal
@@ -22,11 +26,14 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._native._digest import asked, lying, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, guarded
+from pyraft_fast.machines.overlay import Overlay
 from pyraft_fast.machines.table import Table
+from pyraft_fast.machines.unknown_fields import UnknownFields
 from pyraft_fast.machines.views import Spellings, View
 
 if TYPE_CHECKING:
@@ -65,6 +72,11 @@ class Work:
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
         self.feed: Any = None  # the change feed, once it has a reader
         self.assignments: Any = None  # to whole dicts, if the command has made any
+        self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
+        self.captured: list[Any] | None = None  # what the call that it runs has changed
+        self.unknown = UnknownFields()
+        self.savepoint: Any = None  # while an inner call runs
+        self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
@@ -83,6 +95,8 @@ class Work:
     def end(self) -> None:
         """Finish the command, and drop its copies."""
         self.is_open = False
+        if self.overlays is not None and self.unknown:
+            self.unknown.clear()
         if self.assignments is not None:
             self.assignments.undo()
             self.assignments = None
@@ -119,6 +133,13 @@ class Work:
     def commit(self) -> None:
         """Store the changes that `settle` has validated."""
         databases = self.databases
+        if self.captured is not None:
+            for part in self.parts:
+                if part.changes or part.deadlines:
+                    part.capture(self.captured)
+            return
+        if self.store.level >= rules.COMPUTED_WRITES:  # a plain handler has called the write
+            outdate(self.store)
         if self.is_early:
             databases.check(self.parts[0].title)
             self.is_early = False
@@ -128,6 +149,14 @@ class Work:
                     databases.change(part.title, self.command, part.put)
                 else:
                     part.put(part.store)
+
+    def overlay_of(self, title: str) -> Overlay:
+        """What the calls on the stage see of a store."""
+        overlays: Any = self.overlays
+        overlay: Overlay | None = overlays.get(title)
+        if overlay is None:
+            overlay = overlays[title] = Overlay(self.databases.enter(title))
+        return overlay
 
     def refuse(self, what: str) -> CommandError:
         """The error for a read that changes the state."""
@@ -160,6 +189,7 @@ class Part:
         self.is_incomplete = False
         self.key: Any = title  # wakes blocked callers that looked at all items
         self.alone = (self,)
+        self.overlay: Overlay | None = None  # while a call on the stage uses this part
 
     def form_of(self, name: str) -> Form:
         """The type of an item."""
@@ -171,14 +201,40 @@ class Part:
 
     def found(self, name: str) -> Any:
         """An item's stored form, or None."""
-        stored = self.store.find(name) if self.ends else lying(self.data, name)
-        if self.conversion is not None and stored is not None:
+        overlay = self.overlay
+        if overlay is not None:
+            stored = overlay.find(name)
+        else:
+            stored = self.store.find(name) if self.ends else lying(self.data, name)
+        if self.conversion is None or stored is None or (overlay and name in overlay.items):
+            return stored
+        return self.conversion.current(name, stored)
+
+    def raw(self, name: str) -> Any:
+        """Like `found`, for views: outside commands too, and also for an item that has expired."""
+        overlay = self.work.overlays.get(self.title) if self.work.overlays else None
+        if overlay is not None and name in overlay.items:
+            return overlay.items[name]
+        stored = lying(self.data, name)
+        if self.conversion is None or stored is None:
+            return stored
+        try:
             return self.conversion.current(name, stored)
-        return stored
+        except CommandError:  # commands that fetch this item report the error
+            return None
+
+    def has_deadlines(self) -> bool:
+        """Whether any item may expire, not counting what the running command has set."""
+        return bool(self.ends) or (self.overlay is not None and bool(self.overlay.deadlines))
+
+    def stored_deadline(self, name: str) -> int | None:
+        """An item's deadline before this command."""
+        return self.ends.get(name) if self.overlay is None else self.overlay.deadline_of(name)
 
     def forget(self) -> None:
         """Drop the finished command's copies and changes."""
         self.is_used = False
+        self.overlay = None
         if self.held:
             self.held.clear()
             self.set_names.clear()
@@ -200,6 +256,8 @@ class Part:
             )
         if self.ends:
             work.databases.enter(self.title)  # sets the store's clock to the command's time
+        if work.overlays is not None:
+            self.overlay = work.overlay_of(self.title)
         work.parts += self.alone
         self.is_used = True
 
@@ -209,6 +267,8 @@ class Part:
             self.enter()
         if self.work.looks is not None:
             self.work.looks.append((self.title, name))
+        if self.work.savepoint is not None:
+            self.work.savepoint.note(self, name)
         if self.held and name in self.held:
             return self.held[name]
         if self.changes and name in self.changes:  # removed, or one that cannot change in place
@@ -220,14 +280,28 @@ class Part:
         if self.is_simple:
             return stored
         form = self.form_of(name)
-        if self.is_incomplete and self.work.is_complete:
+        if self.is_incomplete and self.work.is_complete and self.overlay is None:
             gaps = form.generated_gaps
             if gaps is not None and gaps.in_stored(stored):
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
-        value = form.fetch(stored, self.work.is_exact)
+        try:
+            value = form.fetch(stored, self.work.is_exact)
+        except msgspec.ValidationError as error:
+            raise self.unreadable(name, error) from None
+        if self.overlay is not None and form.classes:
+            self.work.unknown.note((self.title, name), form, stored, value)
         if not form.is_fixed:
             self.held[name] = value
         return value
+
+    def unreadable(self, name: str, error: Exception) -> Exception:
+        """The error for a stored value that does not fit its type, such as a newer enum member."""
+        if self.work.store.level < rules.COMPUTED_WRITES:
+            return error
+        return TryAgain(
+            f"'{self.work.command}' was not executed: {self.title}[{name!r}] has a value that only "
+            f"another release of this program can read ({explained(error)})"
+        )
 
     def refuse_incomplete(self, item: str) -> None:
         """Raise TryAgain for an item to which each node would add another generated default."""
@@ -270,6 +344,8 @@ class Part:
             self.enter()
         if not self.work.is_write:
             raise self.work.refuse(f"{self.title}[{name!r}]")
+        if self.work.savepoint is not None:
+            self.work.savepoint.note(self, name)
 
     def kept(self, form: Form, name: str, value: Any, before: Any = None) -> Any:
         """Like `Form.keep`, but checks constraints and completes a new value.
@@ -283,6 +359,8 @@ class Part:
                     stored = form.completed(stored)
                 if form.check is not None and stored != before:
                     form.check(value)
+            if self.overlay is not None and form.classes and self.work.unknown:
+                return self.work.unknown.restore((self.title, name), form, stored, value)
             return stored
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
@@ -297,18 +375,40 @@ class Part:
             before = None if is_set else self.before(name)
             form = self.form_of(name)
             stored = self.kept(form, name, value, before)
-            if is_set or (stored != before and self.work.is_write):
+            if is_set or stored != before:
                 self.changes[name] = stored
-            elif stored != before and not form.grows_when_read:
-                # Fetching alone may change the bytes: 5 in a float field comes back as 5.0.
-                fresh = form.fetch(before, self.work.is_exact)
-                if stored != self.kept(form, name, fresh, stored):
-                    raise self.work.refuse(f"{self.title}[{name!r}] in place")
+
+    def capture(self, captured: list[Any]) -> None:
+        """Describe the changes for `take`, in which every changed item loses its expiry."""
+        changes, deadlines = dict(self.changes), {}
+        if self.held and self.has_deadlines():
+            for name in self.held:
+                if name in changes and name not in self.set_names:
+                    deadlines[name] = self.stored_deadline(name)
+        deadlines.update(self.deadlines)
+        for name in changes if deadlines else ():
+            if deadlines.get(name, 0) is None:
+                del deadlines[name]
+        captured.append((self.title, changes, deadlines, set(self.removed)))
+        if self.conversion is not None and changes:
+            captured.append((self.conversion.spare.number, dict.fromkeys(changes), {}, ()))
+
+    def take(self, store: Store) -> None:
+        """Store changes that come from the log."""
+        self._write(store)
+        self._report()
 
     def put(self, store: Store) -> None:
-        """Store the changes. Replaced items lose their expiry; items changed in place keep it."""
-        data, ends = self.data, self.ends
+        """Store the changes of a command that has run on this node."""
         self.work.outcome.add_items(self.title, self.changes, self.deadlines)
+        self._write(store)
+        if self.conversion is not None:
+            self.conversion.written(self.changes)
+        self._report()
+
+    def _write(self, store: Store) -> None:
+        """Replaced items lose their expiry; items changed in place keep it."""
+        data, ends = self.data, self.ends
         for name, stored in self.changes.items():
             if stored is None:
                 store.delete(name)
@@ -318,7 +418,7 @@ class Part:
                 if self.removed and name in self.removed:
                     store.delete(name)
                 data[name] = stored
-                if ends and name in ends:
+                if ends and name in ends and name not in self.deadlines:
                     del ends[name]
         if self.deadlines:
             for name, deadline in self.deadlines.items():
@@ -326,11 +426,12 @@ class Part:
                     store.clear_ttl(name)
                 elif name in data:
                     store.set_deadline(name, deadline)
-        if self.conversion is not None:
-            self.conversion.written(self.changes)
+
+    def _report(self) -> None:
+        """Tell views, the change feed and blocked callers about the changes."""
         for view in self.views:
             view.update(self.changes)
-        if self.work.feed is not None:
+        if self.work.feed is not None and type(self) is not Part:  # a part without a class
             self.work.feed.changed(self)
         self.touched(self.changes)
 
@@ -493,6 +594,8 @@ class StoredDict(Part):
 
     def was_there(self, name: str) -> bool:
         """Whether an item existed before this command."""
+        if self.overlay is not None:
+            return self.overlay.has(name)
         return (self.store.find(name) if self.ends else lying(self.data, name)) is not None
 
     def __getitem__(self, key: Any) -> Any:
@@ -500,7 +603,7 @@ class StoredDict(Part):
         value = self.fetch(name)
         if value is GONE:
             raise KeyError(key)
-        if self.ends or self.deadlines:
+        if self.deadlines or self.has_deadlines():
             self.updated.add(name)
         return value
 
@@ -508,7 +611,7 @@ class StoredDict(Part):
         """Like `dict.get`."""
         name = self.name_of(key)
         value = self.fetch(name)
-        if (self.ends or self.deadlines) and type(value) in NUMBERS:
+        if (self.deadlines or self.has_deadlines()) and type(value) in NUMBERS:
             self.updated.add(name)
         return default if value is GONE else value
 
@@ -551,6 +654,8 @@ class StoredDict(Part):
             self.enter()
         if self.work.looks is not None:
             self.work.looks.append(self.key)
+        if self.overlay is not None:
+            self.overlay.walk()
 
     def check_size(self) -> None:
         """Raise TooManyItems if a migration may not go through all items in one log entry."""
@@ -572,7 +677,9 @@ class StoredDict(Part):
             and (name in gone or not self.was_there(name))
         ]
         old: Iterator[str] = reversed(self.data) if backwards else iter(self.data)
-        if self.ends and self.store.has_due:
+        if self.overlay is not None:
+            old = self.overlay.names(backwards)
+        elif self.ends and self.store.has_due:
             old = filter(self.store.check_ttl, old)
         if gone:
             old = filterfalse(gone.__contains__, old)
@@ -583,6 +690,23 @@ class StoredDict(Part):
         if self.has_texts:
             return names
         return map(partial(self.names.key, is_exact=self.work.is_exact), names)
+
+    def fetch_all(self, names: list[str]) -> list[Any]:
+        """New objects for items that the command has not touched."""
+        stored, work = [*map(self.before, names)], self.work
+        try:
+            values: list[Any] = self.form.fetch_all(stored)
+        except msgspec.ValidationError:
+            return [*map(self.fetch, names)]  # for its error
+        if self.overlay is not None and self.form.classes:
+            for name, one, value in zip(names, stored, values, strict=True):
+                work.unknown.note((self.title, name), self.form, one, value)
+        return values
+
+    @property
+    def may_have_due(self) -> bool:
+        """Whether an item that a view lists may have expired."""
+        return self.store.has_due or (self.overlay is not None and bool(self.overlay.deadlines))
 
     def acts_like_dict(self) -> bool:
         """False at the levels where loops go through a copy, and operators are missing."""
@@ -598,7 +722,7 @@ class StoredDict(Part):
 
     def __len__(self) -> int:
         self.walk()
-        count: int = self.store.live_count()
+        count: int = self.store.live_count() if self.overlay is None else self.overlay.count()
         for name in self.set_names.union(self.changes):
             count += int(self.changes.get(name, GONE) is not None) - int(self.was_there(name))
         return count
@@ -696,6 +820,8 @@ class StoredDict(Part):
             raise KeyError(key)
         if not self.work.is_write:
             raise self.work.refuse(f"the end of {self.title}[{name!r}]")
+        if self.work.savepoint is not None:
+            self.work.savepoint.note(self, name)
         now_ms = self.work.store.now_ms
         self.deadlines[name] = None if seconds is None else now_ms + max(0, round(seconds * 1000))
 
@@ -713,7 +839,7 @@ class StoredDict(Part):
             return self.deadlines[name]
         if name in self.set_names or name in self.changes:
             return None
-        return self.store.deadlines.get(name)
+        return self.stored_deadline(name)
 
 
 Table.register(StoredDict)

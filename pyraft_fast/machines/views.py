@@ -71,6 +71,12 @@ class View:
     def _complete(self) -> None:
         """Build what is missing. A read gets TryAgain if that would stall the node."""
         self.table.check_size()
+        overlay = self.table.overlay
+        if overlay is not None and overlay.unindexed:  # the stage takes these changes back
+            names, overlay.unindexed = [*dict.fromkeys(overlay.unindexed)], []
+            overlay.indexed += names
+            for view in self.table.views:
+                view.update(names)
         if self._is_started and self._cursor == END:
             return
         if self.table.work.in_direct_read():  # where a signal handler could interrupt a step
@@ -102,7 +108,9 @@ class Spellings(View):
         except Exception:  # a key that no other key equals, such as a NaN from an earlier release
             return
         names = {*self._names.pop(canonical, ()), name} - {canonical}
-        stored = tuple(one for one in names if one in self.table.data)
+        stored = tuple(
+            one for one in names if one in self.table.data or self.table.raw(one) is not None
+        )
         if stored:
             self._names[canonical] = stored
 

@@ -43,6 +43,16 @@ class Details(msgspec.Struct):
     text: str | None = None  # what `str` gave; release 0.4 sends none
 
 
+class RemoteTraceback(Exception):
+    """The cause of an error from another process. Its message says where that was raised."""
+
+    @classmethod
+    def at(cls, frames: list[tuple[str, int, str]]) -> RemoteTraceback:
+        """For the frames in `Details`."""
+        lines = (f'  File "{file}", line {line}, in {name}' for file, line, name in frames)
+        return cls("\n".join(["the command failed on the node at:", *lines]))
+
+
 class Failure(bytes):
     """An encoded error reply that has its details attached, and the error if that is at hand."""
 
@@ -69,19 +79,23 @@ def with_details(reply: Any) -> Any:
 
 def details_of(error: RaftException) -> str:
     """The detailed error line for an exception of the program; "" for one of our own."""
+    if "_details" in vars(error):  # it was raised on another node
+        return str(vars(error)["_details"])
     cause = error.__cause__
     raised = cause if type(error) is HandlerError and cause is not None else error
     frames = program_frames(raised.__traceback__)
     if raised is error and frames is None and type(error).__module__.startswith("pyraft_fast."):
         return ""
     try:
-        text = msgspec.json.encode(_describe(error.wire(), raised, frames))
+        text = msgspec.json.encode(describe(error.wire(), raised))
     except Exception:  # the program's class may do anything, and no write must fail for it
         return ""
     return f"{CODE} {text.decode()}" if len(text) <= DETAILS_BYTES_MAX else ""
 
 
-def _describe(line: str, raised: BaseException, frames: Any) -> Details:
+def describe(line: str, raised: BaseException) -> Details:
+    """The details of an exception, for which other clients get `line`."""
+    frames = program_frames(raised.__traceback__)
     fields = dict(vars(raised))
     if isinstance(raised, OSError):
         fields.update((name, one) for name in OS_FIELDS if (one := getattr(raised, name)))

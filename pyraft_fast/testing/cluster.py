@@ -56,9 +56,6 @@ UNSEEN: Final = (
 )
 
 
-REFUSED: Final = "these writes were refused because they are not deterministic:"
-
-
 class NotCompared(UserWarning):
     """Part of the comparison was skipped; the message says why."""
 
@@ -122,7 +119,8 @@ class Cluster:
         versions = self._leader.node.machines.versions
         for lineage in versions.lineages.values():
             for words in versions.entries_at_once(lineage):
-                self._write_system(words)
+                self._leader.proposer.write_ahead(words, SYSTEM_OFFSET)
+                self._settle()
 
     def _write_system(self, words: list[Any]) -> None:
         batch = _entry.Batch()
@@ -254,6 +252,11 @@ class Cluster:
                 leader_addr=leader.addr if is_served else "",
             )
             one.serve(is_served)
+        for one in self._replicas:
+            one.stage.lead(one.role.role == "leader")
+        for one in self._replicas:
+            if one.proposer.oldest_staged:
+                one.proposer.resend()
 
     @contextlib.contextmanager
     def cut(self, node: int, *more: int) -> Iterator[None]:
@@ -352,6 +355,16 @@ class Cluster:
         if self._has_majority:
             self._write(_entry.KIND_COMMANDS, count, payload, (origin, start, batch))
             self._timeline.call_soon(self._deliver)
+
+    @property
+    def next_time_ms(self) -> int:
+        """The time of the next entry."""
+        return _ms(self._timeline.seconds + ENTRY_SECONDS)
+
+    @property
+    def leader(self) -> InProcessReplica:
+        """The replica that runs the machines' writes."""
+        return self._leader
 
     def _write(self, kind: int, *what: Any) -> None:
         """Append an entry; see `RecordedEntries.add`."""
@@ -478,8 +491,6 @@ class Cluster:
             for one in self._replicas:
                 one.is_cut = False
             self._deliver()
-            if self._history.refused:
-                raise Differs("\n".join([REFUSED, *self._history.refused]))
             self._replay()
         if self._history.differences:
             shapes = map(shape_of, self._program.machines)
@@ -489,10 +500,11 @@ class Cluster:
     def _replay(self) -> None:
         """Run the log from its beginning on a new node, here and in another process."""
         twin = None
-        with self._warning():
-            places = self._program.places()
-            twin = elsewhere()
-            twin.begin(places, self._entries)
+        if self._program:  # only plain handlers run on every node
+            with self._warning():
+                places = self._program.places()
+                twin = elsewhere()
+                twin.begin(places, self._entries)
         play(self._program, self._entries, self._history, "on a new node")
         if twin is not None:
             with self._warning():

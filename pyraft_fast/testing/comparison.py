@@ -9,7 +9,6 @@ from typing import Any, Final
 import pytest
 
 from pyraft_fast.testing.cluster import Cluster
-from pyraft_fast.testing.elsewhere import NotRun, elsewhere
 from pyraft_fast.testing.report import Differs
 
 NAME: Final = "pyraft-fast checking"
@@ -50,8 +49,6 @@ def watch(plugins: pytest.PytestPluginManager, item: pytest.Item) -> Iterator[Cl
     """Provide a cluster whose nodes are compared after the test."""
     if not plugins.has_plugin(NAME):
         plugins.register(ClusterHooks(), NAME)
-    with contextlib.suppress(NotRun):
-        elsewhere()  # let it start up while the test runs
     cluster = item.stash[CLUSTER] = Cluster()
     try:
         yield cluster

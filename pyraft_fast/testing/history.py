@@ -7,7 +7,6 @@ other replicas, after a restart, and in replays.
 from __future__ import annotations
 
 import re
-from contextlib import nullcontext
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
@@ -21,7 +20,6 @@ from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_valu
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 from pyraft_fast._tools.replay.tracer import Function
 from pyraft_fast.errors import HandlerError, RaftException
-from pyraft_fast.machines.guard import ImpureWrite, guarding
 
 ADDRESS: Final = re.compile(r" at 0x[0-9a-f]+")  # in a default repr
 EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
@@ -52,7 +50,6 @@ class History:
         self.done: list[CommandResult] = []
         self.words: list[Any] = []  # the arguments of each command
         self.differences: list[Difference] = []
-        self.refused: dict[str, None] = {}  # why nondeterministic writes were refused
         self.ended: BaseException | None = None  # an interruption, such as Ctrl-C
 
     def take(self, number: int, where: str, words: Any, done: CommandResult) -> None:
@@ -89,6 +86,8 @@ class Recorder:
         """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
         if row.name == ONCE:  # the write that it wraps is recorded
             return row.perform
+        if row.is_built_in and row.spec.applied is not None:  # one node has computed its result
+            return row.perform
         touching = KeyRecorder(self._store, row.offset)
 
         def run(node: Any, words: list[Any]) -> Any:
@@ -102,14 +101,9 @@ class Recorder:
         return run
 
     def _run(self, row: Row, node: Any, words: list[Any]) -> Any:
-        """Like `Row.perform`, but the first run of a command is guarded against nondeterminism."""
-        is_first = self.number == len(self._history.done)
+        """Like `Row.perform`, with the history's report of an exception."""
         try:
-            with guarding(row.name) if is_first else nullcontext():
-                return row.function(node, words)
-        except ImpureWrite as error:
-            self._history.refused[str(error)] = None
-            return error
+            return row.function(node, words)
         except RaftException as error:
             return error
         except BaseException as error:

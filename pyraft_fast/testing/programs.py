@@ -4,25 +4,17 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
-from contextlib import suppress
 from functools import cache
-from typing import Any, Final, NamedTuple, TypeAlias
-from weakref import WeakSet
+from typing import Any, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.table import CALLBACKS, check_entry
 from pyraft_fast.errors import ConfigError, RaftException
 from pyraft_fast.machines.machine import Machine
-from pyraft_fast.machines.purity import check_pure
-from pyraft_fast.machines.purity.check import enforce
-from pyraft_fast.machines.purity.handlers import examine_handler
-from pyraft_fast.machines.shape import shape_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing.importer import MAIN, find, load
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker, Worker
-
-WRITES: Final = {"w", "e"}  # flags of a handler table
 
 
 class Location(NamedTuple):
@@ -73,26 +65,6 @@ class BuiltIn(Worker):
         return built_in().get(name)
 
 
-_pure: Final[WeakSet[Any]] = WeakSet()  # functions that passed the check
-
-
-def check(function: Any, name: str, owner: type | None = None) -> None:
-    """Raise ConfigError if a write is not deterministic."""
-    if function not in _pure:
-        check_pure(function, name, owner)
-        with suppress(TypeError):  # some callables do not support weak references
-            _pure.add(function)
-
-
-def check_machine(kind: type[Machine]) -> None:
-    """Check all writes of a machine."""
-    for method in shape_of(kind).methods.values():
-        if method.is_write:
-            check(method.function, method.name, kind)
-    if kind.machine_version:
-        check(kind.migrate, f"{kind.machine_name}.migrate", kind)
-
-
 class ProgramCode(MutableMapping[str, Any]):
     """The code that every replica runs. As a mapping, it holds the handlers that the test adds."""
 
@@ -102,7 +74,7 @@ class ProgramCode(MutableMapping[str, Any]):
         entries: Mapping[str, Any] | None = None,
         machines: Iterable[type[Machine]] = (),
     ) -> None:
-        self._is_used = is_used  # whether the log has a command; None disables the checks
+        self._is_used = is_used  # whether the log has a command
         self.machines: list[type[Machine]] = []
         self._entries = dict(entries or {})
         self._nodes: list[RaftNode] = []
@@ -134,7 +106,6 @@ class ProgramCode(MutableMapping[str, Any]):
 
     def install(self, node: RaftNode) -> None:
         """Install the program on a node, including later additions."""
-        node.machines.checks = True
         node.machines.add(*self.machines)
         node.worker.handler.update(self._entries)
         self._nodes.append(node)
@@ -147,8 +118,6 @@ class ProgramCode(MutableMapping[str, Any]):
     def add(self, kind: type[Machine]) -> None:
         """Add a machine to all nodes."""
         if kind not in self.machines:
-            if self._is_used is not None and isinstance(kind, type) and issubclass(kind, Machine):
-                check_machine(kind)
             for node in self._nodes:
                 node.machines.add(kind)
             self.machines.append(kind)
@@ -164,8 +133,6 @@ class ProgramCode(MutableMapping[str, Any]):
                 "test of its own"
             )
         check_entry(name, entry)
-        if self._is_used is not None and name not in CALLBACKS and WRITES & {*entry[1]}:
-            enforce(name, examine_handler(entry[0]))
         for node in self._nodes:
             node.worker.handler[name] = entry
         self._entries[name] = entry

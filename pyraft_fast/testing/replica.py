@@ -17,6 +17,7 @@ from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED, CommandSpec
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection_commands import COMMANDS
@@ -33,6 +34,7 @@ from pyraft_fast._server.replica.reads import ReadQueue
 from pyraft_fast._server.replica.roles import LETTERS, NO_ROLE
 from pyraft_fast._server.replica.row import UNLIMITED, Row
 from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.replica.stage import Stage
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import write_snapshot
@@ -68,6 +70,14 @@ class ReplicaLog(Time, Protocol):
     def append(self, origin: int, start: int, batch: int, count: int, payload: bytes) -> None:
         """Put a batch into the log, if there is a majority."""
 
+    @property
+    def next_time_ms(self) -> int:
+        """The time of the next entry."""
+
+    @property
+    def leader(self) -> InProcessReplica:
+        """The replica that runs the machines' writes."""
+
     def ask_index(self, replica: InProcessReplica, context: int) -> None:
         """Release this round of reads once the replica has applied everything committed so far."""
 
@@ -97,6 +107,11 @@ class SameProgram(Versions):
     def dispatch(self, offset: int, name: str, function: Function) -> Function:
         """See `Versions`."""
         return function
+
+    def is_computed(self, offset: int, name: str) -> bool:
+        """See `Versions`."""
+        is_ours = offset == SYSTEM_OFFSET or unpinned(name.lower()) in self.computer.codes
+        return is_ours and super().is_computed(offset, name)
 
     def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
         """See `Versions`."""
@@ -336,6 +351,8 @@ class InProcessReplica:
         self.applier.incarnation = number
         reader = Reader(node, self.proposer, self.read_queue, self.rows.stopwatch)
         self.front = Front(loop, self.rows, reader, lambda: None)
+        self.stage = Stage(node, loop, self.applier, reader, self.rows.failures, self)
+        self.stage.failure = history.failure
         self.direct = None  # every read takes its turn
         self.shard = self  # it plays both parts for the engine
         self.waits = self.rows.waits = Waits(loop, self.front)
@@ -372,6 +389,26 @@ class InProcessReplica:
         """See `ReadSink`."""
         return None
 
+    # StageOwner
+
+    def may_compute(self) -> bool:
+        """See `StageOwner`."""
+        return self.role.serving and self.applier.term == self.role.term
+
+    def log_time_ms(self) -> int:
+        """See `StageOwner`."""
+        return self.log.next_time_ms
+
+    def submit(self, batch: Computed | Uncomputed) -> None:
+        """See `StageOwner`."""
+        if isinstance(batch, Computed):
+            self.log.append(batch.incarnation, batch.start, batch.batch, batch.count, batch.payload)
+        else:
+            self.log.leader.stage.add(batch)
+
+    def computing(self, is_so: bool) -> None:
+        """See `StageOwner`."""
+
     # The part of Service that the engine uses
 
     @property
@@ -401,6 +438,8 @@ class InProcessReplica:
         finally:
             hits = self.waits.stop_tracking()
         self.waits.touched(hits)
+        if self.stage.is_busy:
+            self.stage.soon()
 
     def settle(self) -> None:
         """Deliver the answers that are ready."""

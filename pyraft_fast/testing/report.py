@@ -18,9 +18,9 @@ SHOWN_MAX: Final = 8  # commands
 PARTS_MAX: Final = 4  # differences per command
 NOTHING: Final = (b"", None)
 ADVICE: Final = (
-    "A write may depend only on its arguments, the state, self.now and self.random (node.now() "
-    "and node.random in a handler table). Look for a use of the clock, random numbers, the "
-    "environment, a variable of the program, or the order of a set."
+    "A plain handler may depend only on its arguments, the data, node.now() and node.random. Look "
+    "for a use of the clock, random numbers, the environment, a variable of the program, or the "
+    "order of a set."
 )
 
 

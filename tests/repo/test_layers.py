@@ -62,7 +62,7 @@ LAYERS: dict[str, set[str]] = {
     "_tools.recover": {"_config", "_consensus", "_server.sharding", "_storage"},
     "_tools.replay": {"_commands", "_config", "_server", "_storage", "machines", "node"},
     "_tools.versions": {"_config", "_tools.data", "_tools.replay", "client"},
-    "testing": {"_commands", "_server", "_storage", "_tools.replay"}  # nothing imports it
+    "testing": {"_commands", "_ipc", "_server", "_storage", "_tools.replay"}  # nothing imports it
     | {"client", "log", "machines", "node", "worker"},
     "cli": {"_config", "_server", "_server.sharding", "_storage", "raft"}
     | {f"_tools.{name}" for name in ("bench", "console", "data", "recover", "replay", "versions")},
@@ -128,6 +128,7 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
 
 
 def layer_of(module: str) -> str:
+    module = module.replace("_legacy.machines", "machines")
     matches = [name for name in LAYERS if f"{module or '__init__'}.".startswith(f"{name}.")]
     assert matches, f"{module} belongs to no layer"
     return max(matches, key=len)

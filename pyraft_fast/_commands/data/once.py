@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.agreement import Agreement, unpinned
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.upgrades import early_pin
 from pyraft_fast._commands.words import Words, arity_error, integer, positive
@@ -86,6 +86,11 @@ class Once:
 
     def run(self, context: Context, words: Words) -> Any:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
+        answer = self.admit(words)
+        return self._run(context, words) if answer is None else answer
+
+    def admit(self, words: Words) -> Any:
+        """Like `find`, with all other reasons for which the write would not run now."""
         name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
         answer = self.find(name, number, until_ms)
         if answer is not None:
@@ -103,6 +108,11 @@ class Once:
                 f"there are {SESSIONS_MAX:,} sessions of clients, which is the most: clients that "
                 "are closed in order end theirs, all others end after an hour"
             )
+        return None
+
+    def _run(self, context: Context, words: Words) -> Any:
+        name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
+        now_ms, sessions = self._store.now_ms, self._sessions
         value = self._execute(context, words[WRAPPED_AT:])
         if isinstance(value, Wait):
             return again(value, words, now_ms)
@@ -167,7 +177,7 @@ class Once:
         if agreement.level < rules.MACHINE_CATALOG and name != str(word).lower():
             raise early_pin(agreement, str(word).lower())
         ours = SPECS.get(name)
-        if name in agreement.commands:  # of the program
+        if is_programs(agreement, name):
             limits = 0, sys.maxsize
         elif ours is None or ours.kind != WRITE or name in (NAME, END):
             raise not_wrappable(name)
@@ -207,6 +217,13 @@ class Once:
     def _expired(self, name: str) -> None:
         self._answers.pop(name, None)
         self._details.pop(name, None)
+
+
+def is_programs(agreement: Agreement, name: str) -> bool:
+    """Whether a name in the log may be one of the program's writes, whatever this node runs."""
+    if name in agreement.commands:
+        return True
+    return agreement.level >= rules.COMPUTED_WRITES and "." in name and name not in SPECS
 
 
 def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:

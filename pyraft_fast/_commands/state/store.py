@@ -542,6 +542,20 @@ class Store:
             return min([*self.fields.deadlines_ms(), *([] if at is None else [at])], default=None)
         return at
 
+    def deadline_after(self, time_ms: int) -> int:
+        """A time after `time_ms` before which no other key expires by the log's clock."""
+        heap, places, found = self._heap, [0], sys.maxsize
+        while places:
+            at = places.pop()
+            if at < len(heap):
+                deadline = heap[at][0]
+                if deadline <= time_ms:
+                    deadline = self.deadlines.get(heap[at][2], 0)
+                    places += [2 * at + 1, 2 * at + 2]
+                if time_ms < deadline < found:
+                    found = deadline
+        return found
+
     def cool(self) -> bool:
         """A background job: repack collections after a command has unpacked many of them."""
         return self.data.cool_some(COOLED_AT_ONCE)

@@ -136,6 +136,7 @@ class Forward(Struct):
     batch: Annotated[int, Meta(ge=0, lt=2**48)]
     count: Annotated[int, Meta(ge=0, lt=2**32)]
     crc: Unsigned
+    code: Offset = 0  # see `pipe.Uncomputed`
 
 
 class FetchHeader(Struct):

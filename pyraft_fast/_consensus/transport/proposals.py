@@ -20,6 +20,8 @@ class Proposal:
         self.batch = batch
         self.count = count
         self.payload = payload
+        self.code = 0  # unless it has to pass the leader's stage; see `pipe.Uncomputed`
+        self.time_ms = 0  # unless the stage has chosen its time
 
 
 def encode_forward(proposal: Proposal) -> list[bytes]:
@@ -31,6 +33,8 @@ def encode_forward(proposal: Proposal) -> list[bytes]:
         "count": proposal.count,
         "crc": _entry.crc32c(proposal.payload),
     }
+    if proposal.code:
+        header["code"] = proposal.code
     return [encode_frame(FrameType.FORWARD, header, len(proposal.payload)), proposal.payload]
 
 
@@ -40,4 +44,6 @@ def decode_forward(frame: Frame) -> Proposal:
     payload = bytes(frame.body)
     if _entry.crc32c(payload) != header.crc:
         raise ProtocolError("a forwarded batch does not match its checksum")
-    return Proposal(header.origin, header.start, header.batch, header.count, payload)
+    proposal = Proposal(header.origin, header.start, header.batch, header.count, payload)
+    proposal.code = header.code
+    return proposal

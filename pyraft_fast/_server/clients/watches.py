@@ -10,7 +10,7 @@ its unused watches, including those from before a restart.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
@@ -20,6 +20,7 @@ from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH, Watch, Wat
 from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.replica.apply import PIGGYBACKED
+from pyraft_fast._server.replica.calls import INSIDE_BITS
 from pyraft_fast._server.replica.row import NOWHERE
 from pyraft_fast._server.replica.rows import nowhere
 from pyraft_fast._server.replica.shard import Shard
@@ -32,8 +33,6 @@ if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
     from pyraft_fast._server.clients.front import Front
     from pyraft_fast._server.clients.transactions import Transaction
-
-INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
 
 
 class ClientWatches:

@@ -91,6 +91,10 @@ class ConsensusChild:
         self._proposed_bytes = self._given_bytes
         return False
 
+    def pass_on(self, batch: pipe.Uncomputed | pipe.Computed) -> None:
+        self._send(batch)
+        self._proposed_bytes = self._given_bytes
+
     def add(self, count: int, payload: bytes) -> bool:
         return self._is_added(self._mailbox.add(count, payload))
 
@@ -192,7 +196,9 @@ class ConsensusChild:
 
     def _receive(self, message: pipe.Message) -> None:
         events = self._events
-        if isinstance(message, pipe.RoleStatus):
+        if isinstance(message, pipe.Uncomputed):
+            events.compute(message)
+        elif isinstance(message, pipe.RoleStatus):
             events.role(message)
         elif isinstance(message, pipe.RequestResult):
             events.done(message.request_id, message.value, message.error_code, message.error_text)

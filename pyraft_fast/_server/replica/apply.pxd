@@ -27,6 +27,7 @@ cdef class Applier:
     cdef public object _has_new_others
     cdef public object founded_ms
     cdef public object sessions
+    cdef public object results
     cdef public unsigned long long incarnation
     cdef public unsigned long long index
     cdef public unsigned long long term

@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.state import leases, rules
-from pyraft_fast._commands.state.agreement import Meaning, read_agreement, unpinned
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, read_agreement, unpinned
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
+from pyraft_fast._commands.state.computed import SIGNATURE, Heading
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.system import OS, System
@@ -31,14 +33,16 @@ from pyraft_fast._server.replica.members import NOBODY, read_members
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.propose import Proposer
 from pyraft_fast._server.replica.reads import ReadQueue
+from pyraft_fast._server.replica.results import Results
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast._server.replica.rows import Rows
-from pyraft_fast._server.replica.sessions import FRESH, GAP, Sessions
+from pyraft_fast._server.replica.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._server.upgrades.apply_stall import UNSTATED, check_known
 from pyraft_fast._server.upgrades.programs import lacking
 from pyraft_fast._storage.snapshot import Item, Meta, items_in_steps, read_meta
 from pyraft_fast.errors import InvariantError, RaftException, check
 
+SIGNATURE_AT: Final = _entry.HEADER_SIZE
 POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
 PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
 RUN_SECONDS: Final = 0.0001  # of background applying before yielding the processor
@@ -95,6 +99,8 @@ class Applier:
         self._has_new_others = has_new_others  # whether another node could send a snapshot
         self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
         self.sessions = Sessions()
+        self.results = Results(host.store, rows.computer)
+        rows.computed = self._answer_computed
         self.incarnation = 0
         self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
         self.term = 0  # of that entry
@@ -158,9 +164,15 @@ class Applier:
         self._check_next(head)
         if self._foreign:
             check_known(head.index, record, self._foreign)
-        verdict = self.sessions.judge(head.incarnation, head.start, head.batch)
+        source, heading = CommandDecoder(record) if head.count else None, None
+        if source is not None and record[SIGNATURE_AT + 1] == SYSTEM_OFFSET:
+            heading = self._heading(record, source)
+        if heading is None or self.results.fits(heading, head):
+            verdict = self.sessions.judge(head.incarnation, head.start, head.batch)
+        else:
+            verdict = STALE
         if verdict != FRESH:
-            self._skip(head, verdict)
+            self._skip(head, verdict, heading)
             return
         ops = self.ops = self._own(head) if head.incarnation == self.incarnation else None
         self.index = head.index  # the rng is seeded from it
@@ -174,13 +186,28 @@ class Applier:
                     self._pause_leases(head)
                 host.store.begin(head.time_ms)
                 known = self._rows.digested if self._digesting else self._rows.logged
-                self._execute(CommandDecoder(record) if head.count else None, ops, known)
+                if heading is not None:
+                    self.results.begin(heading)
+                self._execute(source, ops, known)
+                if heading is not None:
+                    self.results.end()
         finally:
             self.applying = False
-        self.commands += head.count
-        self.commands_total += head.count
+        count = head.count - (heading is not None)
+        self.commands += count
+        self.commands_total += count
         self.log_bytes += head.length
         self._moved(head)
+
+    def _heading(self, record: Any, source: CommandDecoder) -> Heading | None:
+        """Take the first command from `source`, if it is the heading of a computed entry."""
+        if record[SIGNATURE_AT : SIGNATURE_AT + len(SIGNATURE)] != SIGNATURE:
+            return None
+        return Heading._make(source.take(1)[0][1][1:])
+
+    def _answer_computed(self, node: Any, words: Any) -> Any:
+        """The handler of every machine's write."""
+        return self.results.answer(self.position, words, self.ops is not None)
 
     def _check_next(self, head: Header) -> None:
         if head.index != self.index + 1:
@@ -337,7 +364,7 @@ class Applier:
         """Run the write that RAFT.ONCE wraps. A program's commands know only database 0."""
         store = node.store
         offset = -store.number
-        if offset and unpinned(str(words[0]).lower()) in self._host.store.agreement.commands:
+        if offset and is_programs(self._host.store.agreement, unpinned(str(words[0]).lower())):
             offset = 0
         if store.tracker.on:  # the write is tracked by itself
             store.tracker.end(ONCE, store.data, store.deadlines)
@@ -405,9 +432,10 @@ class Applier:
         own = head.start == self._proposer.start
         return self._proposer.applied(head.batch) if own else None
 
-    def _skip(self, head: Header, verdict: int) -> None:
+    def _skip(self, head: Header, verdict: int, heading: Heading | None) -> None:
         """Move past a duplicate, stale or out-of-order entry."""
         self._advance(head)
+        self.results.on_skipped(head, heading)
         own = head.incarnation == self.incarnation and head.start == self._proposer.start
         if own and verdict == GAP:
             self._proposer.gap_seen(self.sessions.last(head.incarnation, head.start))

@@ -35,6 +35,8 @@ class OpenBatch:
         self.commands = Batch()
         self.ops: Ops = []
         self.born = born
+        self.code = 0  # unless it has to pass the leader's stage; see `pipe.Uncomputed`
+        self.calls = 0  # to machines
 
 
 class SentBatch:
@@ -44,6 +46,7 @@ class SentBatch:
         self.number = number
         self.deadline = deadline
         self.count = 0
+        self.code = 0  # as in `OpenBatch`
         self.nbytes = 0  # of the payload
         self.ops: Ops | None = []
         self._parts: list[bytes] = []  # of the payload

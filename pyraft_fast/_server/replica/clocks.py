@@ -90,9 +90,13 @@ class Clocks:
         """Tell consensus which clock to use under a new agreement level."""
         if self.is_settled:
             self._owner.set_clock(self._host.store.level < rules.STEADY_CLOCK, 0)
+            if self._leads and self._host.store.level >= rules.COMPUTED_WRITES:
+                self._owner.ask_status(self.update_status)  # the stage reads that clock
 
     def _settle(self, advance_ms: int) -> None:
         self._owner.set_clock(self._host.store.level < rules.STEADY_CLOCK, advance_ms)
+        if self._steady_to_log_ms is not None:
+            self._steady_to_log_ms += advance_ms
         if not self.is_settled:
             self.is_settled = True
             self._owner.update_serving()

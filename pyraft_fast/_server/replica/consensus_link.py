@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from pyraft_fast._ipc.pipe import Ready, RoleStatus
+from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
 from pyraft_fast._server.replica.propose import ProposalSink, Shortcut
 
 
@@ -24,6 +24,7 @@ class ConsensusEvents:
     ended: Callable[[str], None]  # the process is gone; the text says how
     digests: Callable[[str, bytes], None]  # a note from another node
     snapshot: Callable[[], None]  # consensus needs a new snapshot
+    compute: Callable[[Uncomputed], None] = lambda batch: None  # a batch for the stage
 
 
 @dataclass(slots=True)
@@ -42,6 +43,9 @@ class Consensus(ProposalSink, Protocol):
     @property
     def pid(self) -> int:
         """Its process id."""
+
+    def pass_on(self, batch: Uncomputed | Computed) -> None:
+        """Send a batch to the leader's stage, or from this node's stage to the log."""
 
     def read(self, context: int, by_lease: bool) -> None:
         """Ask for a read index, by the leader's lease if it holds one; may be lost."""

@@ -43,9 +43,15 @@ cdef class Proposer:
     cdef bint _was_lone
     cdef readonly bint is_delegated
     cdef object _direct_lock
+    cdef object _stage
+    cdef dict _codes
+    cdef unsigned long long _staged_number
+    cdef unsigned long long _returned_number
 
     @cython.locals(nbytes=Py_ssize_t)
     cpdef write(self, Origin origin, words, offset)
+    @cython.locals(name=str)
+    cdef _note_calls(self, OpenBatch batch, offset, words)
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
     cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
@@ -69,6 +75,7 @@ cdef class Proposer:
     cdef _relieve(self)
     @cython.locals(count=Py_ssize_t, payload=bytes)
     cdef _send(self, OpenBatch batch)
+    cdef bint _propose(self, SentBatch batch) except -1
     cdef _keep(self, SentBatch sent)
     cpdef delegate(self)
     cpdef reclaim(self)

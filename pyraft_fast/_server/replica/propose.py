@@ -1,6 +1,8 @@
 """Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
 
-It does not know whether this node leads, because consensus forwards batches itself.
+It does not know whether this node leads, because consensus forwards batches itself. A batch with
+calls to machines goes to the leader's `stage` first. So do all batches behind it, or they would
+overtake it.
 
 A client's error depends on whether its batch got a number. If not, the write surely did not happen
 (CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
@@ -20,6 +22,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._limits import (
     ANSWER_SECONDS_MAX,
     LEADERLESS_SECONDS_MAX,
@@ -31,6 +34,7 @@ from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.replica.batches import OpenBatch, Ops, PiggybackedRead, SentBatch
 from pyraft_fast._server.replica.bounds import bounds
+from pyraft_fast._server.replica.calls import calls_in, changes_meaning
 from pyraft_fast._server.replica.command_stats import CommandStats, Times
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.rounds import ReadGroup
@@ -44,6 +48,7 @@ GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it 
 STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
 GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
 UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
+BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, all run again
 TIMED_ONE_IN: Final = 8  # batches; a power of two
 
 
@@ -115,6 +120,16 @@ class Proposer:
         self._was_lone = False  # the batch that was applied last had a single command
         self.is_delegated = False
         self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
+        self._stage: Callable[[int, int, int, int, bytes], None] | None = None
+        self._codes: dict[str, int] = {}  # of the machines' writes
+        self._staged_number = 0  # of the newest pending batch that needs the stage
+        self._returned_number = 0  # of the newest batch that this node had to compute itself
+
+    def use_stage(
+        self, send: Callable[[int, int, int, int, bytes], None], codes: dict[str, int]
+    ) -> None:
+        """Send batches with any of these writes through `Stage.send`."""
+        self._stage, self._codes = send, codes
 
     # Adding commands
 
@@ -126,7 +141,24 @@ class Proposer:
         nbytes = add_command(batch.commands, words, offset)
         self._enter(origin, batch, 1)
         batch.ops.append(origin)
+        if self._codes:
+            self._note_calls(batch, offset, words)
         self._close_full(batch, nbytes)
+
+    def _note_calls(self, batch: OpenBatch, offset: int, words: Sequence[Any]) -> None:
+        """Record what a command needs from the stage."""
+        name = words[0]
+        if "." not in name and offset != SYSTEM_OFFSET:
+            return
+        if not offset and name in self._codes:
+            batch.code, batch.calls = (batch.code or 1) + self._codes[name], batch.calls + 1
+        elif changes_meaning(offset, words):
+            batch.code = batch.code or 1
+        else:
+            for call in calls_in(offset, words, self._codes):
+                batch.code, batch.calls = (batch.code or 1) + call.code, batch.calls + 1
+                if call.inside:  # no call behind it could know whether it will run
+                    batch.calls += BATCH_CALLS_MAX
 
     def follow(self, origin: Origin) -> None:
         """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
@@ -146,7 +178,7 @@ class Proposer:
     def _close_full(self, batch: OpenBatch, nbytes: int) -> None:
         most = bounds.batch_commands_max
         is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
-        if is_long or nbytes >= bounds.batch_bytes_soft:
+        if is_long or nbytes >= bounds.batch_bytes_soft or batch.calls >= BATCH_CALLS_MAX:
             self._close()
             self._send_unsent()
 
@@ -191,6 +223,8 @@ class Proposer:
         batch = self.open
         self._enter(sender, batch, 1)
         sender.count_rides(len(commands) - len(writes))
+        for offset, words in writes if self._codes else ():
+            self._note_calls(batch, offset, words)
         for row, words in commands:
             batch.ops.append(origin if row.write else PiggybackedRead(origin, row, words))
         origin.expect(len(commands))
@@ -200,6 +234,8 @@ class Proposer:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch, origin = OpenBatch(self._loop.time()), Origin()
         batch.commands.add(words, offset)
+        if self._codes:
+            self._note_calls(batch, offset, words)
         batch.ops.append(origin)
         origin.expect(1)
         self._unsent.appendleft(batch)
@@ -297,6 +333,7 @@ class Proposer:
         if (
             sent.ops is None
             or not count  # only reads
+            or batch.code
             or self._unsent
             or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
             or not self._has_space(batch)
@@ -338,6 +375,7 @@ class Proposer:
             self.serving
             and self.start != 0
             and len(self._sent) < self.batches_max
+            and not (self._returned_number and self._sent)  # each pauses the stage, so gather more
             and (not under_way or under_way + batch.commands.nbytes <= self.bytes_max)
         )
 
@@ -383,8 +421,49 @@ class Proposer:
         payload = batch.commands.take()
         sent.add(count, payload, batch.ops)
         self._keep(sent)
-        grows = self._sink.propose(self.start, sent.number, count, payload)
-        self._growing = sent if grows else None
+        if batch.code:
+            sent.code, self._staged_number = batch.code, sent.number
+        self._growing = sent if self._propose(sent) else None
+
+    def _propose(self, batch: SentBatch) -> bool:
+        """Send a numbered batch on its way. Returns whether `add` can extend it."""
+        if not self._staged_number or self._stage is None:
+            return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
+        self._stage(self.start, batch.number, *self._for_stage(batch))
+        return False
+
+    def _for_stage(self, batch: SentBatch) -> tuple[int, int, bytes]:
+        """A batch's count, code and payload.
+
+        Its calls are left out once their callers have timed out, since one of them may be what has
+        hung the last leader. Whichever copy comes first in the log counts.
+        """
+        if batch.code > 1 and batch.ops is None:
+            return 0, 1, b""
+        return batch.count, batch.code or 1, batch.payload
+
+    def returned(self, number: int) -> tuple[int, int, bytes] | None:
+        """The count, code and payload of a batch that the leader cannot compute, if pending."""
+        for batch in self._sent:
+            if batch.number == number:
+                self._returned_number = number
+                return self._for_stage(batch)
+        return None
+
+    @property
+    def oldest_staged(self) -> int:
+        """The number of the oldest pending batch, if any has to pass the stage; otherwise 0."""
+        return self._sent[0].number if self._staged_number else 0
+
+    def restart_timeouts(self) -> None:
+        """The pending batches are held up by a slow write, which does not count against them."""
+        self.reclaim()
+        if self._staged_number:
+            now = self._loop.time()
+            for sent in self._sent:
+                sent.deadline = now + ANSWER_SECONDS
+            for batch in (*self._unsent, self.open):
+                batch.born = now
 
     def _keep(self, sent: SentBatch) -> None:
         """Make a batch the newest of the session."""
@@ -399,7 +478,7 @@ class Proposer:
         self.reclaim()
         self._growing = None  # both copies must stay identical
         for batch in self._sent:
-            self._sink.propose(self.start, batch.number, batch.count, batch.payload)
+            self._propose(batch)
 
     def gap_seen(self, applied: int) -> None:
         """Resend once after the log skipped a batch. `applied` is the last one that it took."""
@@ -438,6 +517,8 @@ class Proposer:
         """
         commands, sent = Batch(), SentBatch(0, now + ANSWER_SECONDS)
         add_command(commands, words, 0)
+        if self._codes and "." in words[0]:
+            return False  # it may need the stage
         payload = commands.take()
         sent.add(1, payload, [origin])
         # Create no containers under the lock: a garbage collection could run the program's code.
@@ -472,14 +553,18 @@ class Proposer:
         if batch.number == self._timed:
             self._timed = 0
             self.commits.add(monotonic_ns() - self._timed_ns, 1)
-        if self._unsent or self.full:
+        if self._unsent or self.full or (self._returned_number and self.open.ops):
             self._schedule()
-        self._was_lone = batch.count == 1
+        if number > self._returned_number:
+            self._returned_number = 0
+        self._was_lone = batch.count == 1 and not batch.code
         return batch.ops
 
     def _next_sent(self) -> SentBatch:
         batch = self._sent.popleft()
         self._sent_bytes -= batch.nbytes
+        if batch.number == self._staged_number:
+            self._staged_number = 0
         if batch is self._growing:
             self._growing = None
         return batch
@@ -519,7 +604,7 @@ class Proposer:
         self.serving = False
         self._shortcut = None
         sent, self._sent = self._sent, deque()
-        self._sent_bytes = 0
+        self._sent_bytes = self._staged_number = self._returned_number = 0
         for batch in sent:
             if batch.ops:
                 self._refuse(batch.ops, error)

@@ -51,6 +51,8 @@ class Rows:
         self._host = host
         self._versions = versions
         self.waits: Any = None  # `Waits`
+        self.computer = versions.computer
+        self.computed: Handler = partial(fail, too_early())  # the applier's, for machines' writes
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
         self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its rows
@@ -219,10 +221,16 @@ class Rows:
     def _logged_spec(self, offset: int, name: str) -> CommandSpec | None:
         """The meaning of a name at this point of the log."""
         spec = self._spec(offset, name)
+        if self._versions.is_computed(offset, name):  # it runs none of the program's code
+            shown = name.lower() if offset else unpinned(name.lower())
+            return CommandSpec(
+                shown, self.computed, WRITE, source=Source.BUILT_IN, applied=self.computed
+            )
         function = self._versions.logged(offset, name, None if spec is None else spec.function)
         if offset == SYSTEM_OFFSET:
             function = guarded_entry(self.router, name, function)
-            source = Source.MACHINE if name.startswith(MIGRATE) else Source.BUILT_IN
+            runs_code = name.startswith(MIGRATE) and self._host.store.level < rules.COMPUTED_WRITES
+            source = Source.MACHINE if runs_code else Source.BUILT_IN
             return function and CommandSpec(name.lower(), function, WRITE, source=source)
         if function is None:
             return None

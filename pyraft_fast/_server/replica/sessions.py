@@ -50,6 +50,13 @@ class Sessions:
         known_start, last = self._known.get(origin, (-1, 0))
         return last if start == known_start else 0
 
+    def distance(self, origin: int, start: int, batch: int) -> int:
+        """1 for the batch that is next in its session; less for one that cannot take effect."""
+        known_start, last = self._known.get(origin, (-1, 0))
+        if start < known_start or origin in self._removed:
+            return 0
+        return batch - last if start == known_start else batch
+
     def bar(self, removed: Iterable[int]) -> None:
         """Reject all further entries from removed incarnations."""
         self._removed = frozenset(removed)

@@ -22,7 +22,7 @@ from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.pipe import Ready, RoleStatus
+from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import MIB
@@ -48,6 +48,8 @@ from pyraft_fast._server.replica.restarts import Restarts
 from pyraft_fast._server.replica.roles import NO_ROLE, callbacks_of, line_of, shown
 from pyraft_fast._server.replica.rounds import Barrier
 from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.replica.stage import Stage
+from pyraft_fast._server.replica.takeover import Takeover
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._server.upgrades import apply_stall
@@ -128,6 +130,9 @@ class Shard(VersionOwner):
             self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others, system,
         )  # fmt: skip
         host.store.databases.once = Once(host.store, self.applier.run_wrapped)
+        self.stage = Stage(host, loop, self.applier, self.reader, self.rows.failures, self)
+        self._takeover = Takeover(loop, self.proposer, self, system, self.stage.extend_pause)
+        self.computing = self._takeover.computing
         self.clocks = clocks.Clocks(host, loop, self, system)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
         self._next_deadline = NextDeadline(host.store, self.read_queue.lock)
@@ -176,7 +181,7 @@ class Shard(VersionOwner):
         events = ConsensusEvents(
             self._ready, self._role, self._resend, self.requests.done,
             partial(log_line, self.host), lambda status, text: self.fail(text, status),
-            self.drain, self._ended, self._receive, self.saving.ask,
+            self.drain, self._ended, self._receive, self.saving.ask, self.stage.add,
         )  # fmt: skip
         try:
             self.consensus = self._spawn(self.loop, events)
@@ -185,6 +190,8 @@ class Shard(VersionOwner):
 
     def _receive(self, nid: str, note: bytes) -> None:
         """Route a note from another node's serving process."""
+        if self._takeover.receive(nid, note):
+            return
         if not (self.versions.receive(nid, note) or self.census.receive(nid, note)):
             self.guard.receive(nid, note)
 
@@ -258,6 +265,7 @@ class Shard(VersionOwner):
 
     def _role(self, now: RoleStatus) -> None:
         self._reported_role = now
+        self.stage.lead(now.role == "leader")
         self._show_role()
 
     def _show_role(self) -> None:
@@ -319,6 +327,8 @@ class Shard(VersionOwner):
                 self._barrier.future.add_done_callback(self._barrier_passed)
         may_answer = self.is_current or not self.versions.mine.offers
         self.proposer.set_serving(serving and may_answer and not self._is_blocked)
+        if self.stage.is_busy:
+            self.stage.soon()
 
     def _barrier_passed(self, done: Future) -> None:
         self._barrier = None
@@ -332,6 +342,7 @@ class Shard(VersionOwner):
             self._owner.currency_changed()
 
     def _resend(self) -> None:
+        self.stage.resend()
         self.proposer.resend()
         self.read_queue.ask_again()
 
@@ -410,6 +421,35 @@ class Shard(VersionOwner):
         """Propose a system command ahead of all unsent writes, whose meaning may depend on it."""
         self.proposer.write_ahead(words, SYSTEM_OFFSET)
 
+    # For the stage
+
+    def may_compute(self) -> bool:
+        is_settled = self.clocks.is_settled and self.role.role == self._reported_role.role
+        is_sound = self._is_whole and not (self._is_blocked or self.guard.is_undecided)
+        return is_settled and is_sound and self.proposer.start != 0
+
+    def log_time_ms(self) -> int:
+        return self.clocks.now_ms()
+
+    def submit(self, batch: Computed | Uncomputed) -> None:
+        if self.consensus is None:
+            return
+        is_own = batch.incarnation == self.applier.incarnation
+        if is_own and isinstance(batch, Computed) and not batch.time_ms:  # the mailbox is faster
+            self.consensus.propose(batch.start, batch.batch, batch.count, batch.payload)
+        else:
+            self.consensus.pass_on(batch)
+
+    def has_stage(self, nid: str) -> bool:
+        return self.versions.level_of(nid) >= rules.COMPUTED_WRITES
+
+    def take_over(self) -> None:
+        text = f"node {self.role.leader_nid} leads but does not run writes; asking it to hand over"
+        self.host.log_warn(text)
+        self.note(text)
+        successor = self.host.nid if self.role.role == "follower" else ""
+        self.ask(Future(("transfer",)), ConsensusRequest("transfer", [successor]))
+
     # Applying
 
     @property
@@ -472,6 +512,8 @@ class Shard(VersionOwner):
         if self._reported_role.role != self.role.role:
             self._show_role()
         self.settle()
+        if self.stage.is_busy:
+            self.stage.run()
         self.expiry.applied()
         if self._is_whole and not self.is_stopping:  # a stop would kill the writer
             self.saving.write_if_due()
@@ -671,6 +713,7 @@ class Shard(VersionOwner):
     def _sweep(self) -> None:
         self._sweeping = None
         now = self.loop.time()
+        self._takeover.sweep()
         self.proposer.sweep(now)
         self.read_queue.sweep(now)
         self.requests.sweep(now)

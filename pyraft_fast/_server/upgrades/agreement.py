@@ -129,6 +129,8 @@ def fitting(program: Program, stored: Mapping[str, int], level: int) -> Program:
     def fits(name: str, version: int) -> bool:
         if name not in stored or level < rules.MACHINE_CATALOG:
             return version >= stored.get(name, 0)
+        if level >= rules.COMPUTED_WRITES:
+            return False  # one node runs it, so there is nothing to agree on
         offer = program.machines.get(name.partition(".")[0], {}).get(version)
         return offer is not None and offer.is_usable and stored[name] in (0, version)
 

@@ -7,6 +7,9 @@ refused before it reaches the log.
 `foreign` lists agreed commands that this program cannot run. `apply_stall` handles entries that
 contain one.
 
+From level 5 on, the writes of machines need no agreement, because only one node runs them. Below it
+every node does, so a machine whose code is new or changed waits for that level.
+
 At level 1 the log records no versions. Instead, a small file records the program that the node has
 run so far (`_before`). If the program changes, the leader moves the cluster to level 2.
 """
@@ -24,6 +27,7 @@ from pyraft_fast._commands.acl.users import DELETE as DELETE_USERS
 from pyraft_fast._commands.acl.users import SET as SET_USER
 from pyraft_fast._commands.admin.machine_state import summaries
 from pyraft_fast._commands.admin.shared_settings import SHARE, do_share
+from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.data.watch_entries import do_exec, do_unwatch, do_watch
 from pyraft_fast._commands.spec import CONNECTION, SPECS, Source, declared, level_of, mark
 from pyraft_fast._commands.state import rules
@@ -39,12 +43,21 @@ from pyraft_fast._commands.state.agreement import (
     plain_value,
     read_agreement,
     read_value,
+    unpinned,
 )
+from pyraft_fast._commands.state.computed import PART, do_part
 from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count
 from pyraft_fast._commands.state.repairs import REPAIR, do_repair
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
-from pyraft_fast._commands.upgrades import MIGRATE, MachineVersions, NodeOffers, early_pin
+from pyraft_fast._commands.upgrades import (
+    COMPUTED_STEP,
+    MIGRATE,
+    MachineVersions,
+    NodeOffers,
+    early_pin,
+    is_converting,
+)
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.members import Members
@@ -123,7 +136,11 @@ def do_agree(node: Context, words: list[Any]) -> bool:
     store = node.store
     if store.agreement.index != words[1]:
         return False  # it was made without knowing the newest one
-    store.agree(read_agreement(words[2])._replace(index=store.version))
+    agreement = read_agreement(words[2])
+    is_rising = store.level < rules.COMPUTED_WRITES <= agreement.level
+    if is_rising and is_converting(store):
+        return False  # the two levels convert items in different ways
+    store.agree(agreement._replace(index=store.version))
     return True
 
 
@@ -169,6 +186,7 @@ class Versions:
             MachineVersions() if machines is None else machines.versions
         )
         self.machines.attach(self)
+        self.computer = self.machines.computer
 
     @property
     def has_others(self) -> bool:
@@ -314,6 +332,10 @@ class Versions:
         if self._others:
             self._owner.send_note("", encode(self._owner.describe(self.mine)))
 
+    def level_of(self, nid: str) -> int:
+        """The level that another member knows, or 0 if it has not reported."""
+        return self._received[nid][0].level if nid in self._received else 0
+
     def reachable(self, level: int) -> list[str]:
         """The other members that reported recently and know this level."""
         return [nid for nid in self.fills() if self._received[nid][0].level >= level]
@@ -374,7 +396,10 @@ class Versions:
 
     def _compare(self, nid: str, program: Program) -> None:
         """Warn about different code under the same stated version, which nothing else checks."""
+        is_computed = self.host.store.level >= rules.COMPUTED_WRITES
         for name, offer in program.offers.items():
+            if is_computed and self.machines.machine_of(name):
+                continue
             mine = {one.version: one for one in self.mine.offers.get(name, ())}
             for one in offer:
                 own = mine.get(one.version)
@@ -450,10 +475,13 @@ class Versions:
         """The agreement to propose, or None if the current one is right."""
         commands = self._agree(agreement.level)
         wanted = LEVEL if self._is_young else self._asked_level
-        if self.machines.is_due or self.host.store.databases.enter(MACHINES).data:
-            wanted = max(
-                wanted, rules.COMPLETE_VALUES if self.machines.is_due else rules.MACHINE_CATALOG
-            )
+        if self.host.store.databases.enter(MACHINES).data:
+            wanted = max(wanted, rules.MACHINE_CATALOG)
+        if agreement.level < rules.COMPUTED_WRITES and self.is_known(rules.COMPUTED_WRITES):
+            if is_converting(self.host.store):
+                wanted = min(wanted, agreement.level)
+            elif self.machines.is_due or self._changed_writes(self._counted()[0]):
+                wanted = max(wanted, rules.COMPUTED_WRITES)
         apart = any(not isinstance(meaning, Meaning) for meaning in commands.values()) or any(
             not can(self.mine.offers.get(key, ())[:1], meaning)
             for key, meaning in self._before.items()
@@ -462,30 +490,54 @@ class Versions:
             wanted = max(wanted, rules.AGREEMENTS)
         # Go no higher than needed, so that nodes can return to their previous release.
         higher = range(agreement.level + 1, wanted + 1)
-        level = max(filter(self._is_known, higher), default=agreement.level)
+        level = max(filter(self.is_known, higher), default=agreement.level)
         if level < rules.AGREEMENTS or (
             level == agreement.level and commands == agreement.commands
         ):
             return None
         return agreement._replace(level=level, commands=self._agree(level))
 
-    def _agree(self, level: int, machine: str = "", version: int = 0) -> Commands:
-        """What commands should mean at a level, supposing that `machine` has `version`."""
+    def _agree(self, level: int) -> Commands:
+        """What commands should mean at a level."""
         counted, silent = self._counted()
         named = {name for one in counted.values() for name in one.machines}
         versions = {name: self.machines.stored_version(name) for name in named}
-        if machine:
-            versions[machine] = version
         keys = {key for one in counted.values() for key in one.offers}
         stored = {key: versions[name] for key in keys if (name := self._machine_of(key)) in named}
         programs = {nid: fitting(one, stored, level) for nid, one in counted.items()}
-        return agree(self.host.store.agreement.commands, programs, silent, self.host.nid)
+        now = self.host.store.agreement.commands
+        if level >= rules.COMPUTED_WRITES:
+            now = {key: one for key, one in now.items() if self._machine_of(key) not in named}
+        commands = agree(now, programs, silent, self.host.nid)
+        # An older release has checked that the code is deterministic, if it runs that code too.
+        is_checked = any(one.level < rules.COMPUTED_WRITES for one in counted.values())
+        if level < rules.COMPUTED_WRITES and not is_checked:
+            older = tuple(sorted(self._older(rules.COMPUTED_WRITES))) or (self.host.nid,)
+            commands.update(dict.fromkeys(self._changed_writes(counted) & commands.keys(), older))
+        return commands
+
+    def _changed_writes(self, programs: Mapping[str, Program]) -> set[str]:
+        """The writes of machines that some node has with other code than the log has run."""
+        in_force, found = self._in_force(), set()
+        for program in programs.values():
+            for key, offer in program.offers.items():
+                meaning = in_force.get(key)
+                if self._machine_of(key) in program.machines and not (
+                    isinstance(meaning, Meaning)
+                    and any(self._is_unchanged(key, one, meaning) for one in offer)
+                ):
+                    found.add(key)
+        return found
+
+    def _is_unchanged(self, key: str, offered: Meaning, agreed: Meaning) -> bool:
+        is_trusted = offered.has_code_of(agreed) or self.machines.is_built_in(key)
+        return is_trusted and offered.is_same(agreed)
 
     def _machine_of(self, key: str) -> str:
         """The machine of a write command; judged by its name if only other nodes have it."""
         return self.machines.machine_of(key) if key in self.mine.offers else key.rpartition(".")[0]
 
-    def _is_known(self, level: int) -> bool:
+    def is_known(self, level: int) -> bool:
         """Whether all members, including absent ones, have reported at least this level."""
         return not self._older(level)
 
@@ -504,12 +556,6 @@ class Versions:
         counted, silent = self._counted()
         return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *silent)}
 
-    def meanings(self, machine: str, version: int) -> dict[str, Any]:
-        commands = self._agree(max(self.host.store.level, rules.MACHINE_CATALOG), machine, version)
-        keys = sorted({*commands, *self.host.store.agreement.commands, *self.mine.offers})
-        own = [key for key in keys if self._machine_of(key) == machine]
-        return {key: plain_value(commands.get(key, ())) for key in own}
-
     def propose(self, words: list[Any]) -> None:
         self._owner.write_ahead(words)
 
@@ -521,10 +567,7 @@ class Versions:
 
     def overview(self) -> dict[str, Any]:
         agreement = self.host.store.agreement
-        levels = {
-            nid: self._received[nid][0].level if nid in self._received else 0
-            for nid in self._others
-        }
+        levels = {nid: self.level_of(nid) for nid in self._others}
         commands = agreement.commands.items()
         return {
             "level": agreement.level,
@@ -555,14 +598,19 @@ class Versions:
         key = key_of(offset, name)
         if key not in self.mine.offers:
             return self.need(max(level, level_of(name)), name) or function
-        meaning = agreement.commands.get(key)
+        meaning, is_machine = agreement.commands.get(key), bool(self.machines.machine_of(key))
+        if is_machine and agreement.level >= rules.COMPUTED_WRITES:
+            return self._computed(key, function)
         if not isinstance(meaning, Meaning) or not can(self.mine.offers[key][:1], meaning):
             changed = self._next(agreement)  # the entry in front of this command may allow it
             now = None if changed is None else changed.commands.get(key)
+            if changed is not None and is_machine and changed.level >= rules.COMPUTED_WRITES:
+                self._offer(agreement, changed)
+                return self._computed(key, function)
             if changed is not None and isinstance(now, Meaning):
                 self._offer(agreement, changed)
                 meaning = now
-        if not self._others and self.machines.machine_of(key) and self.machines.is_due:
+        if not self._others and is_machine and self.machines.is_due:
             return function  # the migration goes into the log first, or the log refuses this
         if isinstance(meaning, Meaning):
             error = (
@@ -572,6 +620,20 @@ class Versions:
             )
             return error or self._functions.find(key, meaning) or refusal(name, [self.host.nid])
         return self._refusal(key, name, meaning or self._without(key))
+
+    def _computed(self, key: str, newest: Function) -> Function | RaftException:
+        """`dispatch` for a write that the stage will run."""
+        if not self._others and self.machines.is_due:
+            return newest  # the migration goes into the log first
+        active = Meaning(self.machines.active_version(key), 0, True)
+        return self.machines.refusal(key) or self._functions.find(key, active) or newest
+
+    def is_computed(self, offset: int, name: str) -> bool:
+        """Whether a logged command stands for a result in its entry's heading."""
+        agreement, key = self.host.store.agreement, unpinned(name.lower())
+        if offset == SYSTEM_OFFSET:
+            return name == COMPUTED_STEP
+        return offset <= 0 and key not in agreement.commands and is_programs(agreement, key)
 
     def _refusal(self, key: str, name: str, nids: Iterable[str]) -> RaftException:
         """The error for a write that is not agreed on, because of the state or of these nodes."""
@@ -685,6 +747,8 @@ class Versions:
         if agreement.level < rules.AGREEMENTS:
             return is_young and silent.issuperset(self._older(rules.AGREEMENTS))
         keys = [key for key in self.mine.offers if self.machines.refusal(key) is None]
+        if agreement.level >= rules.COMPUTED_WRITES:
+            keys = [key for key in keys if not self.machines.machine_of(key)]
         known = [agreement.commands.get(key, ()) for key in keys]
         return any(
             not isinstance(meaning, Meaning) and silent.issuperset(meaning) for meaning in known
@@ -708,6 +772,7 @@ class Versions:
 SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
     REPAIR: do_repair,
+    PART: do_part,
     WATCH: do_watch,
     UNWATCH: do_unwatch,
     EXEC: do_exec,

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from pyraft_fast._commands.state.agreement import LEVEL, MACHINES, Meaning
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.versions.lineage import Lineage
@@ -16,7 +17,8 @@ from pyraft_fast.machines.versions.registry import Registry
 def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:
     """The `changes`, and what is `refused`. `store` holds the backup and is changed."""
     changes, refused = list(_commands(store, machines, offers)), []
-    store.agree(store.agreement._replace(level=LEVEL))
+    if not is_converting(store):  # the level rises only after that
+        store.agree(store.agreement._replace(level=LEVEL))
     for name in sorted(store.databases.enter(MACHINES).data.keys() - machines.lineages.keys()):
         changes.append(f"{name} is not in this program; its data stay")
     for name, lineage in machines.lineages.items():
@@ -24,7 +26,8 @@ def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list
             changes.append(f"{name} starts empty at version {lineage.newest.version}")
         try:
             for words in machines.entries_at_once(lineage):
-                if words[3] == "switch":
+                if words[3] == "switched":
+                    store.agree(store.agreement._replace(level=LEVEL))
                     changes += _migration(lineage)
                 machines.apply(None, words)
         except CommandError as error:
@@ -36,9 +39,11 @@ def _commands(store: Store, machines: Registry, offers: Offers) -> Iterator[str]
     for name, meaning in store.agreement.commands.items():
         if name not in offers:
             yield f"{name} is removed"
+        elif machines.machine_of(name):
+            continue
         elif isinstance(meaning, Meaning) and not can(offers[name], meaning):
             yield f"{name} has other code, so it is unavailable during the rollout"
-        elif isinstance(meaning, Meaning) and not machines.machine_of(name):
+        elif isinstance(meaning, Meaning):
             version = offers[name][0].version
             if version != meaning.version:
                 yield f"{name} goes from version {meaning.version} to {version}"

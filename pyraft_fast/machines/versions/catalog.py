@@ -30,6 +30,9 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     labels: dict[str, Labels] = {}  # by field
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
+    # From level 5 on:
+    is_computed: bool = False  # the tables that are being converted have their values in a store
+    former: list[int] = []  # checksums of the other schemas that this version has had
 
     def but(self, **changes: Any) -> CatalogEntry:
         """A copy with some fields changed."""

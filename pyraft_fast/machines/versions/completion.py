@@ -11,10 +11,21 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._limits import KIB
+from pyraft_fast.machines.forms import Form
+from pyraft_fast.machines.unknown_fields import UnknownFields
 from pyraft_fast.machines.versions.lineage import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
+
+
+def _completed(form: Form, stored: bytes) -> Any:
+    completed = form.completed(stored)
+    if completed != stored:
+        value, unknown = form.fetch(stored), UnknownFields()
+        unknown.note((), form, stored, value)
+        completed = unknown.restore((), form, completed, value)
+    return completed
 
 
 def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
@@ -29,7 +40,7 @@ def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
     for count, name in enumerate(names, 1):
         stored = part.data.get(name)
         try:
-            completed = stored and part.form_of(name).completed(stored)
+            completed = stored and _completed(part.form_of(name), stored)
         except MemoryError:
             raise
         except Exception:  # commands that fetch this item report the error

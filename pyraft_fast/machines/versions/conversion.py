@@ -1,27 +1,23 @@
 """Converts the items of a table to a new type while commands go on using them.
 
-Log entries move a cursor through the CRC-32 values of the items' names, and convert the items it
-passes in place. So items keep their position and expiry. An item beyond the cursor is converted on
-the fly when a command fetches it. If a command writes it, its name goes into the store `ahead`, so
-that it is not converted twice.
+A converter may be any Python, so only the leader runs it. Before the switch it sends the new values
+through the log into the table's spare store, again for each item that is written meanwhile. After
+the switch, an item's value is the one in the spare store, until a step moves it into the table or a
+command writes the item. So items keep their position and expiry.
 """
 
 from __future__ import annotations
 
-import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any, Final
 
-from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._native._elements import HashOrder
+from pyraft_fast._native._digest import lying
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.shape import FieldMigration
 from pyraft_fast.machines.state import StoredDict
-from pyraft_fast.machines.views import END, READ_NAMES
 
-PAGE_NAMES: Final = 128
+SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 
 
 def converted(step: FieldMigration, form: Form, stored: Any, title: str, name: str) -> Any:
@@ -37,59 +33,89 @@ def converted(step: FieldMigration, form: Form, stored: Any, title: str, name: s
         ) from None
 
 
-def _hash(name: str) -> int:
-    return zlib.crc32(name.encode("utf-8", "surrogateescape"))
-
-
 class Conversion:
-    """The conversion of one table."""
+    """A table after the switch, while some of its values are still in the spare store."""
 
-    def __init__(self, table: StoredDict, step: FieldMigration) -> None:
-        self.cursor = 0
-        self._table = table
-        self._step = step
-        self._databases = table.work.databases
-        self._ahead = self._databases.enter(f"{table.title}@ahead")
-        self._order = HashOrder()
+    def __init__(self, table: StoredDict) -> None:
+        self.spare = table.work.databases.enter(table.title + SPARE)
 
     def current(self, name: str, stored: Any) -> Any:
         """A stored value as the new version stores it."""
-        if _hash(name) < self.cursor or name in self._ahead.data:
-            return stored
-        return converted(self._step, self._table.form, stored, self._table.title, name)
+        found = lying(self.spare.data, name)
+        return stored if found is None else found
 
     def written(self, names: Iterable[str]) -> None:
         """A command of the new version has written these items."""
-        new = {name: True for name in names if _hash(name) >= self.cursor}
-        self._databases.change(self._ahead.number, MIGRATE, lambda store: store.data.update(new))
+        for name in names:
+            self.spare.delete(name)
 
-    def prepare(self) -> bool:
-        """A background job: hash some more names. Returns whether any are left."""
-        return not self._order.read(self._table.data, READ_NAMES)
 
-    def values(self, cursor: int) -> dict[str, Any]:
-        """The converted items up to `cursor`. Raises CommandError."""
-        data = self._table.data
-        return {name: self.current(name, data[name]) for name in sorted(self._names(cursor))}
+class Converter(Conversion):
+    """The leader's work on a table before the switch. It follows the old table like a view."""
 
-    def advance(self, cursor: int) -> None:
-        """Convert the items up to `cursor`. Raises CommandError, and changes nothing then."""
-        data, values = self._table.data, self.values(cursor)
+    table = None  # as a view, it belongs to no class
 
-        def put(store: Store) -> None:
-            for name, stored in values.items():
-                data.keep(name, stored)
+    def __init__(self, table: StoredDict, step: FieldMigration, source: str) -> None:
+        super().__init__(table)
+        self._form, self._step, self._source = table.form, step, source
+        self._work = table.work
+        self._old = table.work.databases.enter(source).data
+        self._todo: list[str] | None = None  # None until it follows the table
+        self.dirty: dict[str, None] = {}  # written since their value was sent
+        self.values: dict[str, Any] = {}  # that `migrate` has seen, and that are not sent
+        self._written: set[str] = set()  # by `migrate`
 
-        self._table.work.outcome.add_items(self._table.title, values, {})
-        self._databases.change(self._table.title, MIGRATE, put)
-        self.cursor = max(self.cursor, cursor)
-        if cursor == END and self._ahead.data:
-            self._databases.change(self._ahead.number, MIGRATE, Store.flush)
+    def follow(self) -> None:
+        """Begin to convert ahead of the switch."""
+        self._todo = list(dict.keys(self._old))
+        self._work.views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
 
-    def _names(self, end: int) -> Iterator[str]:
-        start, data = self.cursor, self._table.data
-        while data and start < end:
-            page = None if self.prepare() else self._order.page(data, start, PAGE_NAMES)
-            if page is not None:
-                start, names = page[0] or END, page[1]
-                yield from names if start <= end else (one for one in names if _hash(one) < end)
+    def close(self) -> None:
+        """The migration is over, or is given up."""
+        self._work.views[self._source].remove(self)  # type: ignore[arg-type]
+
+    def update(self, names: Iterable[str]) -> None:
+        """See `View`."""
+        self.dirty.update(dict.fromkeys(names))
+
+    def stop(self) -> None:
+        """See `View`."""
+
+    @property
+    def left(self) -> int:
+        """How many items may still need converting."""
+        return len(self._old if self._todo is None else self._todo) + len(self.dirty)
+
+    def take(self) -> tuple[str, Any]:
+        """The name and new value of the next item, which is None if it is gone."""
+        name = self._todo.pop() if self._todo else self.dirty.popitem()[0]
+        self.dirty.pop(name, None)
+        stored = lying(self._old, name)
+        return name, None if stored is None else self._convert(name, stored)
+
+    def begin_switch(self) -> None:
+        """Convert the remaining items into `values`."""
+        self.values = {}
+        for name in self._old if self._todo is None else (*self._todo, *self.dirty):
+            if (stored := lying(self._old, name)) is not None:
+                self.values[name] = self._convert(name, stored)
+
+    def _convert(self, name: str, stored: Any) -> Any:
+        return converted(self._step, self._form, stored, self._source, name)
+
+    def current(self, name: str, stored: Any) -> Any:
+        """See the base class. An item is converted once, however often `migrate` fetches it."""
+        if name in self._written:
+            return stored
+        if name in self.values:
+            return self.values[name]
+        if self._todo is not None:
+            return super().current(name, stored)
+        value = self._convert(name, stored)
+        if self._work.is_open:
+            self.values[name] = value
+        return value
+
+    def written(self, names: Iterable[str]) -> None:
+        """See the base class. Only a forked copy stores what `migrate` has written."""
+        self._written.update(names)

@@ -2,7 +2,8 @@
 
 1. It rehearses the migration, on a forked copy unless the state is small.
 2. It writes a snapshot to go back to.
-3. One log entry switches the version. Further entries convert the items, a few at a time.
+3. It converts the items ahead, a few per log entry, while the old version serves.
+4. One entry switches the version. Further entries move the converted items into place.
 
 A `migrate` that walks a large table cannot be cut into steps. The machine is then frozen, a forked
 copy runs `migrate`, and the result goes through the log in chunks.
@@ -18,29 +19,30 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Generator, Iterable
+from contextlib import ExitStack, closing
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.upgrades import MIGRATE, MigrationHost
+from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines.versions.catalog import CatalogEntry
 from pyraft_fast.machines.versions.completion import fills
+from pyraft_fast.machines.versions.conversion import Converter
 from pyraft_fast.machines.versions.forked import ForkedJob
 from pyraft_fast.machines.versions.lineage import Lineage, Release
-from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration
+from pyraft_fast.machines.versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
 from pyraft_fast.machines.versions.steps import step_words
-from pyraft_fast.machines.views import END
 
 Job: TypeAlias = Generator[float, None, None]
 POLL_SECONDS: Final = 0.005
 STEP_SECONDS: Final = 0.005  # of converting per entry
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
-FIRST_ITEMS: Final = 16
+CURSOR_ITEMS: Final = 256  # per entry, below level 5
+SWITCH_ITEMS: Final = 100  # that are left for the switch to convert
+PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 
 
 class MigrationDriver:
@@ -53,7 +55,6 @@ class MigrationDriver:
         self._job: Job | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._retry_at = 0.0
-        self._step_seconds = 0.0  # that the last step took to apply
         self.is_switching = False
 
     def start(self) -> None:
@@ -68,13 +69,6 @@ class MigrationDriver:
             self._timer.cancel()
             self._job.close()
             self._job = None
-
-    @contextmanager
-    def timing(self) -> Iterator[None]:
-        """Measure how long a step takes to apply, which sets the size of the next one."""
-        began = time.thread_time()
-        yield
-        self._step_seconds = time.thread_time() - began
 
     def _resume(self) -> None:
         seconds = self._timer = None
@@ -117,8 +111,12 @@ class MigrationDriver:
             return self._note(is_frozen=False)
         if entry.spare:
             return self._submit(MIGRATE, "discard")
+        if entry.converting and entry.is_computed:
+            return self._submit(MIGRATE, "move", min(entry.converting), 2 * ITEMS_MAX)
         if lineage.conflict or (release is not None and not self.is_shared(release)):
             release = None
+            if entry.complete and lineage.is_computed and self._has_older_class():
+                return self._note(complete=[])  # it may store values without the newer fields
         if entry.converting:
             return None if release is None else self._convert(release, min(entry.converting))
         is_due = following is not None and self.is_shared(following)
@@ -127,17 +125,15 @@ class MigrationDriver:
                 return self._note(**lineage.record(release))
             for field in lineage.incomplete(release):
                 return self._complete(release, field)
-        if following is not None and is_due and not self._is_level_rising:
+        if following is not None and is_due and lineage.is_computed:
             return self._migrate(Migration(lineage, following))
         return self._note(problem="") if entry.problem else None
 
-    @property
-    def _is_level_rising(self) -> bool:
-        """A migration raises the level if all nodes know it, and then has complete values."""
-        if self._lineage.has_complete_values:
-            return False
-        known: int = min(self._cluster.overview()["nodes"].values())
-        return known >= rules.COMPLETE_VALUES
+    def _has_older_class(self) -> bool:
+        """Whether the nodes have different classes for the version in charge."""
+        notes, name = self._cluster.machine_offers().values(), self._lineage.name
+        offers = (note.get(name, {}).get(self._lineage.version) for note in notes)
+        return len({offer.code for offer in offers if offer is not None}) > 1
 
     def _complete(self, release: Release, field: str) -> Job:
         serial = self._lineage.entry.serial
@@ -170,23 +166,39 @@ class MigrationDriver:
             raise TryAgain
 
     def _convert(self, release: Release, name: str) -> Job:
-        lineage, table, count = self._lineage, release.tables[name], FIRST_ITEMS
-        while name in lineage.entry.converting and self.is_shared(release):
-            conversion = table.conversion
+        """Finish a conversion that began below level 5."""
+        while name in self._lineage.entry.converting and self.is_shared(release):
+            conversion = release.tables[name].conversion
             if not conversion.prepare():
-                cursor = min(END, conversion.cursor + 1 + END * count // max(1, len(table.data)))
-                # Try it first. A step that fails in the log would succeed on a node that replays it
-                # with a repaired converter.
-                conversion.values(cursor)
+                cursor = conversion.next_cursor(CURSOR_ITEMS)
                 yield from self._submit(release.step_name, "convert", name, cursor)
-                fitting = int(count * STEP_SECONDS / max(self._step_seconds, 1e-6))
-                count = max(1, min(fitting, 2 * count, ITEMS_MAX))
-            yield POLL_SECONDS  # clients and followers get at least half of the time
+            yield POLL_SECONDS
+
+    def _convert_ahead(self, migration: Migration) -> Job:
+        """Send converted values until few are left. The switch takes along the rest."""
+        converters: dict[str, Converter] = migration.conversions
+        budget = PASSES_MAX * sum(one.left for one in converters.values())
+        while budget > 0 and sum(one.left for one in converters.values()) > SWITCH_ITEMS:
+            name = max(converters, key=lambda name: converters[name].left)
+            converter, size = converters[name], 0
+            items: list[Any] = []
+            until = time.thread_time() + STEP_SECONDS
+            while (
+                converter.left and size < CHUNK_BYTES and not (items and time.thread_time() > until)
+            ):
+                key, stored = converter.take()
+                budget -= 1
+                if stored is not None:
+                    items += [key, stored, None]
+                    size += len(key) + size_of(stored)
+            yield from self._submit(MIGRATE, "load", migration.release.tables[name].title, items)
+            if not self.is_shared(migration.release):
+                raise TryAgain
 
     def _migrate(self, migration: Migration) -> Job:
         lineage, release, is_small = self._lineage, migration.release, migration.is_small
         if is_small:
-            fits = migration.rehearse()
+            fits = Migration(lineage, release).rehearse()
         else:
             with closing(self._fork(lambda: [migration.rehearse()])) as child:
                 yield from _until(lambda: not child.is_running)
@@ -199,12 +211,19 @@ class MigrationDriver:
         needs = {other: at for other, at in self._needs.items() if other != lineage.name and at > 1}
         entry = CatalogEntry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
         if fits:
-            yield from self._switch(
-                release.step_name, "switch", entry, migration.before, 2 * ITEMS_MAX, is_small
-            )
+            with ExitStack() as stack:
+                for converter in () if is_small else migration.conversions.values():
+                    converter.follow()
+                    stack.callback(converter.close)
+                yield from self._convert_ahead(migration) if not is_small else ()
+                lineage.migration = migration
+                stack.callback(setattr, lineage, "migration", None)
+                yield from self._switch(
+                    release, COMPUTED_STEP, *migration.switch_step(entry, is_small)
+                )
         else:
             yield from self._rebuild(migration)
-            yield from self._switch(MIGRATE, "replace", entry)
+            yield from self._switch(release, MIGRATE, "replace", entry.encode(), {})
         self._cluster.host.log_info(
             f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
         )
@@ -242,18 +261,17 @@ class MigrationDriver:
             for title, items in child.results():
                 yield from self._submit(MIGRATE, "load", title, items)
 
-    def _switch(self, name: str, step: str, entry: CatalogEntry, *more: Any) -> Job:
+    def _switch(self, release: Release, name: str, *step: Any) -> Job:
         lineage = self._lineage
-        if not self.is_shared(lineage.releases[entry.version]):
+        if not self.is_shared(release):
             raise TryAgain
-        commands = self._cluster.meanings(lineage.name, entry.version)
         self.is_switching = True
         try:
-            yield from self._submit(name, step, entry.encode(), commands, *more)
+            yield from self._submit(name, *step)
         finally:
             self.is_switching = False
             self._cluster.switched()
-        if lineage.entry.version != entry.version:
+        if lineage.entry.version != release.version:
             raise TryAgain
 
 

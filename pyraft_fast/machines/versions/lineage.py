@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import ast
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint, module_tree
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES, Meaning
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines.machine import Machine
@@ -21,11 +22,14 @@ from pyraft_fast.machines.versions.schema import (
     TABLE,
     Labels,
     Schema,
+    describe,
     labels_of,
     losses,
     relabelings,
     schema_of,
 )
+
+FORMER_MAX: Final = 32  # releases to which a program can go back
 
 
 def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
@@ -114,6 +118,17 @@ class Release:
         return catalog.checksum([self.step_name, codes])
 
     @cached_property
+    def types(self) -> dict[str, Any]:
+        """What a node must know to run each write without losing a part of a value."""
+        return {
+            name: [
+                self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
+                [describe(one.form.codec) for one in (*method.parameters, method.more) if one],
+            ]
+            for name, method in self.methods.items()
+        }  # fmt: skip
+
+    @cached_property
     def may_call_others(self) -> bool:
         """Whether `self.other` may be used, judging by the modules that define the class."""
         bases = [one for one in self.shape.kind.__mro__ if issubclass(one, Machine)]
@@ -136,6 +151,7 @@ class Lineage:
         self.conflict = ""  # why this program cannot use the state; see `examine`
         self._catalog = work.databases.enter(MACHINES).data
         self._fields = work.databases.enter(self.name).data
+        self.migration: Any = None  # that this node has prepared as the leader
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
         self.follow_catalog()
@@ -164,7 +180,11 @@ class Lineage:
                 if release.version != entry.version or name not in entry.converting:
                     table.conversion = None
                     continue
-                table.conversion = table.conversion or Conversion(table, release.shape.steps[name])
+                if entry.is_computed:
+                    table.conversion = Conversion(table)
+                    continue
+                step = release.shape.steps[name]
+                table.conversion = table.conversion or CursorConversion(table, step)
                 table.conversion.cursor = entry.converting[name]
                 table.store.background_jobs.add(table.conversion.prepare)
 
@@ -192,6 +212,11 @@ class Lineage:
         """Whether the agreement level lets the catalog record labels and defaults."""
         return self.work.store.level >= rules.COMPLETE_VALUES
 
+    @property
+    def is_computed(self) -> bool:
+        """Whether the agreement level has writes that only one node runs."""
+        return self.work.store.level >= rules.COMPUTED_WRITES
+
     def record(self, release: Release) -> dict[str, Any]:
         """What the catalog's entry says while a class is in charge."""
         found: dict[str, Any] = {"version": release.version, "schema": release.schema}
@@ -203,6 +228,10 @@ class Lineage:
                 name: packb(fields.forms[name].completed(stored))
                 for name, stored in fields.defaults.items()
             }
+        entry = self._entry
+        if self.is_computed and entry.version == release.version and entry.schema:
+            former = dict.fromkeys([*entry.former, catalog.checksum([entry.schema, entry.labels])])
+            found["former"] = [*former][-FORMER_MAX:]
         return found
 
     def is_recorded(self, release: Release) -> bool:
@@ -302,9 +331,11 @@ class Lineage:
             return
         found = [f"{name} is still being converted" for name in entry.converting
                  if name not in release.shape.steps]  # fmt: skip
-        # Nodes trust a stated version, so they would run a grown class next to the old one.
-        may_grow = not release.shape.kind.machine_version
-        for name in entry.schema:
+        # Where every node runs a write, they trust a stated version, and would run a grown class
+        # next to the old one.
+        may_grow = self.is_computed or not release.shape.kind.machine_version
+        is_former = catalog.checksum([release.schema, release.labels]) in entry.former
+        for name in () if is_former else entry.schema:
             if self.holds(name, entry.schema) or (name in release.schema and not may_grow):
                 found += release.losses(name, entry, may_grow)
         if found:

@@ -1,4 +1,4 @@
-"""Carries the state of a machine over to its next version: for the log, or as a rehearsal."""
+"""Carries the state of a machine over to its next version: on the stage, or as a rehearsal."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyraft_fast.machines.machine import NothingYet
 from pyraft_fast.machines.shape import VERSION
 from pyraft_fast.machines.state import Part, TooManyItems
 from pyraft_fast.machines.versions.catalog import CatalogEntry, stores_of
-from pyraft_fast.machines.versions.conversion import Conversion, converted
+from pyraft_fast.machines.versions.conversion import Converter, converted
 from pyraft_fast.machines.versions.lineage import Lineage, Release
 from pyraft_fast.machines.versions.schema import TABLE, labels, losses, relabelings, stored_type
 
@@ -33,7 +33,8 @@ def swap(databases: Databases, one: str, other: str) -> None:
         )
 
 
-def _size(stored: Any) -> int:
+def size_of(stored: Any) -> int:
+    """About how many bytes a stored value takes."""
     return len(stored) if isinstance(stored, str | bytes) else 8
 
 
@@ -45,7 +46,7 @@ def _is_replaced(part: Part, name: str) -> bool:
 class Migration:
     """The step from the stored version to `release`. Failures raise CommandError.
 
-    `stored` describes the stored version. The log supplies it, since a node may lack its class.
+    `stored` describes the stored version. Below level 5, the log supplies it.
     """
 
     def __init__(
@@ -61,6 +62,14 @@ class Migration:
         self.source = lineage.version
         self.converting = sorted(self._steps.keys() & release.tables.keys())
         self.dropped = [self._title(name) for name in self._drops]
+        sources = {name: self._title(self._steps[name].source) for name in self.converting}
+        self.renames = [
+            [self._title(name), old] for name, old in sources.items() if old != self._title(name)
+        ]
+        self.conversions: dict[str, Any] = {
+            name: Converter(release.tables[name], self._steps[name], old)
+            for name, old in sources.items()
+        }
 
     def _title(self, field: str) -> str:
         return f"{self._lineage.name}.{field}"
@@ -69,16 +78,10 @@ class Migration:
         return field in self._schema and self._lineage.holds(field, self._schema)
 
     @property
-    def before(self) -> bytes:
-        """The stored version and its schema, for the log entry that switches."""
-        is_known = self._lineage.has_complete_values  # earlier releases would not compare labels
-        return (self._stored if is_known else self._stored.but(labels={})).encode()
-
-    @property
     def prefilled(self) -> list[str]:
         """The fields whose generated defaults must be stored before `migrate` may read them."""
         release = self.release
-        if not (self._lineage.has_complete_values and release.runs_migrate(self.source)):
+        if not release.runs_migrate(self.source):
             return []
         return [name for name in self._kept_fields() if name in release.with_generated]
 
@@ -93,7 +96,7 @@ class Migration:
         tables = [store.data for store in stores_of(self._work.databases, self._lineage.name)]
         if sum(map(len, tables)) > ITEMS_MAX:
             return False
-        return sum(_size(one) for data in tables for _, one in data.pairs()) <= SMALL_BYTES_MAX
+        return sum(size_of(one) for data in tables for _, one in data.pairs()) <= SMALL_BYTES_MAX
 
     def rehearse(self, items_max: int = ITEMS_MAX) -> bool:
         """Try it without changing anything; False if `migrate` is too large for one entry."""
@@ -159,8 +162,7 @@ class Migration:
         work, is_done = self._work, False
         self._rename()
         for name in self.converting:
-            table = self.release.tables[name]
-            table.conversion = Conversion(table, self._steps[name])
+            self.release.tables[name].conversion = self.conversions[name]
         work.begin(f"{self._lineage.name}.migrate", True, False)
         work.is_exact, work.walk_max = True, items_max
         try:
@@ -173,7 +175,7 @@ class Migration:
             self._check_losses()  # every time: a table may have been empty at the rehearsal
             if commits:
                 work.commit()
-                is_done = True
+                is_done = work.captured is None
         finally:
             work.end()
             work.walk_max = 0
@@ -184,9 +186,8 @@ class Migration:
     def _rename(self) -> None:
         """Move renamed tables to their new stores, or back again."""
         self._lineage.stop_views()
-        for name in self.converting:
-            if self._steps[name].source != name:
-                swap(self._work.databases, self._title(name), self._title(self._steps[name].source))
+        for one, other in self.renames:
+            swap(self._work.databases, one, other)
 
     def _change(self) -> None:
         machine = self.release.machine
@@ -229,6 +230,19 @@ class Migration:
                         f"{loss}; carry it over with @converts, or delete it with drops=[{name!r}]"
                     )
 
+    def compute(self, items_max: int) -> dict[str, Any]:
+        """`run` on the stage. Returns the converted values that were not sent yet, by table."""
+        for converter in self.conversions.values():
+            converter.begin_switch()
+        self.run(items_max)
+        return {self._title(name): one.values for name, one in self.conversions.items()}
+
+    def switch_step(self, entry: CatalogEntry, is_all: bool) -> list[Any]:
+        """The step that leads to `entry`, with its arguments."""
+        converting = dict.fromkeys(self.converting, 0)
+        entry = entry.but(converting=converting, spare=self.dropped, is_computed=True)
+        return ["switched", entry.encode(), self.renames, is_all]
+
     def export(self) -> Iterator[tuple[str, list[Any]]]:
         """Migrate everything, which only a forked copy may do, and yield the stores in chunks."""
         self.run(0, is_alone=True)
@@ -239,7 +253,7 @@ class Migration:
             for name, stored in () if title in self.dropped else store.data.pairs():
                 value = stored if conversion is None else conversion.current(name, stored)
                 chunk += [name, value, store.deadlines.get(name)]
-                size += len(name) + _size(value)
+                size += len(name) + size_of(value)
                 if len(chunk) == 3 * ITEMS_MAX or size > CHUNK_BYTES:
                     yield title, chunk
                     chunk, size = [], 0

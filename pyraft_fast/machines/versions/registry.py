@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
+import decimal
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
 from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.computed import Computer
 from pyraft_fast._commands.upgrades import (
+    COMPUTED_STEP,
     MIGRATE,
     MachineOffer,
     MachineVersions,
     MigrationHost,
     NodeOffers,
 )
+from pyraft_fast._legacy.machines.steps import EarlierSteps
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines.state import Work
 from pyraft_fast.machines.versions import catalog
 from pyraft_fast.machines.versions.completion import fills
 from pyraft_fast.machines.versions.driver import MigrationDriver
 from pyraft_fast.machines.versions.lineage import Lineage, Release
-from pyraft_fast.machines.versions.migration import Migration
+from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines.versions.steps import MigrationSteps, step_words
 from pyraft_fast.machines.views import END
 
@@ -31,7 +35,8 @@ OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it
 class Registry(MachineVersions):
     """See the base class for what its methods mean."""
 
-    def __init__(self, work: Work) -> None:
+    def __init__(self, work: Work, computer: Computer) -> None:
+        self.computer = computer
         self._work = work
         self.lineages: dict[str, Lineage] = {}
         self._owners: dict[str, Lineage] = {}  # by command
@@ -45,6 +50,7 @@ class Registry(MachineVersions):
 
     def attach(self, cluster: MigrationHost) -> None:
         self.cluster = cluster
+        self._work.decimals = decimal.getcontext().copy()
         self._drivers = {}
 
     def _driver(self, lineage: Lineage) -> MigrationDriver:
@@ -74,7 +80,7 @@ class Registry(MachineVersions):
         """Why this node must not run a version's writes, though other nodes may."""
         if lineage.conflict and version == lineage.version:
             return lineage.conflict
-        for other in self.lineages.values():
+        for other in () if lineage.is_computed else self.lineages.values():
             is_in_the_way = other.conflict and other is not lineage
             if is_in_the_way and lineage.releases[version].may_call_others:
                 return other.conflict
@@ -105,6 +111,15 @@ class Registry(MachineVersions):
     def stored_version(self, machine: str) -> int:
         return catalog.stored_version(self._work.databases, machine)
 
+    def active_version(self, command: str) -> int:
+        return self._owners[command].active
+
+    def is_built_in(self, command: str) -> bool:
+        method = (
+            self._owners[command].newest.methods.get(command) if command in self._owners else None
+        )
+        return method is not None and method.function.__module__.startswith("pyraft_fast.")
+
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
         lineage = self._owners.get(command)
         if lineage is None:
@@ -117,7 +132,7 @@ class Registry(MachineVersions):
 
     @property
     def is_due(self) -> bool:
-        return any(
+        return self.cluster.is_known(rules.COMPUTED_WRITES) and any(
             one.next and not one.entry.problem and self._driver(one).is_shared(one.next)
             for one in self.lineages.values()
         )
@@ -142,11 +157,27 @@ class Registry(MachineVersions):
 
     def apply(self, node: Any, words: list[Any]) -> None:
         """Apply one of the log entries of `steps`."""
-        if self._work.store.level < rules.MACHINE_CATALOG:
-            return
-        driver = self._drivers.get(words[1])
-        with nullcontext() if driver is None else driver.timing():
-            MigrationSteps(self._work, words[1], self.lineages).apply(*words[2:])
+        level = self._work.store.level
+        if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
+            self.computer.begin([])
+            result = self.computer.run(words, lambda name, error: CommandError(repr(error)))
+            self.computer.end()
+            self.computer.apply(words, result.data, None, False)
+        elif level >= rules.MACHINE_CATALOG:
+            kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
+            kind(self._work, words[1], self.lineages).apply(*words[2:])
+
+    def compute_switch(self, words: list[Any]) -> dict[str, Any]:
+        """Run the program's part of the step `switched`, unless another node has prepared it."""
+        lineage = self.lineages[words[1]]
+        if lineage.migration is None or lineage.entry.serial != words[2]:
+            raise TryAgain("another step came first")
+        values: dict[str, Any] = lineage.migration.compute(0 if words[-1] else 2 * ITEMS_MAX)
+        return values
+
+    def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:
+        """Apply that step with its result."""
+        MigrationSteps(self._work, words[1], self.lineages).apply(*words[2:], values, store_changes)
 
     def entries_at_once(self, lineage: Lineage) -> Iterator[list[Any]]:
         """The entries that bring a machine to its newest version, where pauses do not matter.
@@ -159,7 +190,9 @@ class Registry(MachineVersions):
             current = None if lineage.conflict else lineage.releases.get(lineage.active)
             if lineage.conflict and (entry.converting or release is None):
                 raise CommandError(lineage.conflict)
-            if entry.converting:
+            if entry.converting and entry.is_computed:
+                yield step_words(lineage, MIGRATE, "move", min(entry.converting), sys.maxsize)
+            elif entry.converting:
                 release, table = lineage.releases[entry.version], min(entry.converting)
                 release.tables[table].conversion.values(END)
                 yield step_words(lineage, release.step_name, "convert", table, END)
@@ -177,10 +210,11 @@ class Registry(MachineVersions):
                 for field in migration.prefilled:
                     yield from _fill_entries(lineage, release, field)
                 migration.rehearse(0)
-                data = catalog.CatalogEntry(**lineage.record(release)).encode()
-                yield step_words(
-                    lineage, release.step_name, "switch", data, {}, migration.before, 0, True
+                lineage.migration, entry = (
+                    migration,
+                    catalog.CatalogEntry(**lineage.record(release)),
                 )
+                yield step_words(lineage, COMPUTED_STEP, *migration.switch_step(entry, True))
                 if lineage.entry.version != release.version:
                     raise CommandError(f"{lineage.name}: the migration did not take effect")
             else:

@@ -7,19 +7,21 @@ or by two leaders, runs once.
 
 from __future__ import annotations
 
-from typing import Any, Final
+import sys
+from collections.abc import Callable
+from typing import Any
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES, read_value
+from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.state import TooManyItems, Work
+from pyraft_fast.machines.state import Work
 from pyraft_fast.machines.versions.catalog import CatalogEntry, decode, entry_of, stored_version
+from pyraft_fast.machines.versions.conversion import SPARE
 from pyraft_fast.machines.versions.lineage import Lineage
-from pyraft_fast.machines.versions.migration import ITEMS_MAX, Migration, swap
+from pyraft_fast.machines.versions.migration import ITEMS_MAX, swap
 from pyraft_fast.machines.views import END
-
-SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 
 
 def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
@@ -45,8 +47,10 @@ class MigrationSteps:
     def apply(self, serial: int, step: str, *arguments: Any) -> None:
         """Run a step, unless another one came first."""
         before, store = self._entry, self._work.store
-        if serial != before.serial:
+        if serial != before.serial or not hasattr(self, step):  # or it was made for another level
             return
+        if store.level >= rules.COMPUTED_WRITES:
+            outdate(store)
         after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
         store.outcome.add([after.version, after.converting])  # whether the step took effect
         self._databases.change(
@@ -97,41 +101,50 @@ class MigrationSteps:
             self._work.feed.replaced()
         return self._entry.but(complete=sorted({*self._entry.complete, field}))
 
-    # Converting in place. These two need the class of the new version.
+    # Converting in place; see `conversion`
 
-    def switch(
-        self, data: bytes, commands: dict[str, Any], before: bytes, items_max: int, is_all: bool
-    ) -> CatalogEntry:
-        """Put the new version in charge. With `is_all`, convert its tables right away."""
-        entry, lineage = decode(data), self._lineages[self._machine]
-        migration = Migration(lineage, lineage.releases[entry.version], decode(before))
-        if migration.source >= entry.version:
+    def switched(
+        self, data: bytes, renames: list[list[str]], is_all: bool, values: dict[str, Any] | None,
+        store_changes: Callable[[], None],
+    ) -> CatalogEntry:  # fmt: skip
+        """Put the new version in charge. With `is_all`, move its values right away.
+
+        The stage adds the last two arguments: the converted values that were not sent before, or
+        None if the migration has failed, and a function that stores what `migrate` has changed.
+        """
+        if values is None:
             return self._entry
-        try:
-            migration.run(items_max)
-        except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
-            return self._entry
-        for title in migration.dropped:
+        entry = self._entry = decode(data)
+        if self._machine in self._lineages:
+            self._lineages[self._machine].stop_views()
+        for title, items in values.items():
+            self._databases.enter(title + SPARE).data.update(items)
+        for one, other in renames:
+            swap(self._databases, one, other)
+        store_changes()
+        for title in entry.spare:
             swap(self._databases, title, title + SPARE)
-        self._commands = commands
-        converting = dict.fromkeys(migration.converting, 0)
-        self._entry = entry.but(converting=converting, spare=migration.dropped)
-        for name in migration.converting if is_all else ():
-            self._entry = self.convert(name, END)
+        self._commands = {}
+        for table in entry.converting if is_all else ():
+            self._entry = self.move(table, sys.maxsize)
         return self._entry
 
-    def convert(self, table: str, cursor: int) -> CatalogEntry:
-        """Move the cursor of a conversion."""
-        entry = self._entry
-        if table not in entry.converting:
-            return entry
-        conversion = self._lineages[self._machine].releases[entry.version].tables[table].conversion
-        try:
-            conversion.advance(cursor)
-        except CommandError:  # its text may differ between nodes, so the leader notes it
-            return entry
-        cursors = {**entry.converting, table: conversion.cursor}
-        return entry.but(converting={name: at for name, at in cursors.items() if at < END})
+    def move(self, table: str, count: int) -> CatalogEntry:
+        """Move some converted values from the spare store into their table."""
+        title = f"{self._machine}.{table}"
+        spare = self._databases.enter(title + SPARE)
+
+        def put(store: Store) -> int:
+            for _ in range(min(len(spare.data), count)):
+                name, stored = spare.data.popitem()
+                if name in store.data:
+                    store.data.keep(name, stored)
+            return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
+
+        cursors = {**self._entry.converting, table: self._databases.change(title, MIGRATE, put)}
+        if not spare.data:
+            spare.flush()
+        return self._entry.but(converting={name: at for name, at in cursors.items() if at < END})
 
     # Replacing the state by one that the leader has computed
 

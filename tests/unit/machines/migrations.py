@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast.machines.versions.catalog import CatalogEntry
+from pyraft_fast.machines.versions.migration import Migration
 from pyraft_fast.machines.versions.steps import step_words
 from tests.unit.machines.bench import Bench
 from tests.unit.machines.seats import First
 
 
-def filled() -> Bench:
-    run = Bench(First).migrate()
+def filled(level: int = LEVEL) -> Bench:
+    run = Bench(First, level=level).migrate()
     run.command("seats.fill", 0, 300)
     return run
 
@@ -23,8 +26,14 @@ def step(run: Bench, *words: Any) -> None:
 
 
 def switch(run: Bench) -> None:
-    before = run.lineage.entry.encode()
-    step(run, "switch", CatalogEntry(2, run.lineage.newest.schema).encode(), {}, before, 10, False)
+    """Put version 2 in charge, and leave its items to later steps."""
+    lineage, entry = run.lineage, CatalogEntry(2, run.lineage.newest.schema)
+    if not lineage.is_computed:
+        step(run, "switch", entry.encode(), {}, lineage.entry.encode(), 10, False)
+        return
+    lineage.migration = Migration(lineage, lineage.newest)
+    words = lineage.migration.switch_step(entry, False)
+    run.versions.apply(run.node, step_words(lineage, COMPUTED_STEP, *words))
 
 
 def text(old: int) -> str:

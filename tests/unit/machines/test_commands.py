@@ -96,11 +96,9 @@ def test_an_argument_of_the_wrong_type_is_refused_and_stores_nothing(run: Bench)
     assert run.state() == {}
 
 
-def test_a_read_that_changes_data_is_refused(run: Bench) -> None:
+def test_a_read_may_change_its_own_copy(run: Bench) -> None:
     run("orders.add", "a", "pen", "3")
-    run.node.machines.checks = True
-    with pytest.raises(CommandError, match=r"orders.spoil changes orders.orders\['a'\] in place"):
-        run("orders.spoil", "a")
+    assert len({repr(run("orders.spoil", "a")) for _ in range(40)}) == 1
     assert run("orders.get", "a")["amount"] == 3
 
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, NewType
 import pytest
 
 from pyraft_fast import Index, Table, converts, write
-from pyraft_fast.errors import CommandError, ConfigError, TryAgain
+from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.followers import state_of
 from pyraft_fast.machines.versions.catalog import CatalogEntry
 from pyraft_fast.machines.versions.driver import MigrationDriver
@@ -151,15 +151,6 @@ def test_using_an_index_in_migrate_counts_as_walking_the_table() -> None:
     run = Bench(Counted, before=filled())
     assert not Migration(run.lineage, run.lineage.newest).rehearse(100)
     assert run.migrate()(lambda m: m.cheap) == 10
-
-
-def test_converters_of_earlier_classes_must_be_deterministic() -> None:
-    def stamp(old: int) -> float:
-        return time.time()
-
-    second = machine({"n": float}, {"step": converts("n")(stamp)}, version=2)
-    with pytest.raises(ConfigError, match=r"time\.time"):
-        Bench(machine({"n": float}, version=3, earlier=[second]))
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ import pytest
 
 from pyraft_fast import converts
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.views import END
 from pyraft_fast.testing import Cluster
@@ -64,18 +65,19 @@ def test_fields_are_converted_or_dropped_but_never_forgotten() -> None:
         Bench(machine({"label": str}, body, version=3, drops=["t"]), before=old).migrate()
     run = Bench(machine({"label": str}, body, version=2, drops=["t"]), before=old).migrate()
     left = {one.number: dict(one.data) for one in run.store.databases.others() if one.data}
-    assert left.keys() == {"@machines", "m"}
+    assert left.keys() == {"@computed", "@machines", "m"}
     assert left["m"] == {"@version": 2, "label": "<5>"}
     again = machine({"label": str}, {"step": converts("label")(text)}, version=3)
     with pytest.raises(CommandError, match="text does not fit the data"):
         Bench(again, before=run).migrate()
 
 
-def test_each_item_is_converted_once_between_commands_and_restarts() -> None:
-    rng, old = random.Random(5), filled()
+@pytest.mark.parametrize("level", [4, LEVEL])
+def test_each_item_is_converted_once_between_commands_and_restarts(level: int) -> None:
+    rng, old = random.Random(5), filled(level)
     old(lambda m: m.seats.expire("s0", 60))
     model = {f"s{number}": 100 * number for number in range(300)}
-    run = Bench(Second, before=old)
+    run = Bench(Second, before=old, level=level)
     switch(run)
     for part in range(1, 17):
         for id in (f"s{rng.randrange(1, 400)}" for _ in range(20)):
@@ -85,8 +87,11 @@ def test_each_item_is_converted_once_between_commands_and_restarts() -> None:
             else:
                 run.command("seats.add", id, 1)
                 model[id] = model.get(id, 0) + 1
-        run = Bench(Second, before=run) if part % 3 == 0 else run
-        step(run, "convert", "places", END * part // 16)
+        run = Bench(Second, before=run, level=level) if part % 3 == 0 else run
+        step(
+            run,
+            *(("convert", "places", END * part // 16) if level == 4 else ("move", "places", 19)),
+        )
         assert run(lambda m: [(id, one.cents) for id, one in m.places.items()]) == [*model.items()]
         assert run(lambda m: [one.cents for one in m.by_price.values()]) == sorted(model.values())
     assert not run.lineage.entry.converting
@@ -94,7 +99,7 @@ def test_each_item_is_converted_once_between_commands_and_restarts() -> None:
 
 
 def test_an_item_that_cannot_be_converted_holds_up_only_itself() -> None:
-    run = Bench(Second, before=filled())
+    run = Bench(Second, before=filled(4), level=4)
     run(lambda m: m.seats.update(odd=OldSeat(-1)))  # after the rehearsal
     switch(run)
     step(run, "convert", "places", END)
@@ -119,10 +124,10 @@ def test_a_caller_gets_its_own_meaning_or_is_refused() -> None:
 
 def test_other_machines_reach_only_the_class_in_charge() -> None:
     run = Bench(machine({}), Second, before=filled())
-    assert type(run(lambda m: m.other(Second))) is First
+    assert run(lambda m: m.other(Second)).__class__ is First
     for words in run.versions.entries_at_once(run.versions.lineages["seats"]):
         run.versions.apply(run.node, words)
-    assert type(run(lambda m: m.other(Second))) is Second
+    assert run(lambda m: m.other(Second)).__class__ is Second
     with pytest.raises(TryAgain, match="calls version 1 of seats, which has version 2"):
         run(lambda m: m.other(First))
 

@@ -21,9 +21,10 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.state.computed import SIGNATURE
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.pipe import Ready, RoleStatus
+from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._native._system import steady_ms
 from pyraft_fast._server.process.engine import Engine
@@ -126,6 +127,16 @@ class FakeConsensus:
         )
         self.events.role(log.role)
 
+    def pass_on(self, batch: Any) -> None:
+        """Stamp a computed entry with its time. Only a fake that leads can compute."""
+        if not self.dead and isinstance(batch, Computed):
+            self.log.time_ms = max(self.log.time_ms, batch.time_ms)
+            if batch.batch:
+                self.propose(batch.start, batch.batch, batch.count, batch.payload)
+            else:
+                self.log.append(batch.payload, batch.count)
+                self.loop.call_soon(self.pump)
+
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
         if self.dead:
             return False
@@ -151,7 +162,8 @@ class FakeConsensus:
         """Assert that a session's batch numbers have no gaps, and that resends are identical."""
         assert start == self.start, "a batch of another session"
         assert 1 <= batch <= len(self.batches) + 1, f"batch {batch} behind {len(self.batches)}"
-        assert self.batches.setdefault(batch, payload) == payload, f"another batch {batch}"
+        is_same = self.batches.setdefault(batch, payload) == payload
+        assert is_same or self.batches[batch].startswith(SIGNATURE), f"another batch {batch}"
 
     def add(self, count: int, payload: bytes) -> bool:
         return False

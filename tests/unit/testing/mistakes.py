@@ -1,8 +1,4 @@
-"""A program in which every command makes a mistake.
-
-Each is marked as safe, so that neither the static check nor the guard reports it before the nodes
-are compared.
-"""
+"""Handlers that each make a mistake, and a machine that may do the same."""
 
 from __future__ import annotations
 
@@ -11,69 +7,44 @@ import random
 import time
 from typing import Any
 
-from pyraft_fast import Machine, read, write
-from pyraft_fast.machines.purity import pure
+from pyraft_fast import Machine, write
 
 LIMIT = 10
 SEEN: list[str] = []
-unseen = pure(reason="nodes that are compared must show it")
 
 
-class Mistakes(Machine):
-    texts: dict[str, str]
-    lists: dict[str, list[str]]
-    numbers: dict[str, float]
-
-    @write
-    @unseen
-    def clock(self) -> None:
-        self.numbers["clock"] = time.time()
-
-    @write
-    @unseen
-    def dice(self) -> None:
-        self.numbers["dice"] = random.random()
-
-    @write
-    @unseen
-    def environment(self) -> None:
-        self.texts["by"] = os.environ.get("SHOP_OWNER", "nobody")
-
-    @write
-    @unseen
-    def counter(self) -> int:
-        SEEN.append("one more")
-        return len(SEEN)
-
-    @write
-    @unseen
-    def order(self, words: list[str]) -> None:
-        self.lists["all"] = list(set(words))
-
-    @write
-    @unseen
-    def keys(self, words: list[str]) -> None:
-        for word in set(words):
-            self.texts[word] = word
-
-    @write
-    @unseen
-    def limit(self) -> None:
-        self.numbers["limit"] = LIMIT
-
-    @write
-    def put(self, word: str) -> None:
-        self.lists["all"] = [word]
-
-    @read
-    def spoil(self) -> int:
-        self.lists["all"].append("more")
-        return len(self.lists)
-
-
-@unseen
 def do_clock(node: Any, words: Any) -> None:
     node.data["at"] = time.time()
+
+
+def do_dice(node: Any, words: Any) -> None:
+    node.data["dice"] = random.random()
+
+
+def do_environment(node: Any, words: Any) -> None:
+    node.data["by"] = os.environ.get("SHOP_OWNER", "nobody")
+
+
+def do_counter(node: Any, words: Any) -> int:
+    SEEN.append("one more")
+    return len(SEEN)
+
+
+def do_order(node: Any, words: Any) -> None:
+    node.data["all"] = list(set("abcdefgh"))
+
+
+def do_keys(node: Any, words: Any) -> None:
+    for word in set("abcdefgh"):
+        node.data[word] = word
+
+
+def do_limit(node: Any, words: Any) -> None:
+    node.data["limit"] = LIMIT
+
+
+def do_put(node: Any, words: Any) -> None:
+    node.data["list"] = ["a"]
 
 
 def do_spoil(node: Any, words: Any) -> int:
@@ -81,5 +52,20 @@ def do_spoil(node: Any, words: Any) -> int:
     return len(node.data["list"])
 
 
-def do_put(node: Any, words: Any) -> None:
-    node.data["list"] = words[1:]
+HANDLERS = {
+    name[3:]: [function, "r" if function is do_spoil else "we", 0, 0]
+    for name, function in list(globals().items())
+    if name.startswith("do_")
+}
+
+
+class Anything(Machine):
+    values: dict[str, Any]
+
+    @write
+    def everything(self) -> int:
+        SEEN.append("one more")
+        self.values.update(
+            {word: [time.time(), random.random(), LIMIT] for word in set("abcdefgh")}
+        )
+        return len(SEEN)

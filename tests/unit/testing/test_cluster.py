@@ -5,17 +5,16 @@ from __future__ import annotations
 import asyncio
 import shlex
 import threading
-import time
 from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
 
-from pyraft_fast import Machine, RaftException, read, write
+from pyraft_fast import Machine, read, write
 from pyraft_fast.errors import ClusterDown, CommandError, ConfigError, HandlerError, NoAnswer
 from pyraft_fast.testing import Cluster, Differs, NotCompared
 from tests.unit.machines.orders import Orders, SoldOut, Stock
-from tests.unit.testing.mistakes import Mistakes, unseen
+from tests.unit.testing.mistakes import HANDLERS
 
 
 class Clock(Machine):
@@ -44,10 +43,6 @@ def do_cas(node: Any, words: Any) -> Any:
         return held
     node.data[key] = value
     return expected
-
-
-def do_note(node: Any, words: Any) -> None:
-    node.data["at"] = time.time()
 
 
 def do_ask(node: Any, words: Any) -> Any:
@@ -82,11 +77,6 @@ def test_a_handler_table_works_as_well(cluster: Cluster) -> None:
     with pytest.raises(ConfigError, match="as it was before"):
         cluster.handlers["cas"] = [do_ask, "we", 3, 3]
     assert cluster.node.data == {"k": "b"}
-
-
-def test_plain_handlers_are_checked_for_purity_too(cluster: Cluster) -> None:
-    with pytest.raises(ConfigError, match=r"note uses time.time\(\).*; use node.now\(\)"):
-        cluster.handlers["note"] = [do_note, "we", 0, 0]
 
 
 def test_an_exception_of_a_command_is_the_cause_of_its_error(cluster: Cluster) -> None:
@@ -190,19 +180,6 @@ def test_a_machine_that_cannot_be_imported_causes_a_warning() -> None:
         cluster.check()
 
 
-def test_a_write_that_cannot_be_the_same_is_refused_where_it_is_used() -> None:
-    from tests.unit.testing.impure import Hidden, Open
-
-    cluster = Cluster()
-    with pytest.raises(ConfigError, match=r"open.note uses time.time\(\)"):
-        cluster[Open].note()
-    hidden = cluster[Hidden]
-    with pytest.raises(RaftException, match=r"hidden.note uses time.time\(\)"):
-        hidden.note("time")
-    with pytest.raises(Differs, match=r"hidden.note uses time.time\(\)"):
-        cluster.check()
-
-
 def test_the_command_of_a_handler_that_is_interrupted_ends_the_test(cluster: Cluster) -> None:
     def interrupt(node: Any, words: Any) -> None:
         raise KeyboardInterrupt
@@ -267,10 +244,10 @@ def test_commands_of_redis_do_the_same_everywhere(cluster: Cluster) -> None:
 
 
 def test_a_cluster_may_be_used_without_the_fixture() -> None:
-    with pytest.raises(Differs, match=r"mistakes\.counter answered"), Cluster(Mistakes) as cluster:
-        cluster[Mistakes].counter()
-    with pytest.raises(ZeroDivisionError), Cluster(Mistakes) as cluster:
-        cluster[Mistakes].counter()
+    with pytest.raises(Differs, match="counter answered"), Cluster(handlers=HANDLERS) as cluster:
+        cluster.command("counter")
+    with pytest.raises(ZeroDivisionError), Cluster(handlers=HANDLERS) as cluster:
+        cluster.command("counter")
         raise ZeroDivisionError  # more informative, so it wins
 
 
@@ -315,7 +292,6 @@ def test_a_new_version_takes_over_the_state(cluster: Cluster) -> None:
 
 
 class Lazy(Euros, name="prices", version=2, earlier=[Cents]):
-    @unseen
     def migrate(self, version: int) -> None:
         made.append(version)
         self.euros["pen"] = len(made)
@@ -324,10 +300,11 @@ class Lazy(Euros, name="prices", version=2, earlier=[Cents]):
 made: list[int] = []
 
 
-def test_a_migration_has_to_do_the_same_everywhere() -> None:
-    cluster = Cluster(Cents)
+def test_a_migration_may_be_any_python(cluster: Cluster) -> None:
     cluster[Cents].set("pen", 250)
     cluster.upgrade(Lazy)
-    cluster[Lazy].set("ink", 1)
-    with pytest.raises(Differs, match=r"migrate prices 2 .* different prices.euros\['pen'\]"):
-        cluster.check()
+    runs = len(made)
+    cluster.restart()
+    for _ in range(3):
+        cluster.change_leader()
+        assert cluster[Lazy].get("pen") == runs == len(made)

@@ -14,14 +14,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyraft_fast.errors import ConfigError
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
 from pyraft_fast.testing.steps import Step, code_of
 from pyraft_fast.testing.values import values_of
 from tests.support.samples import examples
 from tests.unit.machines.library import Library
-from tests.unit.testing.impure import Open
-from tests.unit.testing.mistakes import Mistakes
+from tests.unit.testing.mistakes import Anything
 from tests.unit.testing.shop import Broken, Kind, Leaking, Line, Queue, Shop
 
 
@@ -56,11 +54,6 @@ def test_callers_that_wait_are_part_of_the_sequence() -> None:
     assert str(failed.value).count("\n") == 4
 
 
-def test_an_impure_machine_is_refused_before_any_sequence_runs() -> None:
-    with pytest.raises(ConfigError, match=r"open.note uses time.time\(\)"):
-        fuzz(Open)
-
-
 def test_an_invariant_is_checked_after_each_step() -> None:
     def is_sound(cluster: Cluster) -> bool:
         return cluster[Leaking].count() >= 0
@@ -71,9 +64,8 @@ def test_an_invariant_is_checked_after_each_step() -> None:
     assert str(failed.value) == text
 
 
-def test_nodes_that_differ_are_found() -> None:
-    with pytest.raises(Fails, match=r"(?s)different data.*cluster\[Mistakes\]\.\w+\("):
-        fuzz(Mistakes)
+def test_a_machine_that_is_not_deterministic_passes() -> None:
+    fuzz(Anything, examples=5)
 
 
 def test_arguments_may_be_chosen() -> None:

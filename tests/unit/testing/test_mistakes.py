@@ -12,12 +12,12 @@ pytest_plugins = ["pytester"]
 PROGRAM = """
 import pytest
 from tests.unit.testing import mistakes
-from tests.unit.testing.mistakes import Mistakes
 from pyraft_fast.testing.plugin import cluster
 
 
 def test_it(cluster):
-    mine = cluster[Mistakes]
+    cluster.handlers.update(mistakes.HANDLERS)
+    run = cluster.command
     LINE
 """
 
@@ -30,36 +30,14 @@ def run(pytester: pytest.Pytester, line: str) -> pytest.RunResult:
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("mine.clock()", "mistakes.clock left a different mistakes.numbers['clock'] on node 2: "),
-        ("mine.dice()", "mistakes.dice left a different mistakes.numbers['dice'] on node 2: "),
-        (
-            "mine.environment()",
-            "left a different mistakes.texts['by'] in another process: '17' instead of 'nobody'",
-        ),
-        ("mine.counter()", "mistakes.counter answered 2 on node 2 instead of 1"),
-        (
-            "mine.order(list('abcdefgh'))",
-            "mistakes.order left a different mistakes.lists['all'] in another process: ['",
-        ),
-        (
-            "mine.keys(list('abcdefgh'))",
-            "mistakes.keys added in a different order in another process: mistakes.texts['",
-        ),
-        (
-            "mistakes.LIMIT = 20; mine.limit()",
-            "left a different mistakes.numbers['limit'] in another process: 10.0 instead of 20.0",
-        ),
-        ("mine.put('a'); mine.spoil()", "spoil changes mistakes.lists['all'] in place"),
-        (
-            "cluster.handlers['clock'] = [mistakes.do_clock, 'we', 0, 0]; cluster.command('clock')",
-            "clock left a different key at on node 2: ",
-        ),
-        (
-            "cluster.handlers.update(put=[mistakes.do_put, 'we', 1, 0],"
-            " spoil=[mistakes.do_spoil, 'r', 0, 0]);"
-            " cluster.command('put', 'a'); cluster.command('spoil')",
-            "it reads (flag 'r') and changed 'list', on this node alone",
-        ),
+        ("run('clock')", "clock left a different key at on node 2: "),
+        ("run('dice')", "dice left a different key dice on node 2: "),
+        ("run('environment')", "a different key by in another process: '17' instead of 'nobody'"),
+        ("run('counter')", "counter answered 2 on node 2 instead of 1"),
+        ("run('order')", "order left a different key all in another process: ['"),
+        ("run('keys')", "keys added in a different order in another process: "),
+        ("mistakes.LIMIT = 20; run('limit')", "key limit in another process: 10 instead of 20"),
+        ("run('put'); run('spoil')", "it reads (flag 'r') and changed 'list', on this node alone"),
     ],
 )
 def test_a_mistake_is_named(pytester: pytest.Pytester, line: str, said: str) -> None:
@@ -68,3 +46,10 @@ def test_a_mistake_is_named(pytester: pytest.Pytester, line: str, said: str) -> 
     result = run(pytester, line)
     result.assert_outcomes(failed=1)
     assert said in result.stdout.str()
+
+
+def test_a_machine_may_do_all_of_that(pytester: pytest.Pytester) -> None:
+    mistakes.SEEN.clear()
+    line = "assert cluster[mistakes.Anything].everything() == 1; cluster.restart()"
+    run(pytester, line).assert_outcomes(passed=1)
+    assert len(mistakes.SEEN) == 1

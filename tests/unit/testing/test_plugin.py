@@ -28,11 +28,12 @@ def test_nothing_is_imported_for_it():
     assert not {"uvloop", "lupa", "hypothesis", "msgspec"} & {*sys.modules}
 """
 FAILING = """
-from tests.unit.testing.mistakes import Mistakes
+from tests.unit.testing.mistakes import HANDLERS
 
 def test_both(cluster):
-    cluster[Mistakes].counter()
-    assert cluster[Mistakes].counter() == "many"
+    cluster.handlers.update(HANDLERS)
+    cluster.command("counter")
+    assert cluster.command("counter") == "many"
 """
 
 
@@ -81,4 +82,4 @@ def test_a_test_that_fails_is_told_of_nodes_that_differ_too(installed: Path) -> 
     done = run(installed, FAILING)
     assert "assert 4 == 'many'" in done.stdout, done.stdout + done.stderr
     assert "nodes that differ" in done.stdout
-    assert "mistakes.counter answered" in done.stdout
+    assert "counter answered" in done.stdout

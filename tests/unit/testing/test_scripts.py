@@ -23,15 +23,15 @@ if os.path.getsize("imports") > 3:  # keeps a failing test from filling the mach
 """
 MACHINE = """
 STEP = 1
+def add(node, words):
+    node.data["n"] = node.data.get("n", 0) + STEP
 class Counter(Machine):
-    n: int = 0
     @write
-    def add(self) -> None:
-        self.n += STEP
+    def rest(self) -> None: ...
 """
 USE = """
-with Cluster(Counter) as cluster:
-    cluster[Counter].add()
+with Cluster(Counter, handlers={"add": [add, "we", 0, 0]}) as cluster:
+    cluster.command("add")
 """
 
 

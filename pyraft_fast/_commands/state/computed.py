@@ -1,0 +1,111 @@
+"""Log entries that carry the results of machines' writes, which one node has computed.
+
+Such an entry is a batch as its node sent it, behind one more command: the `Heading`. That names the
+state from which the results were computed, by the id of the entry that led to it. If the machines
+are in another state when the entry is applied, all nodes skip the batch, and it is computed again.
+So it does not matter who computed an entry, or how often.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._native._entry import Batch
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Context, Store
+
+COMPUTED: Final = "computed"  # the name of the heading
+PART: Final = "computed part"  # the name of a command with a piece of long results
+STATE: Final = "@computed"  # the store with the id of the state, under the key ID
+PARTS: Final = "@computed.parts"  # the store with the pieces by number, and their entry's ID
+ID: Final = "id"
+
+
+class Heading(NamedTuple):
+    """The first command of a computed entry. Without a term, it returns the batch to its node."""
+
+    id: bytes
+    base: bytes = b""  # the id of the state that it was computed from
+    term: int = 0  # a new term moves the deadlines of leases
+    since_ms: int = 0  # the calls saw items as expired that had ended by then
+    until_ms: int = 0  # an item that they saw ends then; 0 if none does
+    changing: int = 0  # how many calls change something
+    parts: int = 0  # earlier commands that hold the beginning of `results`
+    results: bytes = b""  # msgpack: the result of each call, by its position in the batch
+
+    def encode(self) -> bytes:
+        """As the beginning of an entry's payload."""
+        return system_command([COMPUTED, *self])
+
+
+def system_command(words: list[Any]) -> bytes:
+    """Encode a command of the system's own for an entry's payload."""
+    batch = Batch()
+    batch.add(words, SYSTEM_OFFSET)
+    return batch.take()
+
+
+SIGNATURE: Final = Heading(b"").encode().partition(COMPUTED.encode())[0] + COMPUTED.encode()
+
+
+def outdate(store: Store) -> None:
+    """A machine has changed outside a computed entry, so results on their way are wrong now."""
+    store.databases.enter(STATE).data[ID] = b"@%d" % store.version
+
+
+def count_parts(store: Store, entry_id: bytes) -> int:
+    """How many pieces of an entry's results are stored."""
+    data = store.databases.enter(PARTS).data
+    return len(data) - 1 if data.get_unpacked(ID) == entry_id else 0
+
+
+def do_part(context: Context, words: list[Any]) -> None:
+    """Apply `PART id number bytes`. The pieces have no effect until their heading follows."""
+    _, entry_id, number, piece = words
+    parts = context.store.databases.enter(PARTS)
+    if number == count_parts(context.store, entry_id):
+        if not number:
+            parts.flush()
+            parts.data[ID] = entry_id
+        parts.data[str(number)] = piece
+
+
+class Result(NamedTuple):
+    """What one call has come to on the node that ran it."""
+
+    data: bytes  # for the log
+    changes: list[Any]  # for the calls behind it; see `Computer.begin`
+    size: int  # how many items it changes
+    answer: Any  # of that node's own making, such as an error with its traceback
+
+
+class Computer:
+    """What the serving side needs to run a node's machines. This base class has none."""
+
+    def __init__(self) -> None:
+        # For each write, a checksum of its types and its machine's. The dict is never replaced.
+        self.codes: dict[str, int] = {}
+
+    def begin(self, in_flight: list[Any]) -> None:
+        """Let the following calls see the stored state plus these changes, oldest first."""
+
+    def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
+        """Run a call or a migration's step, and store nothing. `failure` makes an error reply."""
+        raise NotImplementedError
+
+    def end(self) -> tuple[bool, int]:
+        """Whether the calls dealt with deadlines, and when an item that they saw ends, or 0."""
+        return False, 0
+
+    def apply(
+        self, words: list[Any], data: bytes, error: Any, is_awaited: bool
+    ) -> tuple[Any, bool]:
+        """Store a result's changes. Returns its answer, and whether there were any.
+
+        `error` is the call's exception, if it was raised on this node. `is_awaited`: its caller
+        is here.
+        """
+        raise NotImplementedError

@@ -1,0 +1,1 @@
+"""Code that only clusters at older agreement levels run, and logs from those levels."""

@@ -1,0 +1,57 @@
+"""The steps of a migration that run the program's code on every node."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast._legacy.machines.conversion import CursorConversion
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines.state import TooManyItems
+from pyraft_fast.machines.versions.catalog import CatalogEntry, decode
+from pyraft_fast.machines.versions.conversion import SPARE
+from pyraft_fast.machines.versions.migration import Migration, swap
+from pyraft_fast.machines.versions.steps import MigrationSteps
+from pyraft_fast.machines.views import END
+
+
+class EarlierSteps(MigrationSteps):
+    """Both steps need the class of the new version."""
+
+    def switch(
+        self, data: bytes, commands: dict[str, Any], before: bytes, items_max: int, is_all: bool
+    ) -> CatalogEntry:
+        """Put the new version in charge. With `is_all`, convert its tables right away."""
+        entry, lineage = decode(data), self._lineages[self._machine]
+        release = lineage.releases[entry.version]
+        migration = Migration(lineage, release, decode(before))
+        if migration.source >= entry.version:
+            return self._entry
+        migration.conversions = {
+            name: CursorConversion(release.tables[name], release.shape.steps[name])
+            for name in migration.converting
+        }
+        try:
+            migration.run(items_max)
+        except (CommandError, TooManyItems):  # the data changed; the next rehearsal will say how
+            return self._entry
+        for title in migration.dropped:
+            swap(self._databases, title, title + SPARE)
+        self._commands = commands
+        converting = dict.fromkeys(migration.converting, 0)
+        self._entry = entry.but(converting=converting, spare=migration.dropped)
+        for name in migration.converting if is_all else ():
+            self._entry = self.convert(name, END)
+        return self._entry
+
+    def convert(self, table: str, cursor: int) -> CatalogEntry:
+        """Move the cursor of a conversion."""
+        entry = self._entry
+        if table not in entry.converting:
+            return entry
+        conversion = self._lineages[self._machine].releases[entry.version].tables[table].conversion
+        try:
+            conversion.advance(cursor)
+        except CommandError:  # its text may differ between nodes, so the leader notes it
+            return entry
+        cursors = {**entry.converting, table: conversion.cursor}
+        return entry.but(converting={name: at for name, at in cursors.items() if at < END})

@@ -1,0 +1,92 @@
+"""Decides whether a computed entry takes effect, and gives each of its calls its result.
+
+The verdict depends on the log alone, so all nodes reach the same one. See `state.computed`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast._commands.state.computed import (
+    ID,
+    PARTS,
+    STATE,
+    Computer,
+    Heading,
+    count_parts,
+    outdate,
+)
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._digest import lying
+from pyraft_fast._native._entry import Header, unpackb
+from pyraft_fast.errors import RaftException, TryAgain
+
+
+class Results:
+    """The results of the entry that is being applied. Loop thread only."""
+
+    def __init__(self, store: Store, computer: Computer) -> None:
+        self.computer = computer
+        self._store = store
+        self._state = store.databases.enter(STATE).data
+        self._parts = store.databases.enter(PARTS)
+        self._id = b""
+        self._results: dict[int, list[Any]] = {}
+        self._errors: dict[int, Any] = {}
+        self._changed = self._changing = 0
+        self.own_errors: dict[bytes, dict[int, Any]] = {}  # by entry, if this node computed it
+        self.on_skipped: Callable[[Header, Heading | None], None] = lambda head, heading: None
+
+    @property
+    def state_id(self) -> bytes:
+        """The id of the machines' state."""
+        return lying(self._state, ID) or b""
+
+    def fits(self, heading: Heading, head: Header) -> bool:
+        """Whether an entry's results were computed from the state that it finds."""
+        if heading.term != head.term or heading.base != self.state_id:
+            return False
+        if heading.parts and heading.parts != count_parts(self._store, heading.id):
+            return False
+        return heading.since_ms <= head.time_ms and not 0 < heading.until_ms <= head.time_ms
+
+    def begin(self, heading: Heading) -> None:
+        """Start an entry that fits."""
+        data, parts = heading.results, self._parts.data
+        if parts:
+            data = b"".join([*(parts[str(number)] for number in range(heading.parts)), data])
+            self._parts.flush()
+        self._results = unpackb(data)
+        self._errors = self.own_errors.get(heading.id, {})
+        self._id = self._state[ID] = heading.id
+        self._changed, self._changing = 0, heading.changing
+
+    def answer(self, position: int, words: list[Any], is_awaited: bool) -> Any:
+        """Store the changes of the call at a position, and return its answer."""
+        found = self._results.get(position)
+        if found is None:
+            raise not_executed(words)
+        changed_before, data = found
+        # An error, too, is an answer about the changes before it. They are missing if a command
+        # that wraps a call has refused it, which the computing node cannot always foresee.
+        if changed_before != self._changed or lying(self._state, ID) != self._id:
+            raise not_executed(words)
+        error = self._errors.get(position)
+        answer, has_changed = self.computer.apply(words, data, error, is_awaited)
+        self._changed += has_changed
+        if isinstance(answer, RaftException):
+            raise answer
+        return answer
+
+    def end(self) -> None:
+        """Finish the entry."""
+        self._results = self._errors = {}
+        if self._changed != self._changing:
+            outdate(self._store)
+
+
+def not_executed(words: list[Any]) -> TryAgain:
+    """The error for a call that has reached the log without a usable result."""
+    name = str(words[0]).lower().partition("@")[0]
+    return TryAgain(f"'{name}' was not executed: it crossed a change in the cluster; send it again")

@@ -1,0 +1,412 @@
+"""The leader's stage, which runs the machines' writes in a batch before it enters the log.
+
+    batch with calls ─► stage ─► the log ─► every node stores the changes, and one answers
+
+The stage adds each call's result, and proposes the batch under the session and number that it came
+with. Calls see the stored state plus the changes in flight. Nothing here is needed for safety: an
+entry names the state that it was computed from (`state.computed`), and if it is skipped, the stage
+runs its calls again.
+
+The leader may lack a command, or have other types for it, while a program is rolled out. It then
+*returns* the batch through the log and pauses, and the batch's own node computes it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any, Final, Protocol, TypeAlias
+
+import msgpack  # type: ignore[import-untyped, unused-ignore]
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.state import leases, rules
+from pyraft_fast._commands.state.computed import PART, Heading, count_parts, system_command
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._commands.words import integer
+from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.calls import MachineCall, calls_in, changes_meaning
+from pyraft_fast._server.replica.propose import Proposer
+from pyraft_fast._server.replica.reader import Reader
+from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast.errors import SURELY_NOT, RaftException
+
+logger = logging.getLogger(__name__)
+
+SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
+IN_FLIGHT_ITEMS_MAX: Final = 256  # no batch starts behind more changes, since calls look at them
+PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
+RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
+MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
+
+Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+
+
+class StageOwner(Protocol):
+    """The shard, as its stage sees it."""
+
+    def may_compute(self) -> bool:
+        """Whether the data are whole and the cluster's time is known."""
+
+    def log_time_ms(self) -> int:
+        """The time that an entry would get now, or a little less."""
+
+    def submit(self, message: Computed | Uncomputed) -> None:
+        """Pass a batch on to consensus."""
+
+    def computing(self, is_so: bool) -> None:
+        """The program's code begins or stops to run."""
+
+
+@dataclass(slots=True)
+class Staged:
+    """A batch on the stage, and what it has come to."""
+
+    batch: Uncomputed
+    misses: int = 0  # how often an item expired before the entry was stamped
+    took_ms: int = 0
+    heading: Heading | None = None  # None if there is nothing to compute
+    entry: Computed | None = None  # None until it may be proposed
+    parts: list[bytes] = field(default_factory=list)
+    parts_sent: int = 0
+    changes: list[Any] = field(default_factory=list)
+    size: int = 0
+    numbers: dict[str, int] = field(default_factory=dict)  # that it uses up, by RAFT.ONCE session
+    is_barrier: bool = False  # nothing can be computed until it is applied
+
+    @property
+    def key(self) -> Key:
+        """What identifies the batch."""
+        return self.batch.incarnation, self.batch.start, self.batch.batch
+
+
+class Stage:
+    """Batches that wait to be computed, and those in flight. Loop thread only."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
+        failures: dict[str, int], owner: StageOwner,
+    ) -> None:  # fmt: skip
+        self._host = host
+        self._loop = loop
+        self._applier = applier
+        self._results = applier.results
+        self._computer = applier.results.computer
+        self._reader = reader
+        self._proposer: Proposer = reader.proposer
+        self._owner = owner
+        self.failure: Callable[[str, BaseException], Any] = lambda name, error: Row(
+            name, str, 1, UNLIMITED, failures
+        ).failure(error)
+        self.soon = DeferredCall(loop, self.run)
+        self.is_busy = False
+        self._leads = False
+        self._queue: dict[Key, Staged] = {}
+        self._flight: deque[Staged] = deque()
+        self._serials = count()
+        self._resumed_term = 0  # in which an empty entry was proposed for the leases
+        self._paused_until = 0.0
+        self._results.on_skipped = self._skipped
+        self._proposer.use_stage(self.send, self._computer.codes)
+
+    # Batches arrive
+
+    def send(self, start: int, number: int, count: int, code: int, payload: bytes) -> None:
+        """Take one of this node's batches to the leader's stage."""
+        batch = Uncomputed(self._applier.incarnation, start, number, count, code, payload)
+        if self._leads:
+            self.add(batch)
+        else:
+            self._owner.submit(batch)
+
+    def add(self, batch: Uncomputed) -> None:
+        """Queue a batch. If this node does not lead, its sender will try the next leader."""
+        if self._leads:
+            self._enqueue(Staged(batch))
+
+    def _enqueue(self, staged: Staged) -> None:
+        self._queue[staged.key] = staged
+        self.is_busy = True
+        self.soon()
+
+    def lead(self, leads: bool) -> None:
+        """Set whether consensus leads. Batches are sent again after each change."""
+        if leads != self._leads:
+            self._leads = leads
+            self._queue.clear()
+            self._drop_flight()
+        if self.is_busy:
+            self.soon()
+
+    def resend(self) -> None:
+        """Consensus may have refused entries. Duplicates do no harm."""
+        self._retire()
+        self._resumed_term = 0
+        for staged in self._flight:
+            staged.parts_sent = 0
+            if not staged.parts:
+                self._propose(staged)
+        self.soon()
+
+    def extend_pause(self) -> None:
+        """The node of a returned batch is still at work."""
+        self._paused_until = self._loop.time() + RETURNED_SECONDS
+
+    # Entries come back
+
+    def _ahead(self, staged: Staged) -> int:
+        """1 for a batch that is next in its session, and less for one that will never be."""
+        return self._applier.sessions.distance(*staged.key)
+
+    def _retire(self) -> None:
+        """Forget the entries that are applied, and start over if the rest cannot be."""
+        flight = self._flight
+        while flight and self._ahead(flight[0]) < 1:
+            heading = flight.popleft().heading
+            if heading is not None:
+                self._results.own_errors.pop(heading.id, None)
+        first = next((one.heading for one in flight if one.heading and one.heading.term), None)
+        if first is not None and first.base != self._results.state_id:
+            self._start_over()
+
+    def _skipped(self, head: Header, heading: Heading | None) -> None:
+        """An entry has had no effect."""
+        key = head.incarnation, head.start, head.batch
+        is_own = key[:2] == (self._applier.incarnation, self._proposer.start)
+        if heading is not None and not heading.term:
+            found = self._proposer.returned(head.batch) if is_own and not self._leads else None
+            if found is not None and head.term == self._applier.term:
+                self._drop_flight()
+                self._enqueue(Staged(Uncomputed(*key, *found)))
+            return
+        for staged in self._flight:
+            ours = staged.heading
+            if staged.key != key or self._ahead(staged) < 1:
+                continue
+            if ours is None or not ours.term or (heading is not None and heading.id == ours.id):
+                staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
+                self._start_over(key[:2] if self._ahead(staged) > 1 else None)
+                return
+
+    def _start_over(self, after_gap: tuple[int, int] | None = None) -> None:
+        """Queue all batches in flight again. Drop those of a session that lacks its next one."""
+        again = {
+            one.key: Staged(one.batch, one.misses, one.took_ms)
+            for one in self._flight
+            if self._leads and one.misses < MISSES_MAX
+        }
+        self._drop_flight()
+        waiting = sorted({**again, **self._queue}.values(), key=self._ahead)
+        if any(one.key[:2] == after_gap and self._ahead(one) == 1 for one in waiting):
+            after_gap = None
+        self._queue = {one.key: one for one in waiting if one.key[:2] != after_gap}
+        self.soon()
+
+    def _drop_flight(self) -> None:
+        self._flight.clear()
+        self._results.own_errors.clear()
+
+    # Computing
+
+    def run(self) -> None:
+        """Compute and propose what can be, for at most a time slice."""
+        try:
+            if self._owner.may_compute():
+                self._run()
+        except Exception as error:  # the program's own exceptions are results
+            logger.error("computing a batch failed", exc_info=error)
+            self._host.fail(f"computing a batch failed: {error!r}", 1)
+
+    def _run(self) -> None:
+        self._retire()
+        flight, until = self._flight, self._loop.time() + SLICE_SECONDS
+        if flight and flight[-1].parts:
+            self._send_part(flight[-1])
+        while self._queue and self._has_room():
+            staged = next(iter(self._queue.values()))
+            is_known = self._ahead(staged) < 1 or any(one.key == staged.key for one in flight)
+            if not (is_known or self._start(staged)):
+                break
+            del self._queue[staged.key]
+            if self._loop.time() > until:
+                self.soon()
+                break
+        self.is_busy = bool(self._queue or flight)
+
+    def _has_room(self) -> bool:
+        flight = self._flight
+        if flight and (
+            flight[-1].is_barrier or sum(one.size for one in flight) > IN_FLIGHT_ITEMS_MAX
+        ):
+            return False
+        if not leases.is_paused(self._host.store.databases):
+            return True
+        # Each entry moves the leases until an empty one comes. This node's own may be behind us.
+        if self._resumed_term != self._applier.term:
+            self._resumed_term = self._applier.term
+            self._owner.submit(Computed(0, 0, 0, 0, 0, b""))
+        return False
+
+    def _start(self, staged: Staged) -> bool:
+        """Put a batch in flight. Returns False if it has to wait for those before it."""
+        batch, codes = staged.batch, self._computer.codes
+        commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
+        calls: dict[int, MachineCall] = {}
+        for position, (offset, words) in enumerate(commands):
+            if not offset and words[0] in codes:
+                calls[position] = MachineCall(0, codes[words[0]], words, None)
+            elif changes_meaning(offset, words):
+                if self._flight:
+                    return False
+                staged.is_barrier = True
+                if words[0] == COMPUTED_STEP:
+                    calls[position] = MachineCall(0, 0, words, None)
+            else:
+                for call in calls_in(offset, words, codes):
+                    calls[position | call.inside] = call
+                    staged.is_barrier |= call.inside > 0  # a watch decides whether it runs
+        is_own = batch.incarnation == self._applier.incarnation
+        if self._host.store.level < rules.COMPUTED_WRITES:
+            self._seal(staged, None, 0)
+        elif not is_own and batch.code != 1 + sum(call.code for call in calls.values()):
+            self._return(staged)
+        elif calls:
+            self._compute(staged, calls)
+        else:
+            self._seal(staged, None, 0)
+        self._flight.append(staged)
+        return True
+
+    def _new_id(self) -> bytes:
+        return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])
+
+    def _return(self, staged: Staged) -> None:
+        staged.is_barrier, staged.heading = True, Heading(self._new_id())
+        staged.entry = Computed(*staged.key, 1, 0, staged.heading.encode())
+        self._propose(staged)
+        self.extend_pause()
+        self._loop.call_later(RETURNED_SECONDS, self._end_pause, staged)
+
+    def _end_pause(self, staged: Staged) -> None:
+        """Give up on a node that does not compute its batch. If it lives, it sends it again."""
+        if not (self._flight and self._flight[-1] is staged):
+            return
+        if self._loop.time() < self._paused_until:
+            self._loop.call_at(self._paused_until, self._end_pause, staged)
+            return
+        self._flight.pop()
+        self._queue = {key: one for key, one in self._queue.items() if key[:2] != staged.key[:2]}
+        self.soon()
+
+    def _compute(self, staged: Staged, calls: dict[int, MachineCall]) -> None:
+        """Run a batch's calls, and propose it with their results."""
+        store, reader, began = self._host.store, self._reader, self._loop.time()
+        now_ms = reader.read_queue.clock_ms
+        # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
+        # They can only succeed if they run for the time at which they will be done.
+        early_ms = staged.took_ms * 5 // 4 if staged.misses else 0
+        if self._leads:
+            now_ms = max(now_ms, self._owner.log_time_ms()) + early_ms
+        with self._host.data_lock:
+            before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
+            self._owner.computing(True)
+            self._computer.begin([changes for one in self._flight for changes in one.changes])
+            try:
+                results, errors, late_ms = self._run_calls(staged, calls)
+            finally:
+                is_timed, until_ms = self._computer.end()
+                self._owner.computing(False)
+                store.now_ms, reader.reading = before_ms, False
+        staged.took_ms = int((self._loop.time() - began) * 1000)
+        data = msgpack.packb(results)
+        staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
+        last = next((one.heading for one in reversed(self._flight) if one.heading), None)
+        heading = Heading(
+            self._new_id(), self._results.state_id if last is None else last.id, self._applier.term,
+            now_ms if is_timed else 0, min(filter(None, (until_ms, late_ms)), default=0),
+            len(staged.changes), len(staged.parts) - 1, staged.parts.pop(),
+        )  # fmt: skip
+        if errors:
+            self._results.own_errors[heading.id] = errors
+        wait_ms = now_ms - self._owner.log_time_ms() if early_ms and self._leads else 0
+        self._seal(staged, heading, wait_ms)
+
+    def _run_calls(
+        self, staged: Staged, calls: dict[int, MachineCall]
+    ) -> tuple[dict[int, Any], dict[int, Any], int]:
+        """Returns the results and the errors by position, and when a RAFT.ONCE is too late."""
+        results, errors, ends = {}, {}, []
+        for position, (_, _, words, once) in calls.items():
+            if once is not None and not self._is_first(staged, once):
+                continue
+            result = self._computer.run(words, self.failure)
+            results[position] = len(staged.changes), result.data
+            if result.changes:
+                staged.changes.append(result.changes)
+                staged.size += result.size
+            if isinstance(result.answer, RaftException):
+                errors[position] = result.answer
+            if once is not None:
+                ends.append(integer(once[3]) + 1)
+                if not isinstance(result.answer, (Wait, *SURELY_NOT)):
+                    staged.numbers[str(once[1])] = integer(once[2])
+        return results, errors, min(ends, default=0)
+
+    def _is_first(self, staged: Staged, once: list[Any]) -> bool:
+        """Whether RAFT.ONCE will run its write, rather than refuse it or repeat its answer."""
+        try:
+            if self._host.store.databases.once.admit(once) is not None:
+                return False
+        except RaftException:
+            return False
+        session, number = str(once[1]), integer(once[2])
+        return all(one.numbers.get(session, 0) < number for one in (*self._flight, staged))
+
+    # Proposing
+
+    def _seal(self, staged: Staged, heading: Heading | None, wait_ms: int) -> None:
+        """Make the entry, and propose it after `wait_ms` or after its parts."""
+        batch, staged.heading = staged.batch, heading
+        if heading is None:
+            entry = Computed(*staged.key, batch.count, 0, batch.payload)
+        else:
+            payload = heading.encode() + batch.payload
+            entry = Computed(*staged.key, batch.count + 1, heading.since_ms, payload)
+        staged.is_barrier |= wait_ms > 0 or bool(staged.parts)
+        if wait_ms > 0:
+            self._loop.call_later(wait_ms / 1000, self._release, staged, entry)
+        else:
+            self._release(staged, entry)
+
+    def _release(self, staged: Staged, entry: Computed) -> None:
+        staged.entry = entry
+        if staged.parts:
+            self.soon()
+        else:
+            self._propose(staged)
+
+    def _send_part(self, staged: Staged) -> None:
+        """Propose the next piece of long results when the one before it is applied."""
+        if staged.heading is None or staged.entry is None:
+            return
+        stored = count_parts(self._host.store, staged.heading.id)
+        if stored >= staged.parts_sent:
+            staged.parts_sent = stored + 1
+            if stored == len(staged.parts):
+                self._propose(staged)
+            else:
+                command = system_command([PART, staged.heading.id, stored, staged.parts[stored]])
+                self._owner.submit(Computed(0, 0, 0, 1, 0, command))
+
+    def _propose(self, staged: Staged) -> None:
+        if staged.entry is not None:
+            self._owner.submit(staged.entry)
