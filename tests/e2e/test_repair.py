@@ -185,3 +185,24 @@ def test_the_other_ways_out_of_such_a_replay_work(made: Cluster, way: str, tmp_p
         assert tool("recover", "--dir", str(first.folder), "--yes").returncode == 0
         first.start("--accept-changes")
     assert value_of(made, "a") == ("99" if way == "undo" else "80")
+
+
+@needs_cli
+def test_only_an_administrator_can_accept_new_results(made: Cluster) -> None:
+    def cli(*words: str) -> str:
+        return subprocess.check_output(["redis-cli", "-p", str(node.port), *words], text=True)
+
+    node = made.start(*PATIENT).leader()
+    send_once(node, "PAY", "a")
+    ask(node, "ACL", "SETUSER", "admin", "on", ">secret", "+@all", "~*")
+    ask(node, "ACL", "SETUSER", "default", "-@admin")
+    users = node.folder / f"raft_{node.nid}.users"
+    eventually(lambda: b"-@admin" in users.read_bytes())
+    for one in made.nodes:
+        one.kill()
+    for one in made.nodes:
+        one.start(env={"FEE": "20"})
+    eventually(lambda: "RAFT.ACCEPT" in node.text(), what=made.tails)
+    assert cli("RAFT.ACCEPT").startswith("NOPERM")
+    assert cli("--user", "admin", "--pass", "secret", "--no-auth-warning", "RAFT.ACCEPT") == "OK\n"
+    assert value_of(made, "a") == "80"

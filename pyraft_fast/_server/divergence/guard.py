@@ -198,7 +198,6 @@ class Guard:
         self._awaited = self.track.index
         if is_wrong and not self._has_dropped:
             self._has_dropped = True
-            self._send_report()  # the others cannot judge themselves without it
             self._owner.halt()
         if not self.is_undecided:
             self.is_undecided = True

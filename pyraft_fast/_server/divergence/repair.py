@@ -82,6 +82,7 @@ class Repair:
         if others and self._is_possible:
             guard.hold(is_wrong=True)
         elif others:
+            guard.tick()  # the others cannot judge themselves without this node's last report
             describe = partial(guard.search.describe, [*self._judge.differing().values()])
             guard.halt(f"data differ from those of {nodes(others)}", describe)
         if not self._will_check:
@@ -187,4 +188,5 @@ class Repair:
         path = names.joined(shard.settings.folder, names.discarded_name(shard.host.nid))
         shard.saving.write_aside(path)
         text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
-        raise Overruled(text, index, is_begun=True, is_applied=True)
+        cure = "If you have changed the code or a setting, undo that on one node and start it"
+        raise Overruled(text, index, is_begun=True, is_applied=True, cure=cure)

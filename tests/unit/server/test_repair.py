@@ -15,7 +15,7 @@ from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, A
 from pyraft_fast._commands.state.repairs import REPAIR, Declaration
 from pyraft_fast._native import _entry
 from pyraft_fast._server.divergence import repair
-from pyraft_fast._server.divergence.digests import DigestReply, DigestReport
+from pyraft_fast._server.divergence.digests import DigestReply, DigestReport, decode
 from pyraft_fast._server.divergence.guard import EXIT_DIVERGED
 from pyraft_fast._server.divergence.peers import Stuck
 from pyraft_fast._server.divergence.running_digest import Sum
@@ -196,12 +196,15 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
     with started(tmp_path) as node, node.client() as client:
         join_others(node)
         apply(node, ["stamp"])
+        node.in_loop(service(node).shard.guard.tick)
         declare(node, 1, sums=[0, 1])
         assert client.ended()
         eventually(kept.exists)
         assert {"key", "stamp"} <= {item.key for item in read_items(str(kept))}
         shard = service(node).shard
         assert shard.stall and not node.log.snapshots and not node.failures
+        reports = [decode(note) for _, note in node.log.notes if note[1:3] == b"\0\1"]
+        assert max(one.index for one in reports) < shard.guard.track.index, "it is no source"
         node.in_loop(
             lambda: (shard.stall.end(), setattr(shard.applier, "index", shard.guard.track.index))
         )
