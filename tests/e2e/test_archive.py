@@ -188,11 +188,11 @@ def test_every_write_before_a_deletion_comes_back(
         assert follow.returncode == 0
     (mistake,) = found(survivor.folder, "flushall")
     assert found(archive, "flushall") == [mistake]
+    assert [one["command"] for one in found(archive, "clear|computed")] == [["orders.clear"]]
     for name, source in (("a", survivor.folder), ("b", archive)):
         node = nodes(name, program=survivor.program)
-        program = ["--program", f"{survivor.program[0]} --zookeeper-port {free_port()}"]
         place = ["--before-index", mistake["index"], "-i", name, "--dir", node.folder]
-        assert f"as of entry {mistake['index'] - 1}," in tool("restore", source, *place, *program)
+        assert f"as of entry {mistake['index'] - 1}," in tool("restore", source, *place)
         check_restored(node, before, token, zxid)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,9 +9,6 @@ import pytest
 
 from tests.e2e.cluster import Node, eventually
 from tests.e2e.replayed_shop import Shop
-from tests.support.manual import blocks
-
-REPLAYED = blocks("testing-programs.md", "text")[2]
 
 PROGRAM = """
 from dataclasses import dataclass
@@ -93,22 +89,9 @@ def test_the_same_machines_come_to_the_same_state(orders: Orders) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_changed_state_is_shown_by_its_fields(orders: Orders) -> None:
-    done = orders.replay("--program", orders.program("PRICE = 2", "PRICE = 3"))
-    assert done.returncode == 1, done.stderr
-    assert "Code that changed since the log was written: orders.add" in done.stdout
-    assert "orders.add wrote 18 of the keys last" in done.stdout  # an amount of 0 still costs 0
-    assert "orders.add o1 pen 1\n    orders.orders['o1']['price']: 2 -> 3\n" in done.stdout
-    assert "orders.ship o3\n    orders.orders['o3']['price']: 6 -> 9\n" in done.stdout
-    for line in REPLAYED.splitlines():  # as the page shows it
-        assert re.sub(r"entry \d+", "", line).strip() in done.stdout
-    done = orders.replay("--program", orders.program("picture = picture", "picture = b'b'"))
-    assert "orders.draw a\n    orders.picture: b'a' -> b'b'\n" in done.stdout
-
-
-def test_commands_of_both_programs_are_compared(orders: Orders) -> None:
-    changed = orders.program("self.shipped += 1", "self.shipped += 2")
-    done = orders.replay("--program", changed, "--before", orders.program())
-    assert done.returncode == 1, done.stderr
-    assert "orders.ship: 2 of 2 do something else" in done.stdout
-    assert "orders.ship o4\n    orders.shipped: 2 -> 4\n" in done.stdout
+def test_changed_code_makes_no_difference_since_the_log_has_the_results(orders: Orders) -> None:
+    changed = orders.program("PRICE = 2", "PRICE = 3")
+    for before in ((), ("--before", orders.program())):
+        done = orders.replay("--program", changed, *before)
+        assert (done.returncode, done.stderr) == (0, "")
+        assert "writes of machines: the log holds their results" in done.stdout

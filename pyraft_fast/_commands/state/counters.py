@@ -7,7 +7,8 @@ microseconds. No counter advances faster than that clock, so this also works whe
 is restored twice. The numbers stay below 2**53 until the year 2255.
 
 `restore` runs without the user's program. It recognises the machines, under any name, by the
-commands in the backup's agreement, and edits their items as `machines.state` stores them.
+fields in the catalog, or below level 5 by the commands in the backup's agreement. It edits their
+items as `machines.state` stores them.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import MACHINES, Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN
 
 Item = tuple[Any, int, Any, int | None]  # key, type code, value, deadline
@@ -73,46 +75,69 @@ class CounterKind(NamedTuple):
     writes: tuple[str, ...]
     fingerprint: int  # of the first write
     counter: str
+    fields: tuple[str, ...]  # others in its schema; those of a dataclass begin with a dot
     advance: Callable[[State, int], int]  # adjusts the state, and returns the new counter
     evidence: tuple[str, ...] = ()  # dicts that are never empty once the counter was used
 
 
 KINDS: Final = (
-    CounterKind(("take", "renew", "release"), 1064022975, "last_token", _advance_locks),
-    CounterKind(("set", "remove"), 3890009236, "version", _advance_config, ("entries", "names")),
-    CounterKind(("put", "take", "done", "give_back", "retry"), 2031506490, "last", _advance_queue),
-    # Of tasks.
-    CounterKind(("claim", "renew", "give_back"), -1, "newest", lambda state, floor: floor),
-)
+    CounterKind(
+        ("take", "renew", "release"), 1064022975, "last_token", ("holders", ".owner", ".token"),
+        _advance_locks,
+    ),
+    CounterKind(
+        ("set", "remove"), 3890009236, "version", ("entries", "names", ".value", ".version"),
+        _advance_config, ("entries", "names"),
+    ),
+    CounterKind(
+        ("put", "take", "done", "give_back", "retry"), 2031506490, "last",
+        ("jobs", "begun", "again", "taken"), _advance_queue,
+    ),
+    CounterKind(  # of tasks
+        ("claim", "renew", "give_back"), -1, "newest", ("held", ".owner", ".token"),
+        lambda state, floor: floor,
+    ),
+)  # fmt: skip
 
 
 def advance_counters(items: Iterable[Item], agreement: Agreement, floor: int) -> Iterator[Item]:
     """Yield a snapshot's items with the built-in machines' counters at `floor` or above."""
-    commands = agreement.commands
+    commands, by_catalog = agreement.commands, agreement.level >= rules.COMPUTED_WRITES
     kinds = {
         machine: kind
         for machine in sorted({command.partition(".")[0] for command in commands})
         for kind in KINDS
         if all(f"{machine}.{write}" in commands for write in kind.writes)
     }
-    states: dict[str, State] = {machine: defaultdict(dict) for machine in kinds}
+    states: defaultdict[str, State] = defaultdict(lambda: defaultdict(dict))
     held: dict[str, Item] | None = None
+    title: Any = 0
     for item in items:
         if item[1] == DATABASE:
-            machine, _, part = str(item[0]).partition(".")
-            held = states[machine][part] if machine in states else None
+            title = item[0]
+            machine, _, part = str(title).partition(".")
+            held = states[machine][part] if machine in kinds else None
         elif held is not None:
             held[item[0]] = item
+        elif title == MACHINES and by_catalog:  # it sorts before the stores of all machines
+            kinds.update((item[0], kind) for kind in KINDS if _has_fields(item[2], kind))
         if held is None:
             yield item
     for machine, kind in kinds.items():
         state = states[machine]
-        if _is_of_kind(state, kind, commands[f"{machine}.{kind.writes[0]}"]):
+        if by_catalog or _is_of_kind(state, kind, commands[f"{machine}.{kind.writes[0]}"]):
             state = _advanced(state, kind, floor)
         for part, stored in state.items():
             if stored:
                 yield f"{machine}.{part}" if part else machine, DATABASE, None, None
                 yield from stored.values()
+
+
+def _has_fields(entry: bytes, kind: CounterKind) -> bool:
+    """Whether a machine's entry in the catalog has the fields of this kind."""
+    schema = msgspec.json.decode(entry).get("schema", {})
+    text = repr(schema)
+    return kind.counter in schema and all(f"{field!r}:" in text for field in kind.fields)
 
 
 def _is_of_kind(state: State, kind: CounterKind, meaning: object) -> bool:

@@ -11,6 +11,7 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
+from pyraft_fast._commands.state.computed import COMPUTED, PART
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
@@ -53,7 +54,7 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 
 
 def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
-    """The entries with commands. A batch that was sent again is listed where it took effect."""
+    """The entries with commands. A batch that was logged again is listed only the first time."""
     earlier = [place.index for place, wall_ms in timeline.starts(past) if wall_ms < since_ms]
     sessions, is_known = Sessions(), past.first == 1
     for entry in timeline.walk(past, max(earlier, default=0)):
@@ -77,6 +78,8 @@ def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]
         for write in words[2]:
             has_offset = isinstance(write[0], int)
             yield from _unwrapped(write[0] if has_offset else 0, write[has_offset:])
+    elif offset == SYSTEM_OFFSET and words[0] in (COMPUTED, PART):
+        return  # the results of the calls to machines that follow
     elif str(words[0]).lower() == ONCE and len(words) > WRAPPED_AT:
         yield offset, words[WRAPPED_AT:]
     else:

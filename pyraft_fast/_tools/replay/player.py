@@ -189,6 +189,7 @@ class Player(Engine):
             "failures": applier.failures,
             "changed": applier.changed(),
             "repairs": repairs,
+            "has_results": bool(applier.results.state_id),
             "goes_on": goes_on,
             "ended": gap or self.past.ended,
         }

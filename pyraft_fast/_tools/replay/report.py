@@ -55,6 +55,8 @@ def _left_out(verdict: Verdict) -> Iterator[str]:
         yield f"entries 1 to {verdict.place.index}: the files no longer hold all of them"
     if not verdict.before:
         yield "answers, and what was overwritten later: not in any file; --before compares them"
+    if summary["has_results"]:
+        yield "writes of machines: the log holds their results, so their code did not run"
     if summary["goes_on"]:
         yield f"entries after {summary['index']}: no snapshot holds them yet; --before runs them"
     if summary["ended"]:

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from pyraft_fast import Machine, write
+from pyraft_fast._commands.state.agreement import MACHINES as CATALOG
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._server.process.restore import put_beside
 from pyraft_fast._server.tasks.lease import Lease
 from pyraft_fast._storage import names, snapshot
 from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.machines.versions.catalog import CatalogEntry
+from pyraft_fast.machines.versions.schema import schema_of
 from pyraft_fast.ready import Config, Locks, Queue
+from pyraft_fast.testing import Cluster
 from tests.unit.ready.started import started
 
 
@@ -88,6 +92,22 @@ def test_counters_rise_with_every_restore_of_a_backup(tmp_path: Path, was_used: 
             after = draw(calls, name)[: len(before)]
         assert all(old < new < 2**53 for old, new in zip(before, after, strict=True))
         before = after
+
+
+@pytest.mark.parametrize("was_used", [True, False])
+def test_counters_rise_if_only_the_catalog_names_machines(tmp_path: Path, was_used: bool) -> None:
+    with closing(Cluster(*MACHINES, nodes=1)) as cluster:
+        node = cluster.node
+        node.sync[Lookalike].set()
+        if was_used:
+            draw(node.sync, "a")
+        for kind in MACHINES:  # as a real leader does; a test cluster keeps no catalog
+            entry = CatalogEntry(version=1, schema=schema_of(shape_of(kind)))
+            node.store.databases.enter(CATALOG).data[kind.machine_name] = entry.encode()
+        node.checkpoint(str(tmp_path / "backup"))
+    with restored(tmp_path) as calls:
+        assert all(10**15 < number < 2**53 for number in draw(calls, "a"))
+        assert calls[Lookalike].set() == 2
 
 
 def test_the_restored_state_keeps_its_meaning(tmp_path: Path) -> None:
