@@ -19,15 +19,17 @@ import pytest
 from tests.e2e.cluster import ROOT
 
 RELEASED: Final = "02851c3"  # agreement level 1
-PREVIOUS: Final = {2: "147e794", 3: "ea84eec"}  # by level
+PREVIOUS: Final = {2: "147e794", 3: "ea84eec", 4: "48f8801"}  # by level
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """
 import glob, os
 from Cython.Build import cythonize
 from setuptools import Extension, setup
 
-names = [os.path.basename(path)[:-4] for path in glob.glob("ext/*.pyx")]
-flags = ["-O0", "-g0", "-w", "-include", "ext/cold_paths.h"]
+# Since 0.4.0, the sources are in folders and the binaries have a package of their own.
+package = "pyraft_fast._native" if os.path.isdir("pyraft_fast/_native") else "pyraft_fast"
+folders = glob.glob("ext/**/", recursive=True)
+flags = ["-O0", "-g0", "-w", "-include", *glob.glob("ext/**/cold_paths.h", recursive=True)]
 directives = {"language_level": 3, "boundscheck": False, "wraparound": False}
 jobs = os.cpu_count()
 setup(
@@ -35,11 +37,12 @@ setup(
     packages=[],
     ext_modules=cythonize(
         [
-            Extension(f"pyraft_fast.{name}", [f"ext/{name}.pyx"], include_dirs=["ext"],
+            Extension(f"{package}.{os.path.basename(path)[:-4]}", [path], include_dirs=folders,
                       extra_compile_args=flags)
-            for name in names
+            for path in glob.glob("ext/**/*.pyx", recursive=True)
         ],
-        compiler_directives=directives, build_dir="build", nthreads=jobs,
+        compiler_directives=directives, include_path=[".", *folders], build_dir="build",
+        nthreads=jobs,
     ),
     options={"build_ext": {"parallel": jobs}},
     script_args=["-q", "build_ext", "--inplace"],
