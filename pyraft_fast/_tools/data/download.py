@@ -27,7 +27,7 @@ def fetch(client: Client, progress: ProgressLine, title: str = "") -> Iterator[b
     """
     name = client.command("RAFT.BACKUP")
     client.stay()  # no other node has this backup
-    yield from download(client, name, progress, title)
+    yield from filter(None, download(client, name, progress, title))
 
 
 def download(client: Client, name: str, progress: ProgressLine, title: str = "") -> Iterator[bytes]:
