@@ -55,6 +55,8 @@ nav:
       - from-pyraft.md
   - Concepts:
       - machines.md
+      - indexes.md
+      - timers.md
       - calls.md
       - guarantees.md
       - sharding.md

@@ -22,9 +22,10 @@ if TYPE_CHECKING:
     from pyraft_fast._server.tasks.services import Service
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
-    from pyraft_fast.machines.index import Index
+    from pyraft_fast.machines.index import Index, Page
     from pyraft_fast.machines.machine import Machine, converts, read, write
     from pyraft_fast.machines.table import Leases, Table
+    from pyraft_fast.machines.timers import Timers
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
@@ -36,10 +37,12 @@ __all__ = [
     "Login",
     "Machine",
     "Node",
+    "Page",
     "RaftException",
     "RaftNode",
     "Service",
     "Table",
+    "Timers",
     "__version__",
     "converts",
     "make_default_node",
@@ -57,10 +60,12 @@ _HOMES = {
     "Login": "_commands.acl.login",
     "Machine": "machines.machine",
     "Node": "node",
+    "Page": "machines.index",
     "RaftException": "errors",
     "RaftNode": "node",
     "Service": "_server.tasks.services",
     "Table": "machines.table",
+    "Timers": "machines.timers",
     "converts": "machines.machine",
     "make_default_node": "raft",
     "parse_default_args": "raft",

@@ -106,6 +106,12 @@ class BusyKey(CommandError):
     code = "BUSYKEY"
 
 
+class Duplicate(CommandError):
+    """A write would give two items the same fields in a unique index. It has changed nothing."""
+
+    code = "DUPLICATE"
+
+
 class BadPayload(CommandError):
     """A value in Redis' serialization format is damaged, or is not in that format."""
 

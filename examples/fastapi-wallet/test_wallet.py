@@ -23,7 +23,7 @@ def balances(web):
 def test_a_repeated_transfer_moves_money_once(web):
     assert [web.put("/transfers/1", json=RENT).status_code for _ in range(2)] == [201, 200]
     assert balances(web) == [20, 80]
-    assert web.get("/accounts/bob/reaches/80").json() == {"name": "bob", "cents": 80}
+    assert web.get("/accounts/bob/reaches/80").json() == {"name": "bob", "cents": 80, "email": None}
 
 
 @pytest.mark.parametrize(
@@ -32,3 +32,26 @@ def test_a_repeated_transfer_moves_money_once(web):
 def test_a_bad_transfer_changes_nothing(web, change, status):
     assert web.put("/transfers/1", json=RENT | change).status_code == status
     assert balances(web) == [50, 50]
+
+
+def test_accounts_with_equal_balances_are_listed_once(web):
+    first = web.get("/accounts", params={"limit": 1}).json()
+    second = web.get("/accounts", params={"limit": 1, "after": first["next"]}).json()
+    assert [one["name"] for one in first["items"] + second["items"]] == ["bob", "ann"]
+    assert second["next"] is None
+    assert web.get("/accounts", params={"after": "nonsense"}).status_code == 400
+
+
+def test_an_email_belongs_to_one_account(web):
+    answers = [web.put(f"/accounts/{name}/email/a@example.org") for name in ("ann", "bob")]
+    assert [answer.status_code for answer in answers] == [200, 409]
+
+
+def test_a_hold_returns_unless_it_is_captured(web, cluster):
+    for id in "12":
+        web.post(f"/holds/{id}", json={"account": "ann", "cents": 20})
+    web.post("/holds/1/capture/bob")
+    assert balances(web) == [10, 70]
+    cluster.pass_time(900)
+    assert balances(web) == [30, 70]
+    assert web.post("/holds/2/capture/bob").status_code == 404

@@ -7,14 +7,18 @@ from fastapi.responses import JSONResponse
 from ledger import Account, Ledger, NotFound, Refused, Transfer
 
 from pyraft_fast import raft
-from pyraft_fast.errors import Unavailable
+from pyraft_fast.errors import CommandError, Duplicate, Unavailable
 
 node = raft.make_default_node(variable="NODE", machines=[Ledger])
 ledger = node.retrying(10)[Ledger]  # its calls outlast a failover, and take effect once
 app = FastAPI(lifespan=node.lifespan)
 
+app.get("/accounts")(ledger.richest)
 app.get("/accounts/{name}")(ledger.account)
 app.post("/accounts/{name}/deposits")(ledger.deposit)
+app.put("/accounts/{name}/email/{email}")(ledger.set_email)
+app.post("/holds/{id}")(ledger.hold)
+app.post("/holds/{id}/capture/{target}")(ledger.capture)
 
 
 @app.put("/transfers/{id}", status_code=201)
@@ -46,8 +50,15 @@ async def status() -> dict[str, str | int | None]:
 
 @app.exception_handler(NotFound)
 @app.exception_handler(Refused)
+@app.exception_handler(Duplicate)
 async def refused(request: Request, error: Exception) -> JSONResponse:
-    return JSONResponse({"detail": error.args[0]}, 404 if isinstance(error, NotFound) else 409)
+    return JSONResponse({"detail": str(error)}, 404 if isinstance(error, NotFound) else 409)
+
+
+@app.exception_handler(CommandError)
+async def invalid(request: Request, error: CommandError) -> JSONResponse:
+    """For example, `after` is not a cursor."""
+    return JSONResponse({"detail": str(error)}, 400)
 
 
 @app.exception_handler(Unavailable)

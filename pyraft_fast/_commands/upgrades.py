@@ -98,6 +98,17 @@ class MachineVersions:
         """What else in the stored state differs from the program, for the node's log."""
         return []
 
+    def watch_timers(self, changed: Callable[[], object]) -> None:
+        """Call `changed` whenever a timer is stored or removed."""
+
+    def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
+        """`[command, key, due_ms]` for up to `count` due timers of each field, or its next."""
+        return []
+
+    def orphaned_timers(self) -> dict[str, str]:
+        """A warning for each write that timers wait for and this program lacks."""
+        return {}
+
     def machine_of(self, command: str) -> str:
         """The machine that has a command in any of its versions, or ""."""
         return ""

@@ -29,34 +29,37 @@ Convert = Callable[[Any], Any]
 Mirror = tuple[Any, Convert | None]  # a type for msgspec, and what turns its values into ours
 
 
-def decoder_of(codec: Codec, use: Purpose, paths: list[list[str]] | None = None) -> Convert:
+def decoder_of(
+    codec: Codec, use: Purpose, paths: list[list[str]] | None = None, lifts: bool = False
+) -> Convert:
     """A function from stored bytes to their value.
 
     With `paths`, such as [["address", "city"]], it gives an object that has only these attributes.
+    With `lifts`, the codec converts them.
     """
-    hint, convert = _mirror(codec, use, paths, ())
+    hint, convert = _mirror(codec, use, paths, (), lifts)
     decode = msgspec.msgpack.Decoder(hint).decode
     return decode if convert is None else lambda stored: convert(decode(stored))
 
 
 def _mirror(
-    codec: Codec, use: Purpose, paths: list[list[str]] | None, outer: tuple[Codec, ...]
+    codec: Codec, use: Purpose, paths: list[list[str]] | None, outer: tuple[Codec, ...], lifts: bool
 ) -> Mirror:
-    if isinstance(codec, Scalar) and not isinstance(codec, Foreign):
+    if isinstance(codec, Scalar) and not (lifts or isinstance(codec, Foreign)):
         return codec.hint, None
     if type(codec) is ItemsCodec and codec.cls is list:
-        item, convert = _mirror(codec.item, use, paths, outer)
+        item, convert = _mirror(codec.item, use, paths, outer, lifts)
         each = partial(_each, convert) if convert else None
         return list[item], each  # type: ignore[valid-type]
     if type(codec) is Choice and len(codec.members) == 2:
         inner, last = codec.members
         if type(last) is Scalar and last.hint is type(None):
-            hint, convert = _mirror(inner, use, paths, outer)
+            hint, convert = _mirror(inner, use, paths, outer, lifts)
             optional = Any if hint is Any else hint | None
             return optional, convert and (lambda one: None if one is None else convert(one))
     is_map = isinstance(codec, RecordCodec) and not codec.is_array and codec not in outer
     if is_map and (paths or (isinstance(codec, Model) and models.has_only_fields(codec.cls))):
-        return _record(codec, use, paths, (*outer, codec))
+        return _record(codec, use, paths, (*outer, codec), lifts)
     return Any, partial(codec.lift, use=use)
 
 
@@ -65,13 +68,13 @@ def _each(convert: Convert, items: list[Any]) -> list[Any]:
 
 
 def _record(
-    codec: Any, use: Purpose, paths: list[list[str]] | None, outer: tuple[Codec, ...]
+    codec: Any, use: Purpose, paths: list[list[str]] | None, outer: tuple[Codec, ...], lifts: bool
 ) -> Mirror:
     hints, converters, stored_names = [], [], {}
     for field, inner in codec.fields:
         rest = [path[1:] for path in paths or () if path[0] == field.name]
         if rest or not paths:
-            hint, convert = _mirror(inner, use, rest if all(rest) else None, outer)
+            hint, convert = _mirror(inner, use, rest if all(rest) else None, outer, lifts)
             hints.append((field.name, hint))
             converters += [(field.name, convert)] if convert else []
             stored_names[field.name] = field.stored_name

@@ -1,29 +1,28 @@
-"""Ordered indexes over the tables of a machine."""
+"""Ordered indexes over the tables of a machine: their declaration, and their queries."""
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator, Mapping
-from datetime import datetime, time, timezone
-from enum import Enum
-from functools import partial
-from itertools import islice
-from operator import attrgetter
-from typing import Any, Final, Generic, TypeVar
-
-from msgspec import inspect as kinds
-from sortedcontainers import SortedList  # type: ignore[import-untyped]
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import chain, islice
+from typing import Any, Generic, TypeVar
 
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines.codecs import Codec, RecordCodec, Scalar
+from pyraft_fast.machines.entries import TOP, Entry, Layout, read_cursor, write_cursor
 from pyraft_fast.machines.forms import Form
+from pyraft_fast.machines.indexer import Indexer, Order
 from pyraft_fast.machines.state import StoredDict
-from pyraft_fast.machines.views import STEP_ITEMS, View
 
 V = TypeVar("V")
-Entry = tuple[Any, ...]  # the indexed fields of an item, then its name
-SHARDS: Final = 61  # one dict with a million entries would take 100 ms to grow
-NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
+
+
+@dataclass
+class Page(Generic[V]):
+    """Some items of an index. Pass `next` as `after` to get more; it is None on the last page."""
+
+    items: list[V]
+    next: str | None
 
 
 class Index(Generic[V]):
@@ -32,43 +31,72 @@ class Index(Generic[V]):
         by_price: Index[Seat] = Index("seats", "price")
 
     Without fields it orders the values themselves. Items in which a field is None or NaN are left
-    out. Bounds are inclusive, and None means no bound. With several fields, a bound is a value of
-    the first field or a tuple for the first few.
+    out. If a field is a list or a set, an item appears once for each of its elements.
+
+    Bounds are inclusive, and None means no bound. With several fields, a bound is a value of the
+    first field or a tuple for the first few.
+
+    With `unique`, a write that leaves two items with the same fields raises `Duplicate`.
     """
 
+    _indexer: Indexer
     _order: Order
 
-    def __init__(self, table: str, *fields: str) -> None:
+    def __init__(self, table: str, *fields: str, unique: bool = False) -> None:
         self.table = table
         self.fields = fields
+        self.unique = unique
 
     def __repr__(self) -> str:
-        return f"Index{(self.table, *self.fields)!r}"
+        return f"Index{(self.table, *self.fields)!r}" + ", unique" * self.unique
 
     def values(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[V]:
         """The values from `low` to `high`. A write may change them in place."""
-        return [value for _, value in self.items(low, high, limit=limit, reverse=reverse)]
+        query = Query(self._indexer, self._order, low, high)
+        return [query.fetch(one[-1]) for one in islice(query.entries(reverse), limit)]
 
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        return [*map(self._order.table.key_of, self._order.names(low, high, limit, reverse))]
+        query = Query(self._indexer, self._order, low, high)
+        return [query.table.key_of(one[-1]) for one in islice(query.entries(reverse), limit)]
 
     def items(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
-        table, names = self._order.table, self._order.names(low, high, limit, reverse)
-        assigned = self._order.assigned()
-        fetch = table.fetch if assigned is None else assigned.__getitem__
-        return [(table.key_of(name), fetch(name)) for name in names]
+        query = Query(self._indexer, self._order, low, high)
+        return [query.item(one[-1]) for one in islice(query.entries(reverse), limit)]
 
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return self._order.count(low, high)
+        return Query(self._indexer, self._order, low, high).count()
+
+    def get(self, value: Any) -> V | None:
+        """The first item that has this value, or None."""
+        return None if value is None else next(iter(self.values(value, value, limit=1)), None)
+
+    def page(
+        self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
+        reverse: bool = False,
+    ) -> Page[V]:  # fmt: skip
+        """Up to `limit` values that follow the cursor `after`, which is an earlier page's `next`.
+
+        An item whose fields stay the same is on exactly one page, whatever happens to the others.
+        """
+        query = Query(self._indexer, self._order, low, high)
+        return query.page(query.fetch, after, limit, reverse)
+
+    def page_items(
+        self, low: Any = None, high: Any = None, *, after: str | None = None, limit: int = 100,
+        reverse: bool = False,
+    ) -> Page[tuple[Any, V]]:  # fmt: skip
+        """The same with pairs of key and value."""
+        query = Query(self._indexer, self._order, low, high)
+        return query.page(query.item, after, limit, reverse)
 
     def check(self, where: str, tables: Mapping[str, tuple[Form, Form]]) -> None:
         """Raise ConfigError unless the table exists and the fields can always be compared."""
@@ -76,168 +104,95 @@ class Index(Generic[V]):
             raise ConfigError(f'{where}: an index takes names, as in Index("seats", "price")')
         if self.table not in tables:
             raise ConfigError(f"{where}: the machine has no dict called {self.table!r}")
-        form = tables[self.table][1]
-        for field in self.fields or ("",):
-            found = set(_types_at(form.codec, field.split(".") if field else []))
-            if not found:
-                raise ConfigError(f"{where}: {form.title} has no field {field!r}")
-            if len(found) > 1 or kinds.AnyType in found:
-                raise ConfigError(
-                    f"{where}: {field or form.title} cannot be ordered: index a field with one "
-                    "simple type, such as a number, a string or a date"
-                )
+        try:
+            Layout(tables[self.table][1], self.fields)
+        except TypeError as error:
+            raise ConfigError(f"{where}: {error}") from None
 
     def over(self, table: StoredDict) -> Index[V]:
         """This index for the table of one node."""
-        bound: Index[V] = Index(self.table, *self.fields)
-        bound._order = Order(table, self.fields)
+        bound: Index[V] = Index(self.table, *self.fields, unique=self.unique)
+        known = [one for one in table.views if isinstance(one, Indexer) and one.table is table]
+        bound._indexer = known[0] if known else Indexer(table)
+        bound._order = Order(Layout(table.form, self.fields), self.unique)
+        bound._indexer.orders.append(bound._order)
         return bound
 
 
-def _types_at(codec: Codec, path: list[str]) -> Iterator[type]:
-    """The kinds of values that a dotted path may lead to; AnyType for those without an order."""
-    for one in getattr(codec, "members", [codec]):
-        if path:
-            for field, inner in one.fields if isinstance(one, RecordCodec) else ():
-                if field.name == path[0] and not issubclass(one.cls, dict):
-                    yield from _types_at(inner, path[1:])
-        elif not isinstance(one, Scalar):
-            yield kinds.AnyType
-        else:
-            for info in one.infos:
-                if isinstance(info, kinds.LiteralType):
-                    yield from map(type, info.values)
-                elif isinstance(info, kinds.EnumType):
-                    yield from (type(member.value) for member in info.cls)
-                elif not isinstance(info, kinds.NoneType):
-                    yield int if isinstance(info, NUMBERS) else type(info)
+class Query:
+    """The entries between two bounds. Those of the running command replace the stored ones."""
 
-
-def _comparable(value: Any) -> Any:
-    """Enums are ordered by value. Times without a zone count as UTC, so that all compare."""
-    if isinstance(value, datetime | time):
-        offset = value.utcoffset()
-        return value.replace(tzinfo=timezone(offset) if offset else timezone.utc)
-    return value.value if isinstance(value, Enum) else value
-
-
-class _Top:
-    """Greater than everything. It ends an inclusive upper bound."""
-
-    def __lt__(self, other: object) -> bool:
-        return False
-
-    def __gt__(self, other: object) -> bool:
-        return True
-
-
-def _bound(given: Any) -> Entry:
-    if given is None:
-        return ()
-    bound = tuple(map(_comparable, given if isinstance(given, tuple) else (given,)))
-    if any(one != one for one in bound):
-        raise CommandError("NaN cannot be a bound of an index")
-    return bound
-
-
-def _release(shards: list[dict[str, Entry]], entries: Any) -> bool:
-    """A background job that frees an index in steps."""
-    del shards[-1:], entries[-STEP_ITEMS:]
-    return bool(shards or entries)
-
-
-class Order(View):
-    """The sorted entries behind an index. Queries merge in what the running command has changed."""
-
-    def __init__(self, table: StoredDict, fields: tuple[str, ...]) -> None:
-        super().__init__(table)
-        self._getters = [attrgetter(field) for field in fields]
-        self._sorted = SortedList()
-        self._shards: list[dict[str, Entry]] = [{} for _ in range(SHARDS)]  # entries by name
-        self._incomplete: set[str] = set()  # items whose entry may hold a generated default
-
-    def _clear(self) -> None:
-        self.table.store.background_jobs.add(partial(_release, self._shards, self._sorted))
-        self._sorted, self._shards = SortedList(), [{} for _ in range(SHARDS)]
-        self._incomplete = set()
-
-    def _shard(self, name: str) -> dict[str, Entry]:
-        return self._shards[hash(name) % SHARDS]
-
-    def _entry(self, name: str, value: Any) -> Entry | None:
-        try:
-            fields = [get(value) for get in self._getters] or [value]
-        except AttributeError:  # a member of a union that lacks the field
-            return None
-        for one in fields:
-            if one is None or one != one:
-                return None
-        return (*map(_comparable, fields), name)
-
-    def _refresh(self, name: str) -> None:
-        table, entry = self.table, None
-        stored = table.raw(name)
-        if self._incomplete:
-            self._incomplete.discard(name)
-        if stored is not None:
-            try:
-                entry = self._entry(name, table.form.fetch(stored))
-                gaps = table.form.generated_gaps
-                if table.is_incomplete and gaps is not None and gaps.in_stored(stored):
-                    self._incomplete.add(name)
-            except Exception:  # commands that fetch this item report the error
-                entry = None
-        shard = self._shard(name)
-        old = shard.get(name)
-        if old != entry:
-            if old is not None:
-                self._sorted.remove(old)
-            if entry is None:
-                del shard[name]
-            else:
-                shard[name] = entry
-                self._sorted.add(entry)
-
-    def assigned(self) -> dict[str, Any] | None:
-        """The values by name, if the running command has assigned another dict to the table."""
-        table, assignments = self.table, self.table.work.assignments
-        value = table if assignments is None else assignments.value_of(table)
-        return None if value is table else {table.name_of(key): value[key] for key in value}
-
-    def _range(self, low: Any, high: Any) -> tuple[Entry, Entry, set[str], list[Entry]]:
-        """The bounds, the items that the command holds, and their entries within the bounds."""
-        table = self.table
+    def __init__(self, indexer: Indexer, order: Order, low: Any, high: Any) -> None:
+        table = self.table = indexer.table
         table.walk()
-        self._complete()
-        if self._incomplete and table.work.is_complete and table.overlay is None:
-            table.refuse_incomplete(f"an item of {table.title}")
-        first, last = _bound(low), (*_bound(high), _Top())
-        held, values = {*table.held, *table.changes}, self.assigned()
-        if values is None:
-            values = {name: table.fetch(name) for name in held if table.has(name)}
+        indexer.prepare()
+        self.fetch: Callable[[str], Any] = table.fetch
+        self._indexer, self._order = indexer, order
+        self._first, self._last = order.layout.bound(low), (*order.layout.bound(high), TOP)
+        self._touched = {*table.held, *table.changes}
+        assignments = table.work.assignments
+        assigned = table if assignments is None else assignments.value_of(table)
+        if assigned is table:
+            values = {name: table.fetch(name) for name in self._touched if table.has(name)}
         else:
-            held.update(table.data)
-        entries = (self._entry(name, value) for name, value in values.items())
-        return first, last, held, [one for one in entries if one and first < one < last]
+            values = {table.name_of(key): value for key, value in assigned.items()}
+            self._touched.update(table.in_order())
+            self.fetch = values.__getitem__
+        self._own = self._within(order.layout.entries([*values], [*values.values()]))
 
-    def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
-        """The names of the items within the bounds, in order."""
-        first, last, held, own = self._range(low, high)
-        found = self._sorted.irange(first, last, reverse=reverse)
-        if held or self.table.may_have_due:
-            found = (one for one in found if one[-1] not in held and self.table.was_there(one[-1]))
-            found = heapq.merge(found, sorted(own, reverse=reverse), reverse=reverse)
-        return [one[-1] for one in islice(found, limit)]
+    def _within(self, entries: list[Entry]) -> list[Entry]:
+        return [one for one in entries if self._first < one < self._last]
 
-    def count(self, low: Any, high: Any) -> int:
-        """How many items lie within the bounds."""
-        first, last, held, own = self._range(low, high)
+    def item(self, name: str) -> tuple[Any, Any]:
+        """The key and the value of an item."""
+        return self.table.key_of(name), self.fetch(name)
+
+    def entries(self, reverse: bool) -> Iterator[Entry]:
+        """The entries in order."""
+        table, touched = self.table, self._touched
+        found: Iterator[Entry] = self._order.sorted.irange(
+            self._first, self._last, (False, False), reverse
+        )
+        if not (touched or table.may_have_due):
+            return found
+        found = (one for one in found if one[-1] not in touched and table.was_there(one[-1]))
+        return iter(heapq.merge(found, sorted(self._own, reverse=reverse), reverse=reverse))
+
+    def count(self) -> int:
+        """How many entries there are."""
         if self.table.may_have_due:
-            return len(self.names(low, high, None, False))
+            return sum(1 for _ in self.entries(False))
+        entries = self._order.sorted
         try:
-            stored: int = max(0, self._sorted.bisect_left(last) - self._sorted.bisect_left(first))
+            stored: int = max(0, entries.bisect_left(self._last) - entries.bisect_left(self._first))
         except BaseException:  # a signal may have left the list's table of positions half built
-            self._sorted._index.clear()
+            entries._index.clear()
             raise
-        stale = sum(first < self._shard(name).get(name, ()) < last for name in held)
-        return stored - stale + len(own)
+        stale = self._within(self._indexer.entries_of(self._order, self._touched))
+        return stored - len(stale) + len(self._own)
+
+    def page(
+        self, get: Callable[[str], V], after: str | None, limit: int, reverse: bool
+    ) -> Page[V]:
+        """The entries that follow a cursor. It holds the item's name too, so it is never a tie."""
+        if limit < 1:
+            raise CommandError(f"a page needs a limit of at least 1, not {limit}")
+        if after:
+            try:
+                self._skip(read_cursor(after), reverse)
+            except (TypeError, ValueError, ArithmeticError):
+                raise CommandError(f"{after!r:.100} is not a cursor of this index") from None
+        entries = [*islice(self.entries(reverse), limit + 1)]
+        following = write_cursor(entries[limit - 1]) if len(entries) > limit else None
+        return Page([get(one[-1]) for one in entries[:limit]], following)
+
+    def _skip(self, cursor: Entry, reverse: bool) -> None:
+        # Comparing part by part raises for a cursor of another index.
+        sample = next(chain(self._order.sorted, self._own), cursor)
+        for pair in zip(sample, cursor, strict=True):
+            min(pair)
+        if reverse:
+            self._last = min(self._last, cursor)
+        else:
+            self._first = max(self._first, cursor)
+        self._own = self._within(self._own)

@@ -28,6 +28,7 @@ from pyraft_fast.machines.machine import Command, Converter, Machine, check_name
 from pyraft_fast.machines.records import bind
 from pyraft_fast.machines.state import Field, StoredDict
 from pyraft_fast.machines.table import Leases, Table
+from pyraft_fast.machines.timers import Timer, Timers, TimerTable, firing
 
 logger = logging.getLogger(__name__)
 
@@ -139,6 +140,7 @@ class Shape(NamedTuple):
     table_classes: Mapping[str, Callable[..., StoredDict]]
     empties: frozenset[str]  # fields whose default is not declared, but an empty collection
     implicit: dict[str, Form]  # fields without an annotation, which schemas leave out
+    timers: Mapping[str, Method]  # the hidden writes that run timers, by field
 
     @property
     def version(self) -> int:
@@ -153,6 +155,8 @@ class Shape(NamedTuple):
     @property
     def level(self) -> int:
         """The agreement level that the features of the class need."""
+        if self.timers:
+            return rules.TIMERS
         methods = self.methods.values()
         given = [one.form for each in methods for one in (*each.parameters, each.more) if one]
         parts = (part for form in (*self.forms, *given) for part in form.codec.walk(set()))
@@ -203,6 +207,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     places: dict[str, Field] = {}
     table_classes: dict[str, Callable[..., StoredDict]] = {}
     empties: set[str] = set()
+    timers: dict[str, Method] = {}
     annotated = _hints(kind, kind.__name__, has_extras=True)
     indexes = dict(inspect.getmembers(kind, lambda value: isinstance(value, Index)))
     base = get_type_hints(Machine)
@@ -215,6 +220,12 @@ def _inspect(kind: type[Machine]) -> Shape:
         default = _default(kind, name)
         if Index in (hint, origin):
             raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
+        if Timers in (hint, origin):
+            if default is not NONE:
+                raise ConfigError(f"{where}: timers need no default; set them in a write")
+            tables[name] = Form(str, where), Form(Timer, where)
+            timers[name] = _method(kind, name, Command(firing(name), True, False, is_internal=True))
+            continue
         if hint in DICTS or origin in DICTS:
             if default is not NONE and default:
                 raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
@@ -244,6 +255,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     }
     if not methods:
         raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
+    table_classes.update(dict.fromkeys(timers, partial(TimerTable, methods=methods)))
     for name, index in indexes.items():
         index.check(f"{kind.__name__}.{name}", tables)
     steps = _steps(kind, {*tables, *fields})
@@ -252,7 +264,7 @@ def _inspect(kind: type[Machine]) -> Shape:
         setattr(kind, name, place)
     return Shape(
         kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps, table_classes,
-        frozenset(empties), {name: one.form for name, one in implicit.items()},
+        frozenset(empties), {name: one.form for name, one in implicit.items()}, timers,
     )  # fmt: skip
 
 

@@ -32,6 +32,7 @@ cdef class Work:
     cdef public object unknown
     cdef public object savepoint
     cdef public object decimals
+    cdef public object on_timers
     cdef public object in_direct_read
 
     @cython.locals(level=int)

@@ -77,6 +77,7 @@ class Work:
         self.unknown = UnknownFields()
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
+        self.on_timers: Callable[[], object] = bool  # called when a timer has changed
         self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
@@ -116,6 +117,11 @@ class Work:
             self.assignments.settle()
             for part in self.parts:
                 has_news = has_news or bool(part.changes)
+        for part in self.parts:
+            if part.views and part.changes:
+                for view in part.views:
+                    if view.table is part:
+                        view.check()
         return has_news
 
     def is_noop(self) -> bool:

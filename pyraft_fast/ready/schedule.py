@@ -13,16 +13,20 @@ starting the work. Runs that were missed while no worker was running are merged 
 from __future__ import annotations
 
 import math
+from bisect import bisect
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.machine import Machine, read, write
 from pyraft_fast.machines.table import Table
 
 SLOTS: Final = 10  # per second
+PART_NAMES_MAX: Final = 100  # in one item of `slots`, which each new name rewrites
+PART_STEP: Final = 2**42  # between the keys of a slot's items; beyond the year 9999
 
 
 @dataclass
@@ -106,10 +110,21 @@ class Schedule(Machine):
         slot = max(math.ceil(until.timestamp() * SLOTS), self.passed + 1)
         self.awake.pop(name, None)
         self.asleep[name] = slot
-        self.slots[slot] = [*self.slots.get(slot, []), name]
+        part = self._open_part(slot)
+        self.slots[part] = [*self.slots.get(part, []), name]
         if slot not in self.alarms:
             self.alarms[slot] = True
             self.alarms.expire(slot, slot / SLOTS - self.now.timestamp())
+
+    def _open_part(self, slot: int) -> int:
+        """The key under which a slot gets its next name. A full slot goes on in further items."""
+        if len(self.slots.get(slot, [])) < PART_NAMES_MAX:
+            return slot
+        if self._work.store.level < rules.SPLIT_SLOTS:
+            return slot
+        parts = range(slot, 2**63, PART_STEP)
+        count = bisect(parts, False, key=lambda part: part not in self.slots)
+        return parts[count - (len(self.slots[parts[count - 1]]) < PART_NAMES_MAX)]
 
     def _wake(self) -> None:
         now = math.floor(self.now.timestamp() * SLOTS)
@@ -117,8 +132,11 @@ class Schedule(Machine):
         if now - self.passed > len(self.slots):  # far behind: checking every slot is faster
             slots = sorted(slot for slot in self.slots if slot <= now)
         for slot in slots:
-            for name in self.slots.pop(slot, []):
-                if self.asleep.get(name) == slot:
-                    del self.asleep[name]
-                    self.awake[name] = True
+            part = slot
+            while part in self.slots:
+                for name in self.slots.pop(part):
+                    if self.asleep.get(name) == slot:
+                        del self.asleep[name]
+                        self.awake[name] = True
+                part += PART_STEP
         self.passed = now

@@ -188,7 +188,7 @@ class Cluster:
         return BEGINNING + timedelta(seconds=self._timeline.seconds)
 
     def pass_time(self, seconds: float | timedelta) -> None:
-        """Advance the clock, so that items expire and blocked commands time out."""
+        """Advance the clock, so that items expire, timers run and blocked commands time out."""
         if isinstance(seconds, timedelta):
             seconds = seconds.total_seconds()
         if seconds < 0:
@@ -254,6 +254,7 @@ class Cluster:
             one.serve(is_served)
         for one in self._replicas:
             one.stage.lead(one.role.role == "leader")
+            one.timers.lead(one.role.role == "leader")
         for one in self._replicas:
             if one.proposer.oldest_staged:
                 one.proposer.resend()

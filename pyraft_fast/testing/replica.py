@@ -35,6 +35,7 @@ from pyraft_fast._server.replica.roles import LETTERS, NO_ROLE
 from pyraft_fast._server.replica.row import UNLIMITED, Row
 from pyraft_fast._server.replica.rows import Rows
 from pyraft_fast._server.replica.stage import Stage
+from pyraft_fast._server.replica.timers import TimerDriver
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import write_snapshot
@@ -357,6 +358,10 @@ class InProcessReplica:
         self.shard = self  # it plays both parts for the engine
         self.waits = self.rows.waits = Waits(loop, self.front)
         node.store.databases.once = SameProgramOnce(node.store, self.applier.run_wrapped)
+        self.timers = TimerDriver(
+            node, loop, versions.machines, lambda words, answer: self.call(Call(words, 0, answer)),
+            self.log_time_ms,
+        )  # fmt: skip
         node.engine = Seat(self, program)
         program.install(node)
         if start:
@@ -477,6 +482,7 @@ class InProcessReplica:
     def stop(self) -> None:
         """Stop the replica, and fail all pending calls."""
         error = ClusterDown(f"node {self.number} was restarted")
+        self.timers.lead(False)
         self.node.machines.feed.end()
         self.waits.end_all(error)
         self.proposer.drop_session(error)

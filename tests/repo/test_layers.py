@@ -36,7 +36,7 @@ LAYERS: dict[str, set[str]] = {
     "_commands": {"_config", "_rdb", "_security", "protocol"},
     "worker": {"_commands", "protocol"},
     "machines": {"_commands", "protocol", "worker"},
-    "ready": {"machines"},  # as any program could write them
+    "ready": {"_commands", "machines"},  # as any program could write them, but for the levels
     "client": {"_config", "machines", "protocol"},
     "_server": SERVER | {"_server.sharding", "common", "worker"},
     "_server.sharding": SERVER - {"_ipc"} | {"client"},  # the server gives it a replica

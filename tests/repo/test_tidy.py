@@ -84,7 +84,12 @@ def test_no_module_is_an_orphan() -> None:
     """Every module is imported somewhere, or is an entry point."""
     entries = {"__main__", "__init__", "run_raft", "resp", "log", "raft", "proxy"}
     entries |= {"growth", "idle", "storage", "waiting"}  # public paths of private modules
-    entries |= {"cas_node", "program", "syncobj_driver"}  # programs that the benchmark starts
+    entries |= {
+        "cas_node",
+        "shop",
+        "program",
+        "syncobj_driver",
+    }  # programs that the benchmark starts
     entries |= {"plugin"}  # pytest imports it
     imported: set[str] = set()
     for _, node in nodes_of(PYTHON):

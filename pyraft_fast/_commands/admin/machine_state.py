@@ -17,6 +17,7 @@ from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, Commands
 from pyraft_fast._commands.words import Words, option, positive, syntax_error
 from pyraft_fast._limits import KIB
+from pyraft_fast._native._elements import keys_at
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("cluster")
@@ -100,7 +101,7 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
     count = len(table)
     keys: Iterable[Any]
     if item is None:
-        keys = map(table.key_of, islice(table.in_order(), min(offset, count), None))
+        keys = map(table.key_of, _names(table, min(offset, count), min(offset + most, count)))
     else:
         try:
             key = table.names.read(item)
@@ -121,6 +122,13 @@ def _table(table: Any, offset: int, most: int, item: Any) -> dict[str, Any]:
         "items": items,
         "next": end if item is None and end < count else 0,
     }
+
+
+def _names(table: Any, start: int, stop: int) -> Iterable[str]:
+    """Some names in order. Skipping to each page would make a whole listing quadratic."""
+    if table.changes or table.held or table.store.has_due:
+        return islice(table.in_order(), start, stop)
+    return keys_at(table.data, [*range(start, stop)])
 
 
 def _encoded(form: Any, value: Any) -> bytes:

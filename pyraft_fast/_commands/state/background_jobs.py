@@ -16,11 +16,12 @@ BackgroundJob = Callable[[], bool]
 class BackgroundJobs:
     """A round-robin queue of background jobs."""
 
-    __slots__ = ("_waiting", "may_answer", "wake")
+    __slots__ = ("_waiting", "indexing", "may_answer", "wake")
 
     def __init__(self) -> None:
         self._waiting: deque[BackgroundJob] = deque()
         self.wake: Callable[[], object] | None = None
+        self.indexing: dict[object, str] = {}  # tables that reads cannot use yet, by their view
         self.may_answer = False  # the running read may return a future that a job sets
 
     def add(self, job: BackgroundJob) -> None:
@@ -30,6 +31,11 @@ class BackgroundJobs:
         self._waiting.append(job)
         if self.wake is not None and len(self._waiting) == 1:
             self.wake()
+
+    def why_not_ready(self) -> str:
+        """What must finish before the node can answer every read, or "". Any thread may ask."""
+        titles = sorted({*list(self.indexing.values())})
+        return f"the node is indexing {', '.join(titles)}" if titles else ""
 
     def do_some(self) -> bool:
         """Run one step of the next job, and return whether any jobs are left."""

@@ -99,6 +99,7 @@ class Engine:
         self.on_event: Callable[[], None] | None = None  # called when the role may have changed
         self._callbacks = Callbacks(host)
         self._service: NodeService | None = None
+        self._indexed: NodeService | None = None  # once it has caught up and built its indexes
         self._listeners: list[socket.socket] = []
         self._lock_fd = -1
         self._calls: deque[Call] = deque()
@@ -585,10 +586,15 @@ class Engine:
 
         def has_read(service: NodeService, reading: Future) -> None:
             is_young = service.shard.applier.founded_ms >= service.shard.started_ms
+            indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
             if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling(is_young):
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
+            elif indexing and self._indexed is not service:  # only a starting node waits for that
+                future.set(TryAgain(indexing))
             else:
+                if not isinstance(reading.value, BaseException):
+                    self._indexed = service
                 future.set(service.shard.gate.unavailable() or reading.value)
 
         def read(service: NodeService) -> None:

@@ -36,6 +36,7 @@ from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.roles import REMOVED
 from pyraft_fast._server.replica.row import UNLIMITED, Row, fail
 from pyraft_fast._server.replica.shard import Shard, Spawn
+from pyraft_fast._server.replica.timers import TimerDriver
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain
 from pyraft_fast.future import Future
 
@@ -73,6 +74,10 @@ class NodeService:
         front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(shard)
+        self.timers = TimerDriver(
+            host, loop, shard.versions.machines,
+            lambda words, answer: self.call(Call(words, 0, answer)), shard.log_time_ms,
+        )  # fmt: skip
         self.startup_guard = StartupGuard(shard, self.readiness)
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
@@ -148,6 +153,7 @@ class NodeService:
         if (self.shard.role.role == REMOVED) != self._is_removed:
             self._removal_changed()
         self.switching.role_changed(self.shard.role)
+        self.timers.lead(self.shard.role.role == "leader" and self.shard.role.serving)
         self.readiness.changed()
         self._check_outage()
 
@@ -253,6 +259,7 @@ class NodeService:
         if self.shard.consensus is not None:
             self.shard.ask_status(self._status_received)
         self.shard.second_passed()
+        self.timers.second_passed(self.shard.role.serving and self.shard.is_current)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.startup_guard.save()

@@ -44,6 +44,8 @@ class Readiness:
             return "no leader is known or reachable"
         if not (shard.is_current and self._is_confirmed and shard.proposer.serving):
             return "the node is checking that it is up to date"
+        if indexing := shard.host.store.background_jobs.why_not_ready():
+            return indexing
         if shard.rows.router.is_joining:
             return "the node's group has not joined the cluster yet"
         if shard.rows.router.topology.is_removed:

@@ -13,7 +13,7 @@ from multiprocessing.process import BaseProcess
 from typing import Final
 
 from pyraft_fast._tools.bench.generator import fill
-from pyraft_fast._tools.bench.processes import CpuMeter, memory_bytes
+from pyraft_fast._tools.bench.processes import CpuMeter, cpu_seconds, memory_bytes
 from pyraft_fast._tools.bench.protocols import Client
 from pyraft_fast._tools.bench.servers import Cluster, Server
 from pyraft_fast._tools.bench.session import Session
@@ -25,6 +25,8 @@ PING_SECONDS: Final = 0.001
 PINGS_PER_CHECK: Final = 20
 PAUSE_SECONDS_MAX: Final = 600.0
 LONG_RUN: Final = 4  # times the length of a run, or the number of rounds
+FILL_ITEMS: Final = 1000  # per write
+STATE_PAGE_ITEMS: Final = 100
 HANDOVERS: Final = 100
 BLOCKED_CLIENTS_MAX: Final = 9_900  # a little below a node's limit
 
@@ -66,6 +68,38 @@ def many_keys(session: Session, server: Server) -> None:
     leader = server.node()
     server.kill_node(leader)
     session.record(f"restart with {keys:,} keys", server, " s", _start_seconds(server, leader))
+
+
+def models(session: Session, server: Server) -> None:
+    """Measure a machine with many pydantic models and three indexes; see `shop`."""
+    count = session.options.many_keys
+    if not session.has_memory_for(2 * count):
+        return
+    with Client(server.port()) as client:
+        for first in range(0, count, FILL_ITEMS):
+            client.ask("SHOP.FILL", str(first), str(min(FILL_ITEMS, count - first)))
+        client.ask("SAVE")
+    server.kill_node(0)
+    server.start_nodes([0])
+    with Client(server.port()) as client:
+        server.wait_until(lambda: client.info()["raft_ready"] == "1")
+        client.ask("SHOP.LISTS")
+
+        def record(row: str, unit: str, value: float) -> None:
+            session.record(f"{row}, {count:,} models", server, unit, value)
+
+        record("CPU from a restart until ready", " s", sum(map(cpu_seconds, server.pids())))
+        before = memory_bytes(server.pids())
+        record("memory of the node", " MB", before / 1e6)
+        record("decoding all", " s", float(client.ask("SHOP.TIME_DECODING")))
+        record("a loop over values()", " s", float(client.ask("SHOP.TIME_LOOP")))
+        record(
+            "memory added by that loop", " MB", max(0, memory_bytes(server.pids()) - before) / 1e6
+        )
+        for title, offset in (("first", 0), ("last", max(0, count - STATE_PAGE_ITEMS))):
+            meter = CpuMeter(server.pids())
+            client.ask("RAFT.STATE", "shop", "orders", "FROM", str(offset))
+            record(f"CPU for the {title} page of `state`", " ms", meter.seconds() * 1e3)
 
 
 def _snapshot_pause_ms(server: Server, workload: Workload, seconds: float) -> float:

@@ -108,14 +108,15 @@ class CpuMeter:
     """Measures the CPU time that some processes use from now on."""
 
     def __init__(self, pids: Iterable[int]) -> None:
-        self._began = {pid: _cpu_seconds(pid) for pid in pids}
+        self._began = {pid: cpu_seconds(pid) for pid in pids}
 
     def seconds(self) -> float:
         """Return their sum. A process that has ended counts as zero."""
-        return sum(max(0.0, _cpu_seconds(pid) - began) for pid, began in self._began.items())
+        return sum(max(0.0, cpu_seconds(pid) - began) for pid, began in self._began.items())
 
 
-def _cpu_seconds(pid: int) -> float:
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU time that a process has used so far."""
     # This is clock_getcpuclockid(), which Python lacks. /proc counts only steps of 10 ms.
     with contextlib.suppress(OSError):
         return time.clock_gettime(~pid << 3 | 2)

@@ -153,7 +153,12 @@ def _parser() -> argparse.ArgumentParser:
     add("--seconds", type=_above_zero(float), help="the length of one run")
     add("--rounds", type=count, help="the number of runs, whose median is reported")
     add("--keys", type=count, help="the number of keys")
-    add("--many-keys", type=count, metavar="KEYS", help="that for million, memory, pauses and keys")
+    add(
+        "--many-keys",
+        type=count,
+        metavar="KEYS",
+        help="that for million, models, memory, pauses and keys",
+    )
     add("--json", metavar="FILE", type=_file, help="save every run as JSON")
     add("--html", metavar="FILE", type=_file, help="save a page with charts")
     add("--dir", metavar="FOLDER", type=_folder, default=Path(),

@@ -280,7 +280,7 @@ def make_server(name: str, peer_python: str) -> Server:
     match name.split("-"):
         case ["ours", nodes, *reads]:
             return Cluster(int(nodes), reads="".join(reads))
-        case ["cas_node" | "program" as module, nodes]:
+        case ["cas_node" | "program" | "shop" as module, nodes]:
             return Cluster(int(nodes), f"{__package__}.{module}")
         case ["redis", *always]:
             return Redis(is_synced=bool(always))

@@ -185,6 +185,7 @@ SUITES: Final[dict[str, Callable[[Session], None]]] = {
     "program": _program,
     "idle": lambda session: session.each(USUAL, experiments.idle),
     "million": lambda session: session.each(USUAL, experiments.many_keys),
+    "models": lambda session: session.each(["shop-1"], experiments.models),
     "failover": lambda session: session.each(["ours-3"], experiments.failover),
     "start": lambda session: session.each(ONE_NODE, experiments.start),
     "memory": _memory,

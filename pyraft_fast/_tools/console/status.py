@@ -193,6 +193,8 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     """Format the result of `fetch`."""
     leader = f"node {status['leader']} leads" if status["leader"] else "no leader"
     keys = f"{status['keys']:,} key" + ("" if status["keys"] == 1 else "s")
+    if items := sum(one["items"] for one in status["machines"]):
+        keys += f", {items:,} item" + ("" if items == 1 else "s") + " of machines"
     scope = " in this group" if status["groups"] else ""
     yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
     yield from (f"  {printable(problem)}" for problem in status["problems"])

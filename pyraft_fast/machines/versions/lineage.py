@@ -55,7 +55,8 @@ class Release:
         self.machine = machine
         self.shape = shape_of(type(machine))
         self.version = self.shape.version
-        self.methods = {method.name: method for method in self.shape.methods.values()}
+        methods = (*self.shape.methods.values(), *self.shape.timers.values())
+        self.methods = {method.name: method for method in methods}
         self.tables: dict[str, StoredDict] = {
             name: vars(machine)[name] for name in self.shape.tables
         }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import decimal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
@@ -104,6 +104,39 @@ class Registry(MachineVersions):
             for name, lineage in self.lineages.items()
             for field in lineage.overruled_defaults()
         ]
+
+    def watch_timers(self, changed: Callable[[], object]) -> None:
+        self._work.on_timers = changed
+
+    def _read_timers(self, look: Callable[[Any], Iterable[Any]]) -> list[tuple[str, Any]]:
+        """What `look` finds in each field of timers, with the name of the field's hidden write."""
+        found: list[tuple[str, Any]] = []
+        for lineage in self.lineages.values():
+            if not any(one.shape.timers for one in lineage.releases.values()):
+                continue
+            release = None if lineage.conflict else lineage.releases.get(lineage.active)
+            if release is None:
+                continue
+            for field, method in release.shape.timers.items():
+                self._work.begin(method.name, False, False)
+                try:
+                    found += [(method.name, one) for one in look(release.tables[field])]
+                except TryAgain:  # they are still being indexed
+                    continue
+                finally:
+                    self._work.end()
+        return found
+
+    def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
+        found = self._read_timers(lambda table: table.earliest(now_ms, count))
+        return [[name, *timer] for name, timer in found]
+
+    def orphaned_timers(self) -> dict[str, str]:
+        return {
+            f"{name} {command}": f"{name} has {count:,} waiting for {command!r}, which is no write "
+            "of this program; they fail and are kept until it is back or they are cancelled"
+            for name, (command, count) in self._read_timers(lambda table: table.orphans())
+        }
 
     def machine_of(self, command: str) -> str:
         return self._owners[command].name if command in self._owners else ""

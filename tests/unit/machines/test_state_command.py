@@ -14,6 +14,7 @@ from pydantic import BaseModel
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.admin.machine_state import PAGE_BYTES, VALUE_BYTES_MAX
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines.state import StoredDict
 from pyraft_fast.testing import Cluster
 
 
@@ -102,3 +103,13 @@ def test_models_containers_and_fields_without_annotation_are_shown() -> None:
         fields = json.loads(cluster.command("raft.state", "hotel"))["fields"]
     assert fields["visits"]["value"] == [{"guest": "ada", "nights": 1}]
     assert (fields["guests"]["items"], fields["count"]["value"]) == ([["ada", 1]], 1)
+
+
+def test_a_late_page_does_not_walk_the_earlier_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(Hotel, nodes=1) as cluster:
+        for guest in "abcd":
+            cluster[Hotel].visit(guest)
+        monkeypatch.setattr(StoredDict, "in_order", None)
+        page = json.loads(cluster.command("raft.state", "hotel", "guests", "FROM", 2))
+        monkeypatch.undo()
+    assert page["fields"]["guests"]["items"] == [["c", 1], ["d", 1]]

@@ -15,6 +15,7 @@ from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
 from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule, TypedQueue
 from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench as Writer
 from tests.unit.machines.log_runner import Bench
 
 
@@ -195,3 +196,17 @@ def test_a_typed_queue_delivers_values_of_its_type() -> None:
         assert cluster[Letters].failures() == [job]
         with pytest.raises(CommandError, match="body must be Letter"):
             cluster.command("letters.put", "hello")
+
+
+@pytest.mark.parametrize(("level", "longest"), [(5, 100), (4, 250)])
+def test_many_jobs_of_one_instant_are_stored_apart_and_wake_in_order(
+    level: int, longest: int
+) -> None:
+    write, names = Writer(Schedule, level=level), [f"job {number}" for number in range(250)]
+    write.store.begin(1_000_000)
+    for name in names:
+        write(lambda jobs, name=name: jobs.at(name, jobs.now + timedelta(seconds=9)))
+    assert write(lambda jobs: max(map(len, jobs.slots.values()))) == longest
+    write.store.begin(1_010_000)
+    assert [write(lambda jobs: jobs.claim().name) for _ in names] == names
+    assert write(lambda jobs: sum(map(len, jobs.slots.values()))) == 250  # only their leases
