@@ -294,7 +294,8 @@ class Machines:
             method, run, release = methods[version], runs[version], lineage.releases[version]
 
             def write(node: Any, words: Words) -> Any:
-                self._work.is_early = self._node.store.level < rules.DATABASES
+                if self._node.store.level < rules.DATABASES:  # machines have no stores yet
+                    raise TryAgain(f"'{name}' was not executed: not all nodes are upgraded yet")
                 return run.write(node, words)
 
             def dry_run(node: Any, words: Words) -> Any:

@@ -22,7 +22,6 @@ cdef class Work:
     cdef public dict resets
     cdef public Py_ssize_t walk_max
     cdef public dict views
-    cdef public bint is_early
     cdef public tuple parts
     cdef public list looks
     cdef public object feed

@@ -67,7 +67,6 @@ class Work:
         self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
         self.views: dict[str, list[View]] = {}  # by the title of their table
-        self.is_early = False  # the agreement level may not allow machines yet
         self.parts: tuple[Part, ...] = ()  # those that the command has used
         self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
         self.feed: Any = None  # the change feed, once it has a reader
@@ -146,9 +145,6 @@ class Work:
             return
         if self.store.level >= rules.COMPUTED_WRITES:  # a plain handler has called the write
             outdate(self.store)
-        if self.is_early:
-            databases.check(self.parts[0].title)
-            self.is_early = False
         for part in self.parts:
             if part.changes or part.deadlines:
                 if databases.is_digesting:

@@ -25,12 +25,14 @@ from typing import Final, NamedTuple
 from tests.sim import Options, Violation, simulate
 from tests.sim.bug import Bug
 from tests.sim.bugs_core import CORE
+from tests.sim.bugs_machines import MACHINES
 from tests.sim.bugs_serving import SERVING
 from tests.sim.bugs_storage import STORAGE
 from tests.sim.bugs_waiting import MESSAGES, STREAMS, TRANSACTIONS, WAITING
 from tests.sim.checks import STOPPED
 
 BUGS: Final[list[Bug]] = [*CORE, *STORAGE, *SERVING, *WAITING, *MESSAGES, *TRANSACTIONS, *STREAMS]
+BUGS += MACHINES
 QUICK: Final[list[Bug]] = [bug for bug in BUGS if 0 < bug.seeds <= 40]
 SEEDS_MAX: Final = 600
 TEXT_MAX: Final = 100  # characters of a violation in the table

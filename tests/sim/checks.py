@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.codes import freeze
+from pyraft_fast._commands.state.computed import COMPUTED
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
@@ -138,6 +139,7 @@ class Checks:
         self.effects: list[list[Any]] = []  # commands that took effect, in order
         self.versions: dict[str, list[tuple[int, Any]]] = {}  # key -> its values by index
         self.commit_times: list[tuple[float, int]] = [(0.0, 0)]
+        self.renewed_ms: dict[str, int] = {}  # the time of each `ledger.renew`, by its name
         self.elections = 0
         self.reads = 0
 
@@ -333,7 +335,7 @@ class Checks:
             return
         databases = applier._host.store.databases
         keys: dict[Any, None] = {}  # paired with their database's offset, unless that is 0
-        commands = _entry.decode_record(record)
+        commands = [one for one in _entry.decode_record(record) if one[1][0] != COMPUTED]
         for offset, words in commands:
             words = words[WRAPPED_AT:] if words[0] == ONCE else words
             writes = words[2] if words[0] == EXEC else [words]
@@ -349,6 +351,9 @@ class Checks:
         if known is None:
             self.states[head.index] = state
             self.effects += [words for _, words in commands if took_effect]
+            for _, words in commands if took_effect else ():
+                if words[0] == "ledger.renew":
+                    self.renewed_ms[words[2]] = head.time_ms
             values = dict(state)
             for key in keys:
                 self.versions.setdefault(key, []).append((head.index, values.get(key)))

@@ -22,10 +22,12 @@ from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.process import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._storage import snapshot as snapshot_module
+from pyraft_fast.machines.commands import Machines
 from tests import SHIPPED_SIZES
 from tests.sim.disk import FakeDisk, Trap
+from tests.sim.ledgers import RELEASES
 from tests.sim.loop import Process
-from tests.sim.programs import worker_of
+from tests.sim.programs import new_worker, worker_of
 from tests.sim.system import ProcessExit, consensus_system, serving_system
 
 if TYPE_CHECKING:
@@ -48,7 +50,12 @@ class SimHost:
             self.store.data.pack(1)
         self.data_lock = RLock()
         self.worker_map = {0: worker_of(machine.program)}
+        self.worker = self.worker_map[0]
         self.service: Any = None
+        if "machines" in machine.simulation.shape.kinds:
+            self.worker = self.worker_map[0] = new_worker(machine.program)
+            self.machines = Machines(self)
+            self.machines.add(RELEASES[machine.program % 2])
 
     def attach(self, service: Any) -> None:
         self.service = service

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._commands.versions import version
-from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.redis_worker import RedisWorker
+from pyraft_fast.testing.programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
 
@@ -47,7 +46,13 @@ WORKERS: dict[int, Any] = {}  # shared by all nodes of a run; workers track thei
 def worker_of(program: int) -> Any:
     """Return the worker with the command tables of one version."""
     if program not in WORKERS:
-        worker = WORKERS[program] = MergedWorker(None, BaseWorker(), RedisWorker())
-        for name, function in {**HANDLERS[program], **COMMON_HANDLERS}.items():
-            worker.handler[name] = [function, "we", 1, 1]
+        WORKERS[program] = new_worker(program)
     return WORKERS[program]
+
+
+def new_worker(program: int) -> Any:
+    """The same for a node that adds commands of its own."""
+    worker = MergedWorker(None, BuiltIn())
+    for name, function in {**HANDLERS[program], **COMMON_HANDLERS}.items():
+        worker.handler[name] = [function, "we", 1, 1]
+    return worker

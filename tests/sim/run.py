@@ -25,6 +25,7 @@ from tests.sim.clients import Clients
 from tests.sim.consumers import Consumers
 from tests.sim.diverging import Diverging
 from tests.sim.kinds import Kinds
+from tests.sim.ledgers import Ledgers
 from tests.sim.lines import Lines
 from tests.sim.listeners import Listeners
 from tests.sim.loop import EPOCH_MS, Clock, World
@@ -40,7 +41,7 @@ from tests.unit.raft.disk import founding_entry
 from tests.unit.raft.invariants import require
 
 CLUSTER = 0xC1
-KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers)}
+KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers, Ledgers)}
 SETTLE_SECONDS = 2.0  # most new clusters are serving by then
 FAULT_SECONDS_MIN = 0.5
 CALM_SECONDS = 0.3  # how long clients run without faults

@@ -518,10 +518,10 @@ class Versions:
 
     def _changed_writes(self, programs: Mapping[str, Program]) -> set[str]:
         """The writes of machines that some node has with other code than the log has run."""
-        in_force, found = self._in_force(), set()
+        agreed, found = self.host.store.agreement.commands, set()
         for program in programs.values():
             for key, offer in program.offers.items():
-                meaning = in_force.get(key)
+                meaning = agreed.get(key)
                 if self._machine_of(key) in program.machines and not (
                     isinstance(meaning, Meaning)
                     and any(self._is_unchanged(key, one, meaning) for one in offer)

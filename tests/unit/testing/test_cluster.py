@@ -174,7 +174,7 @@ def test_a_machine_that_cannot_be_imported_causes_a_warning() -> None:
             self.count += 1
             return self.count
 
-    cluster = Cluster(Local)
+    cluster = Cluster(Local, handlers={"put": HANDLERS["put"]})
     assert cluster[Local].more() == 1
     with pytest.warns(NotCompared, match=r"Local is not defined at the top of a module"):
         cluster.check()

@@ -1,0 +1,69 @@
+"""Bugs in computed writes. Those without a number of seeds are caught by `test_computed`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tests.sim.bug import Bug, bug
+
+_FITS: Final = "_server.replica.results:Results.fits"
+_STAGE: Final = "_server.replica.stage:Stage."
+_KINDS: Final = ("machines",)
+
+MACHINES: Final[list[Bug]] = [
+    bug(
+        "computed-from-any-state",
+        "an entry takes effect although the one that it builds on was skipped",
+        (_FITS, "heading.base != self.state_id", "False"),
+    ),
+    bug(
+        "computed-outlives-item",
+        "an entry takes effect after an item that it saw has expired",
+        (_FITS, "not 0 < heading.until_ms <= head.time_ms", "True"),
+    ),
+    bug(
+        "blind-to-flight",
+        "a call does not see the changes of the entries in flight",
+        ("machines.computer:MachineComputer.begin", "self._add(changes)", "pass"),
+        seeds=20,
+        kinds=_KINDS,
+    ),
+    bug(
+        "index-blind-to-flight",
+        "an index does not show the changes in flight",
+        ("machines.overlay:Overlay.add", "self.unindexed.extend(changes)", "pass"),
+        seeds=20,
+        kinds=_KINDS,
+    ),
+    bug(
+        "reads-see-flight",
+        "reads find changes in an index that are not committed",
+        ("machines.computer:MachineComputer.end", "if overlay.indexed:", "if False:"),
+    ),
+    bug(
+        "refused-call-counts",
+        "calls build on one that its transaction has not run",
+        ("_server.replica.results:Results.end", "outdate(self._store)", "pass"),
+        (f"{_STAGE}_start", "staged.is_barrier |= call.inside > 0", "pass"),
+    ),
+    bug(
+        "leader-drops-argument",
+        "a leader with older types computes a newer caller's write",
+        (f"{_STAGE}_start", "elif not is_own and batch.code", "elif False and batch.code"),
+    ),
+    bug(
+        "unknown-field-dropped",
+        "older code stores an item without the fields that it does not know",
+        ("machines.unknown_fields:UnknownFields.restore", "if has_grown", "if False"),
+    ),
+    bug(
+        "parts-without-check",
+        "long results take effect although another entry has dropped their first parts",
+        (_FITS, "heading.parts and heading.parts !=", "False and heading.parts !="),
+    ),
+    bug(
+        "hung-write-runs-again",
+        "a write whose caller has timed out is started on the next leader too",
+        ("_server.replica.propose:Proposer._for_stage", "batch.ops is None", "False"),
+    ),
+]
