@@ -87,7 +87,7 @@ def test_sequences_can_be_used_in_tests_of_hypothesis(steps: list[Step]) -> None
             try:
                 step.run(cluster)
             except Exception as error:
-                assert "KeyError" in str(error)
+                assert isinstance(error, KeyError)
 
 
 class Point(msgspec.Struct):
