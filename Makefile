@@ -15,7 +15,7 @@ PACKAGES = _commands _commands/* _consensus _consensus/* _native _raft _rdb _ser
 COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
 SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*) $(COMPILED)
 
-.PHONY: run wheel wheels test test-long coverage check docs bytecode fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-lowest test-posix coverage check docs bytecode fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -27,9 +27,13 @@ wheel: $(VENV)/.ready-run
 	@$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir dist .
 	@echo "made $$(ls -t dist/pyraft_fast-*.whl | head -1); elsewhere: pip install THAT_FILE"
 
-## Tested manylinux wheels in ./dist, one for each of PYTHONS.
+## The sdist and tested manylinux wheels in ./dist, one for each of PYTHONS.
 wheels:
 	@tools/wheels.sh $(PYTHONS)
+
+## All that a release publishes, checked: the site in build/site, and the files in ./dist. Uploads nothing.
+release: docs
+	@$(MAKE) --no-print-directory wheels
 
 ## Every check, and all tests but the long ones. Files run side by side: WORKERS=1 for one after another,
 ## ARGS="-n 0 --pdb" to look into a failure.
@@ -50,13 +54,30 @@ bytecode: $(VENV)/.ready-test
 	@$(PYTEST) --collect-only --quiet >/dev/null || true
 
 ## All tests with all their cases, on each of PYTHONS. Each gets its own environment inside VENV.
+## Then the two variants below.
+VARIANTS ?= test-posix test-lowest
 test-long:
 	@failed=; for python in $(or $(PYTHONS),python3); do \
 	    version=$$($$python -c 'import sysconfig; print(sysconfig.get_config_var("LDVERSION"))') && \
 	    PYRAFT_FAST_TEST_LONG=1 $(MAKE) test PYTHON=$$python VENV=$(VENV)/$$version \
 	        || failed="$$failed $$python"; \
 	done; \
+	for variant in $(VARIANTS); do $(MAKE) $$variant || failed="$$failed $$variant"; done; \
 	[ -z "$$failed" ] || { echo "tests failed on:$$failed" >&2; exit 1; }
+
+## `make test` without the calls that only Linux has, built with clang. It runs in a copy of the tree,
+## because extensions are built in place.
+test-posix:
+	rm -rf build/posix && mkdir -p build/posix
+	git ls-files -zco --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C build/posix
+	CC=clang PYRAFT_FAST_POSIX=1 PYRAFT_FAST_OBJECTS=$(CURDIR)/build/objects $(MAKE) -C build/posix test VENV=.venv
+
+## The quick tests on the oldest of PYTHONS, with the lowest versions that pyproject.toml allows.
+LOWEST = $(VENV)/lowest
+test-lowest:
+	@$(MAKE) --no-print-directory $(LOWEST)/.ready-test VENV=$(LOWEST) PYTHON=$(firstword $(PYTHONS))
+	$(LOWEST)/bin/python -m pip install --quiet $$($(LOWEST)/bin/python tools/lowest.py)
+	$(subst $(BIN),$(LOWEST)/bin,$(PYTEST)) $(PARALLEL) $(ARGS)
 
 ## The manual as a site. A broken link fails the build.
 docs: $(VENV)/.ready-test

@@ -29,6 +29,8 @@ from setuptools.command.build_ext import build_ext
 
 # Translating takes seconds, so skip it when pip only asks for metadata, which it does twice.
 BUILDS = bool({"build", "build_ext", "bdist_wheel", "editable_wheel", "install"} & set(sys.argv))
+if BUILDS and sys.platform == "win32":
+    sys.exit("pyraft-fast does not run on Windows; install it in WSL, which provides Linux.")
 if BUILDS:
     from Cython.Build import cythonize
     from mypyc.build import mypycify
@@ -37,13 +39,14 @@ if BUILDS:
     set_start_method("fork", force=True)
 
 # A Python that was built elsewhere may name a compiler that this machine does not have.
-if not shutil.which(sysconfig.get_config_var("CC").split()[0]):
+if not shutil.which((sysconfig.get_config_var("CC") or "cc").split()[0]):
     os.environ.setdefault("CC", "cc")
 
 BEGAN = time.monotonic()
 TRACE = bool(os.environ.get("PYRAFT_FAST_TRACE"))
 LEVEL = os.environ.get("PYRAFT_FAST_OPT", "1")  # the C compiler's -O; 0 halves the build time
-JOBS = len(os.sched_getaffinity(0))  # a container may have few of its host's processors
+# A container may have few of its host's processors.
+JOBS = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 # The build cache. Checkouts can share it, as the wheel test does.
 OBJECTS = Path(os.environ.get("PYRAFT_FAST_OBJECTS", "build/objects"))
 UNUSED_SECONDS_MAX = 7 * 24 * 3600
@@ -52,15 +55,17 @@ EXTENSIONS = sorted(Path("ext").glob("*/*.pyx"))
 # Python's own flags ask for debug information: five times the size, a quarter more time to build.
 FLAGS = ["-g0", "-include", "ext/include/cold_paths.h", "-include", "ext/include/old_glibc.h"]
 # The code that sets up a module is long and runs once, so it is not worth optimizing.
-ONCE = '__attribute__((cold, optimize("O0")))'
+ONCE = "RUNS_ONCE"  # see cold_paths.h
 FLAGS += [f"-DCYTHON_SMALL_CODE={ONCE}"]
 TOP_LEVEL = re.compile(r"^char CPyDef_\w*__top_level__\(void\) \{", re.MULTILINE)  # mypyc's
 # Warnings take a tenth of the compile time, so they are enabled only with PYRAFT_FAST_TRACE.
 QUIET = (
     "all", "sign-compare", "free-nonheap-object", "mismatched-dealloc", "stringop-overflow",
-    "stringop-overread",
+    "stringop-overread", "unknown-warning-option",
 )  # fmt: skip
 FLAGS += [] if TRACE else [f"-Wno-{name}" for name in QUIET]
+# The build switch: use the portable calls of ext/platform/platform.h on Linux too.
+FLAGS += ["-DPYRAFT_FAST_POSIX"] if os.environ.get("PYRAFT_FAST_POSIX") else []
 HEADERS = sorted(glob("ext/*/*.h"))
 SHARED = sorted(HEADERS + glob("ext/*/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
 # Each of these modules has a .pxd file that declares its C types.
@@ -184,7 +189,7 @@ def compiled(name: str, sources: list[str]) -> list[Extension]:
 def made_before() -> Path:
     """The cache folder for the finished extensions, keyed by all their inputs."""
     tools = sys.version, version("cython"), version("mypy"), os.environ.get("CC"), LEVEL, TRACE
-    key = hashlib.sha256(repr((tools, os.environ.get("CFLAGS"))).encode())
+    key = hashlib.sha256(repr((tools, FLAGS, os.environ.get("CFLAGS"))).encode())
     package = [path for path in Path("pyraft_fast").rglob("*.p*") if path.suffix != ".pyc"]
     for path in sorted([Path("setup.py"), *Path("ext").rglob("*.*"), *package]):
         key.update(repr((path, path.read_bytes())).encode())
@@ -260,7 +265,7 @@ class BuildSideBySide(build_ext):
             if Path(source).stem.rpartition("___")[2] in HOT:
                 given = options["extra_postargs"]
                 options["extra_postargs"] = ["-O2" if flag == "-O1" else flag for flag in given]
-            flags = options["macros"], options["extra_postargs"]
+            flags = self.compiler.compiler_so, options["macros"], options["extra_postargs"]
             key = hashlib.sha256(repr((sys.version, version("mypy"), flags)).encode())
             # Each mypyc module depends on the headers of all the others.
             beside = glob(f"{os.path.dirname(source)}/**/*.h", recursive=True)
@@ -299,9 +304,31 @@ class BuildSideBySide(build_ext):
         new.replace(MADE)
 
 
+def description() -> str:
+    """The README for a package index, where relative links lead nowhere.
+
+    They point into the repository instead. While its address is not set, they become plain text.
+    """
+    settings = Path("pyproject.toml").read_text(encoding="utf-8")
+    address = re.search(r'(?m)^Repository = "(.+?)/?"', settings)
+
+    def replace(found: re.Match[str]) -> str:
+        mark, text, path = found.groups()
+        if path is None:
+            return found[0]
+        if address is None:
+            return "" if mark else text
+        return f"{mark}[{text}]({address[1]}/{'raw' if mark else 'blob'}/HEAD/{path})"
+
+    code_or_link = r"(?s)```.*?```|`[^`]+`|(!?)\[([^]]+)\]\((?![a-z]+:|#)([^)\s]+)\)"
+    return re.sub(code_or_link, replace, Path("README.md").read_text(encoding="utf-8"))
+
+
 MADE = made_before()
 
 setup(
+    long_description=description(),
+    long_description_content_type="text/markdown",
     ext_modules=all_extensions() if BUILDS else [],
     cmdclass={"build_ext": BuildSideBySide},
     options={"build_ext": {"parallel": JOBS + 1}},  # one is linked while others are compiled

@@ -22,7 +22,7 @@ new_enough() {
 }
 
 find_python() {
-    for candidate in $wanted python3 python3.14 python3.13 python3.12 python3.11 python3.10; do
+    for candidate in $wanted python3 python3.14 python3.13 python3.12 python3.11 python3.10 python3.15; do
         if new_enough "$candidate"; then
             echo "$candidate"
             return
@@ -52,7 +52,8 @@ fi
 short=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
 
 "$python" -c 'import venv, ensurepip' >/dev/null 2>&1 || need "Python's venv module" "python$short-venv"
-command -v "${CC:-cc}" >/dev/null 2>&1 || need "a C compiler" gcc libc6-dev
+[ "${CC:-}" = clang ] && compiler=clang || compiler=gcc
+command -v "${CC:-cc}" >/dev/null 2>&1 || need "a C compiler" $compiler libc6-dev
 "$python" -c 'import os, sys, sysconfig
 sys.exit(not os.path.exists(os.path.join(sysconfig.get_paths()["include"], "Python.h")))' ||
     need "Python's C headers" "python$short-dev"
@@ -60,9 +61,11 @@ if [ "$purpose" = test ]; then
     command -v redis-server >/dev/null 2>&1 || need redis-server redis-server
     command -v redis-benchmark >/dev/null 2>&1 || need "redis-benchmark and redis-cli" redis-tools
     [ -z "${PYRAFT_FAST_TEST_LONG:-}" ] || command -v chromium >/dev/null 2>&1 || need chromium chromium
+    [ -z "${PYRAFT_FAST_POSIX:-}" ] || command -v ps >/dev/null 2>&1 || need ps procps
     if [ -n "${PYRAFT_FAST_TEST_LONG:-}" ]; then
         [ -e /usr/share/java/zookeeper.jar ] || need ZooKeeper libzookeeper-java
         [ -e /usr/share/java/curator-recipes.jar ] || need "Apache Curator" libcurator-recipes-java
+        command -v musl-gcc >/dev/null 2>&1 || need musl musl-tools
         command -v javac >/dev/null 2>&1 || need "a JDK" default-jdk-headless
     fi
 fi

@@ -12,7 +12,7 @@ print(os.path.realpath(sys.executable))' "$2" 2>/dev/null
 
 pyenv=${PYENV_ROOT:-$HOME/.pyenv}/versions
 uv=${UV_PYTHON_INSTALL_DIR:-${XDG_DATA_HOME:-$HOME/.local/share}/uv/python}
-for version in 3.10 3.11 3.12 3.13 3.14; do
+for version in 3.10 3.11 3.12 3.13 3.14 3.15; do
     name=python$version
     for candidate in "$name" "$pyenv"/*/bin/"$name" "$uv"/*/bin/"$name"; do
         if usable "$candidate" "$version"; then

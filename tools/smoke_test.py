@@ -1,11 +1,12 @@
-"""Checks an installed pyraft-fast: three nodes replicate, run a script, snapshot and restart.
+"""Checks an installed pyraft-fast, with three nodes of the README's example in a temporary folder.
 
-It needs only the package itself, and runs the nodes in a temporary folder.
+They replicate, run a script, snapshot and restart. This needs only the package and the README.
 """
 
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 import subprocess
 import sys
@@ -14,8 +15,10 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
+import pyraft_fast
 from pyraft_fast.client import Client
 
+CHECKOUT = Path(__file__).resolve().parents[1]
 COMMAND = Path(sys.executable).with_name("pyraft-fast")
 HOST = "127.0.0.1"
 WAIT_SECONDS = 60
@@ -41,7 +44,8 @@ def cluster(ports: list[int], folder: str) -> Iterator[list[Client]]:
         for port in ports:
             others = ",".join(f"{other}/{HOST}:{other}" for other in ports if other != port)
             flags = f"-i {port} -a {HOST}:{port} -e {others} --dir {port} --http {HOST}:{port + 2}"
-            node = stack.enter_context(subprocess.Popen([COMMAND, *flags.split()], cwd=folder))
+            words = [sys.executable, "orders.py", *flags.split()]
+            node = stack.enter_context(subprocess.Popen(words, cwd=folder))
             stack.callback(node.terminate)
         yield [
             stack.enter_context(Client(f"{HOST}:{port}", timeout=WAIT_SECONDS)) for port in ports
@@ -49,9 +53,16 @@ def cluster(ports: list[int], folder: str) -> Iterator[list[Client]]:
 
 
 def main() -> None:
+    assert Path(pyraft_fast.__file__).resolve().parents[1] != CHECKOUT, "it is not installed"
+    example = re.findall(r"(?s)```python\n(.*?)```", (CHECKOUT / "README.md").read_text("utf-8"))[0]
     ports = free_ports(3)
     with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "orders.py").write_text(example)
         with cluster(ports, folder) as clients:
+            assert clients[0].command("orders.add", "a", "pen") == 1
+            assert clients[2].command("orders.get", "a") == "pen"
+            state = [COMMAND, "state", "orders", "-a", f"{HOST}:{ports[1]}"]
+            assert b'"a": "pen"' in subprocess.check_output(state)
             clients[0].command("RPUSH", "list", *range(5000))
             for count, client in enumerate(clients, 1):
                 assert client.command("EVAL", "return redis.call('incr', 'count')", 0) == count
@@ -62,6 +73,7 @@ def main() -> None:
                     assert b"pyraft" in response.read()
         with cluster(ports, folder) as clients:
             for client in clients:
+                assert client.command("orders.get", "a") == "pen"
                 assert client.command("GET", "count") == "3"
                 assert client.command("LINDEX", "list", 2500) == "2500"
 

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds a manylinux wheel for each given interpreter, tests it outside the checkout, and moves it
-# to ./dist if it works.
+# Builds the sdist, and from it a manylinux wheel for each given interpreter. Each file reaches ./dist
+# only if its description renders, and a wheel only if it also works outside the checkout.
 # Usage: tools/wheels.sh PYTHON...
 set -eu
 
@@ -21,9 +21,11 @@ quietly() { # show a command's output only if it fails
 
 "$1" -m venv "$work/tools"
 tools=$work/tools/bin
-quietly "$tools/pip" install auditwheel build patchelf
+quietly "$tools/pip" install auditwheel build patchelf 'readme-renderer[md]' twine
 # Building from an sdist keeps the leftovers of earlier builds out of the wheels.
 quietly "$tools/python" -m build --sdist --outdir "$work" .
+quietly "$tools/twine" check --strict "$work"/*.tar.gz
+"$tools/python" tools/check_description.py "$work"/*.tar.gz >"$work/notes"
 mkdir -p dist
 
 for python in "$@"; do
@@ -33,8 +35,11 @@ for python in "$@"; do
     quietly "$venv/bin/pip" wheel --no-deps --wheel-dir "$venv/built" "$work"/*.tar.gz
     quietly env PATH="$tools:$PATH" auditwheel repair --wheel-dir "$venv/tagged" "$venv"/built/*.whl
     wheel=$(echo "$venv"/tagged/*.whl)
-    quietly "$venv/bin/pip" install --only-binary :all: "$wheel"
+    quietly "$tools/twine" check --strict "$wheel"
+    quietly "$venv/bin/pip" install --prefer-binary "$wheel" # lupa has no wheel for Python 3.15
     quietly "$venv/bin/python" tools/smoke_test.py
     mv "$wheel" dist/
     echo "built and tested dist/${wheel##*/}"
 done
+mv "$work"/*.tar.gz dist/
+cat "$work/notes"

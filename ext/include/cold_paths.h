@@ -11,6 +11,11 @@
 #include <Python.h>
 
 #define COLD __attribute__((cold, unused))
+#ifdef __clang__
+#define RUNS_ONCE __attribute__((cold, optnone))
+#else
+#define RUNS_ONCE __attribute__((cold, optimize("O0")))
+#endif
 
 COLD static void __Pyx_AddTraceback(const char *, int, int, const char *);
 

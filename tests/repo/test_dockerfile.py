@@ -9,6 +9,9 @@ import json
 import shlex
 import subprocess
 import sys
+from pathlib import Path
+
+import pytest
 
 from tests import ROOT
 from tests.support.deployment import steps
@@ -26,24 +29,39 @@ def test_the_image_has_two_slim_stages_a_non_root_user_and_a_volume() -> None:
     assert last.index("USER") < last.index("ENTRYPOINT")
 
 
-def test_entrypoint_takes_the_same_flags_as_the_command() -> None:
-    table = dict(steps())
-    words = json.loads(table["ENTRYPOINT"]) + json.loads(table["CMD"])
-    assert words[0] == "pyraft-fast"
+def through_entrypoint(words: list[str], folder: Path) -> list[str]:
+    """The arguments that `pyraft-fast` gets when a container runs with `words`."""
+    (folder / "pyraft-fast").write_text("#!/bin/sh\nprintf '%s\\n' \"$@\"\n")
+    (folder / "pyraft-fast").chmod(0o755)
+    command = [*json.loads(dict(steps())["ENTRYPOINT"]), *words]
+    return subprocess.check_output(command, env={"PATH": f"{folder}:/bin"}, text=True).splitlines()
+
+
+@pytest.mark.parametrize("words", [["status"], ["state", "orders", "a b"], ["backup", "-h"]])
+def test_entrypoint_passes_commands_on_unchanged(words: list[str], tmp_path: Path) -> None:
+    assert through_entrypoint(words, tmp_path) == words
+
+
+@pytest.mark.parametrize("words", [[], ["/redis.conf"], ["redis.conf", "-i", "a b"], ["-i", "2"]])
+def test_entrypoint_starts_nodes_in_the_volume(words: list[str], tmp_path: Path) -> None:
+    assert through_entrypoint(words, tmp_path) == ["--dir", "/data", *words]
+
+
+def test_entrypoint_takes_the_same_flags_as_the_command(tmp_path: Path) -> None:
+    words = through_entrypoint(json.loads(dict(steps())["CMD"]), tmp_path)
     code = (
         "import argparse, sys; from pyraft_fast import raft\n"
         "args = raft.parse_default_args(argparse.ArgumentParser(), sys.argv[1:])\n"
         "print(args.folder, args.addr.rpartition(':')[2])\n"
     )
     done = subprocess.run(
-        [sys.executable, "-c", code, *words[1:]], capture_output=True, text=True, cwd=ROOT
+        [sys.executable, "-c", code, *words], capture_output=True, text=True, cwd=ROOT
     )
     assert done.stdout == "/data 5010\n", done
 
 
 def test_another_container_with_the_same_volume_is_the_same_node() -> None:
-    table = dict(steps())
-    words = json.loads(table["ENTRYPOINT"]) + json.loads(table["CMD"])
+    words = json.loads(dict(steps())["CMD"])
     assert words[words.index("-i") + 1] == "1"
 
 

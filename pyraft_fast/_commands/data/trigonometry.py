@@ -5,6 +5,15 @@ addition, multiplication, division and square roots, which IEEE 754 defines exac
 come from fdlibm (k_sin.c, k_cos.c, e_asin.c), and the error is below 2 ulp.
 """
 
+# fdlibm's notice:
+#
+# Copyright (C) 1993 by Sun Microsystems, Inc. All rights reserved.
+#
+# Developed at SunSoft, a Sun Microsystems, Inc. business.
+# Permission to use, copy, modify, and distribute this
+# software is freely granted, provided that this notice
+# is preserved.
+
 from __future__ import annotations
 
 from math import copysign, pi, remainder, sqrt
