@@ -519,9 +519,13 @@ class Versions:
     def _changed_writes(self, programs: Mapping[str, Program]) -> set[str]:
         """The writes of machines that some node has with other code than the log has run."""
         agreed, found = self.host.store.agreement.commands, set()
+        in_use = {self._machine_of(key) for key, one in agreed.items() if isinstance(one, Meaning)}
         for program in programs.values():
             for key, offer in program.offers.items():
                 meaning = agreed.get(key)
+                is_ours = self._machine_of(key) in in_use and self.machines.is_built_in(key)
+                if is_ours and not isinstance(meaning, Meaning):
+                    continue  # a write that came with this release must not close the way back
                 if self._machine_of(key) in program.machines and not (
                     isinstance(meaning, Meaning)
                     and any(self._is_unchanged(key, one, meaning) for one in offer)
