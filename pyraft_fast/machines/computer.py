@@ -134,6 +134,10 @@ class MachineComputer(Computer):
         for name in removed:
             if items.get(name) is not None:
                 moved.append(name)
+        if overlay.is_timed or overlay.ends:
+            for name in items:  # an item that has expired may still be in the store, in its place
+                if overlay.deadline_of(name) is not None and not overlay.has(name):
+                    moved.append(name)
         return [title, logged, deadlines, moved]
 
     # Applying

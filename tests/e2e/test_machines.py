@@ -188,3 +188,32 @@ def test_a_machine_is_upgraded_node_by_node(tmp_path: Path) -> None:
             with node.client() as client:
                 assert client.execute_command("prices.count") == written
                 assert client.execute_command("prices.euro", "item 0") == "2.5"
+
+
+SLOW = """
+import os, time
+from pyraft_fast import Machine, raft, write
+
+class Reports(Machine):
+    count: int = 0
+
+    @write
+    def make(self, seconds: float, path: str) -> int:
+        with open(path, "a") as file:
+            print(os.getpid(), file=file)
+        time.sleep(seconds)
+        self.count += 1
+        return self.count
+
+raise SystemExit(raft.make_default_node(machines=[Reports]).run())
+"""
+
+
+@pytest.mark.long
+def test_a_write_that_is_slower_than_the_timeout_runs_once_and_is_answered(tmp_path: Path) -> None:
+    (tmp_path / "slow.py").write_text(SLOW)
+    with cluster(tmp_path, 3, *PATIENT, program=[str(tmp_path / "slow.py")]) as made:
+        leader, runs = made.leader(), tmp_path / "runs"
+        with next(one for one in made.nodes if one is not leader).client() as client:
+            assert client.execute_command("reports.make", 3, str(runs)) == 1
+        assert len(runs.read_text().split()) == 1 and made.leader() is leader

@@ -16,7 +16,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from itertools import count
+from itertools import count, product
 from pathlib import Path
 from typing import Any
 
@@ -348,3 +348,65 @@ def test_the_wallet_loses_and_doubles_nothing_when_workers_and_the_leader_die(se
         tips = server.ask("GET", f"/accounts/tips/reaches/{max(answered)}")[1]["cents"]
         assert len(answered) <= tips <= len(load.deposits)
         assert not has_crashed(server.output.read_text()), server.output.read_text()
+
+
+EDITS = [  # each release edits the one before it
+    {},
+    {"there is no": "nobody has made", "return account\n": "return self.account(account.name)\n"},
+    {
+        "import Annotated\n": "import Annotated\nfrom uuid import UUID, uuid4\n",
+        "    name: str\n": "    name: str\n    id: UUID = Field(default_factory=uuid4)\n",
+    },
+]
+
+
+@pytest.mark.long
+def test_three_releases_of_the_wallet_are_deployed_and_taken_back_under_load(serve: Serve) -> None:
+    command = "-B -m uvicorn wallet:app --port PORT --no-access-log"
+    servers = [serve("fastapi-wallet", command, nid) for nid in "123"]
+    members = "-e " + ",".join(f"{one.nid}/127.0.0.1:{one.node_port}" for one in servers)
+    ledger, releases = servers[0].folder / "ledger.py", []
+    for edits in EDITS:
+        releases.append(releases[-1] if releases else ledger.read_text())
+        for old, new in edits.items():
+            assert old in releases[-1]
+            releases[-1] = releases[-1].replace(old, new)
+    for server in servers:
+        server.start(members)
+    for server in servers:
+        server.wait_for("/accounts/a", 404)
+    gates, is_over = {one: threading.Lock() for one in servers}, threading.Event()
+    cents, ids, done = Counter[str](), dict[str, str](), Counter[WebServer]()
+
+    def deposit(server: WebServer, name: str) -> None:
+        status, account = server.ask("POST", f"/accounts/{name}/deposits", {"cents": 1})
+        cents[name] += 1
+        assert (status, account.get("cents")) == (200, cents[name]), account
+        assert "id" not in account or ids.setdefault(name, account["id"]) == account["id"]
+
+    def load(server: WebServer) -> None:
+        while not is_over.wait(0.001):
+            with gates[server]:  # as a load balancer drains a server before it stops
+                for number in (done[server] // 3, random.randint(0, done[server] // 3)):
+                    deposit(server, f"{server.nid}-{number}")
+                done[server] += 1
+
+    with ThreadPoolExecutor(3) as pool:
+        clients = [pool.submit(load, server) for server in servers]
+        try:
+            for release, server in product((1, 2, 1, 0, 2), servers):
+                with gates[server]:
+                    server.stop(signal.SIGTERM)
+                    ledger.write_text(releases[release])
+                    server.start(members)
+                    server.wait_for("/accounts/a", 404)
+                goal = done[server] + 20
+                eventually(lambda: done[server] > goal or any(one.done() for one in clients))  # noqa: B023
+        finally:
+            is_over.set()
+        for client in clients:
+            client.result()
+    assert ids
+    for name in [*cents]:
+        deposit(random.choice(servers), name)
+    assert not any(has_crashed(one.output.read_text()) for one in servers)

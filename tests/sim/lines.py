@@ -25,7 +25,15 @@ if TYPE_CHECKING:
 WIRE_SECONDS: Final = 0.0005  # the longest time in transit
 SILENCE_SECONDS: Final = 1.0  # the longest time until clients notice that a machine is lost
 SURELY_NOT: Final = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "EXECABORT")
-ERRORS: Final = (*SURELY_NOT, "UNCERTAIN", "NOGROUP", "BUSYGROUP", "OVERDRAWN", "FORGOTTEN", "TOOLATE")
+ERRORS: Final = (
+    *SURELY_NOT,
+    "UNCERTAIN",
+    "NOGROUP",
+    "BUSYGROUP",
+    "OVERDRAWN",
+    "FORGOTTEN",
+    "TOOLATE",
+)
 
 
 class Lost:

@@ -214,7 +214,10 @@ def test_long_results_take_effect_at_once_across_a_change_of_leader(
 ) -> None:
     monkeypatch.setattr(stage, "PART_BYTES", 1000)
     leader, node = cluster.leader(), cluster.follower()
-    filling, parts = send(node, "shop.fill", 500), node.host.store.databases.enter("@computed.parts")
+    filling, parts = (
+        send(node, "shop.fill", 500),
+        node.host.store.databases.enter("@computed.parts"),
+    )
     cluster.run_until(lambda: len(parts.data) > 5)
     assert not node.host.store.databases.enter("shop.texts").data
     cluster.kill(leader)
