@@ -167,6 +167,8 @@ def recover_node(argv: Sequence[str]) -> int:
 
 def bench(argv: Sequence[str]) -> int:
     """Measure nodes and peers; see `bench`."""
+    if sys.platform != "linux":
+        raise ConfigError("bench needs Linux, because it measures with epoll and /proc")
     from pyraft_fast._tools.bench.run import run
 
     return run(argv, sys.stdout, sys.stderr)

@@ -10,7 +10,7 @@
 from cpython.list cimport PyList_New, PyList_SET_ITEM
 from libc.string cimport memcmp
 
-cdef extern from "endian.h":
+cdef extern from "platform.h":
     u64 be64toh(u64 bits)
     u64 htobe64(u64 bits)
 

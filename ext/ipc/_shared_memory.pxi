@@ -3,20 +3,10 @@
 
 from cpython.exc cimport PyErr_SetFromErrno
 
-# Taken from C, because the Python builds that uv installs may lack os.memfd_create and the seals.
-cdef extern from *:
-    """
-    #include <fcntl.h>
-    #include <linux/memfd.h>
-    #include <sys/syscall.h>
-    #include <unistd.h>
-
-    static int sealable_memory(const char *name) {
-        return (int)syscall(SYS_memfd_create, name, MFD_CLOEXEC | MFD_ALLOW_SEALING);
-    }
-    """
-    const int F_ADD_SEALS, F_GET_SEALS, F_SEAL_GROW, F_SEAL_SEAL, F_SEAL_SHRINK
-    int sealable_memory(const char* name)
+cdef extern from "platform.h":
+    int open_memory(const char* name)
+    int seal_size(int fd)
+    bint may_shrink(int fd)
 
 cdef enum:
     CONTROL_BYTES = 4096
@@ -49,14 +39,15 @@ cdef class _Mapping:
 
 
 cdef int make_memory(str what, size_t length) except -1:
-    """Create a memfd of `length` bytes that cannot shrink or grow. Raises OSError."""
+    """Create shared memory of `length` bytes that cannot shrink or grow. Raises OSError."""
     cdef bytes name = f"pyraft-fast {what}".encode()
-    cdef int fd = sealable_memory(name)
+    cdef int fd = open_memory(name)
     if fd < 0:
         PyErr_SetFromErrno(OSError)
     try:
         os.ftruncate(fd, length)
-        fcntl.fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL)
+        if seal_size(fd) < 0:
+            PyErr_SetFromErrno(OSError)
     except BaseException:
         os.close(fd)
         raise
@@ -69,10 +60,6 @@ cdef _Mapping map_memory(str what, int given, int fd, size_t least):
     Raises InvariantError if it has fewer than `least` bytes of data, or could still shrink.
     """
     length = os.fstat(fd).st_size
-    try:
-        seals = fcntl.fcntl(fd, F_GET_SEALS)
-    except OSError:
-        seals = 0
-    if not seals & F_SEAL_SHRINK or length < CONTROL_BYTES + least:
-        raise InvariantError(f"descriptor {given} is no {what} ({length} bytes, seals {seals})")
+    if may_shrink(fd) or length < CONTROL_BYTES + least:
+        raise InvariantError(f"descriptor {given} is no {what}: {length} bytes, or not sealed")
     return _Mapping(fd, length)

@@ -1,13 +1,20 @@
 # cython: language_level=3, autotestdict=False
 """System calls: clocks, wakeups, returning memory, and the exit status.
 
-A wakeup is an eventfd. Two signals in a row wake its reader once. Callers import these functions
+A wakeup is a descriptor. Two signals in a row wake its reader once. Callers import these functions
 by name, which lets the simulator replace them.
 """
 
 from cpython.exc cimport PyErr_SetFromErrno
 from libc.errno cimport EAGAIN, errno
 from libc.stdint cimport uint64_t
+from posix.unistd cimport read, write
+
+cdef extern from "platform.h":
+    const bint is_linux "IS_LINUX"
+    const int steady_clock "STEADY_CLOCK", CLOCK_REALTIME, TICK_CLOCK, TIMER_CLOCK
+    long long clock_ns(int clock) noexcept nogil
+    int open_wakeup() noexcept nogil
 
 cdef extern from *:
     """
@@ -15,15 +22,6 @@ cdef extern from *:
     #ifdef __GLIBC__
     #include <malloc.h>
     #endif
-    #include <sys/eventfd.h>
-    #include <time.h>
-    #include <unistd.h>
-
-    static long long clock_ns(clockid_t clock) {
-        struct timespec now;
-        clock_gettime(clock, &now);  /* cannot fail: these clocks are there */
-        return now.tv_sec * 1000000000LL + now.tv_nsec;
-    }
 
     static void give_back(void) {
     #ifdef __GLIBC__
@@ -49,20 +47,10 @@ cdef extern from *:
         return 0;
     }
     """
-    ctypedef int clockid_t
-    enum:
-        CLOCK_REALTIME
-        CLOCK_MONOTONIC
-        CLOCK_MONOTONIC_COARSE
-        CLOCK_BOOTTIME
-        EFD_NONBLOCK
-        EFD_CLOEXEC
-    long long clock_ns(clockid_t clock) noexcept nogil
-    int eventfd(unsigned int count, int flags) noexcept nogil
-    int eventfd_write(int fd, uint64_t value) noexcept nogil
-    int eventfd_read(int fd, uint64_t* value) noexcept nogil
     void give_back() noexcept nogil
     int leave_with(int status) noexcept
+
+IS_LINUX, STEADY_CLOCK = is_linux, steady_clock
 
 
 def now_ms():
@@ -72,27 +60,27 @@ def now_ms():
 
 def steady_ms():
     """A monotonic clock in milliseconds that keeps running while the machine sleeps."""
-    return clock_ns(CLOCK_BOOTTIME) // 1000000
+    return clock_ns(steady_clock) // 1000000
 
 
 def monotonic():
     """A monotonic clock in seconds, for timers."""
-    return clock_ns(CLOCK_MONOTONIC) / 1e9
+    return clock_ns(TIMER_CLOCK) / 1e9
 
 
 cpdef long long monotonic_ns() noexcept:
     """The monotonic clock in nanoseconds, for durations."""
-    return clock_ns(CLOCK_MONOTONIC)
+    return clock_ns(TIMER_CLOCK)
 
 
 cpdef long long tick_ns() noexcept:
     """The monotonic clock at the last kernel tick: some milliseconds old, at half the cost."""
-    return clock_ns(CLOCK_MONOTONIC_COARSE)
+    return clock_ns(TICK_CLOCK)
 
 
 def make_wakeup():
     """A new wakeup, which exec closes. Raises OSError."""
-    cdef int wakeup = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)
+    cdef int wakeup = open_wakeup()
     if wakeup < 0:
         PyErr_SetFromErrno(OSError)
     return wakeup
@@ -100,14 +88,15 @@ def make_wakeup():
 
 def wake(int wakeup):
     """Signal `wakeup`, which wakes its reader. Raises OSError."""
-    if eventfd_write(wakeup, 1) < 0 and errno != EAGAIN:  # signalled 2**64-2 times, never read
+    cdef uint64_t one = 1
+    if write(wakeup, &one, sizeof(one)) < 0 and errno != EAGAIN:  # it is full of signals
         PyErr_SetFromErrno(OSError)
 
 
 def clear(int wakeup):
     """Reset `wakeup`, before checking why it was signalled. Raises OSError."""
-    cdef uint64_t count
-    if eventfd_read(wakeup, &count) < 0 and errno != EAGAIN:  # it was not signalled
+    cdef uint64_t[512] counts  # an eventfd adds them up, and a FIFO keeps each
+    if read(wakeup, counts, sizeof(counts)) < 0 and errno != EAGAIN:  # it was not signalled
         PyErr_SetFromErrno(OSError)
 
 

@@ -8,12 +8,12 @@
 # blocks are strings and arrays, whose addresses mean nothing. A running script gets them from
 # malloc, which can reuse their space for other sizes.
 
-cdef extern from "<sys/mman.h>" nogil:
+cdef extern from "platform.h" nogil:
     enum:
         PROT_READ, PROT_WRITE, MAP_PRIVATE, MAP_ANONYMOUS
     void* MAP_FAILED
     void* mmap(void* address, size_t size, int protection, int flags, int file, long offset)
-    void* mremap(void* address, size_t old_size, size_t size, int flags)
+    int resize_mapping(void* address, size_t old_size, size_t size)
     int munmap(void* address, size_t size)
 
 cdef enum:
@@ -59,7 +59,7 @@ cdef int open_heap(Heap* heap) except -1:
 
 
 cdef bint resize_heap(Heap* heap, size_t size) noexcept nogil:
-    if size != heap.size and mremap(heap.head, heap.size, size, 0) == MAP_FAILED:
+    if size != heap.size and resize_mapping(heap.head, heap.size, size) < 0:
         return False
     heap.size = size
     return True

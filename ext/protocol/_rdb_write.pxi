@@ -12,7 +12,7 @@ from libc.string cimport memcpy
 cdef extern from "Python.h":
     bint PyUnicode_IS_COMPACT_ASCII(object text)
 
-cdef extern from "<endian.h>":
+cdef extern from "platform.h":
     uint64_t htole64(uint64_t value)
 
 cdef extern from *:

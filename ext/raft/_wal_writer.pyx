@@ -37,13 +37,13 @@ cdef extern from "wal_thread.h" nogil:
     void writer_settle(wal_writer* p)
     int writer_wait(wal_writer* p, double seconds, int ended)
     int writer_stop(wal_writer* p, double seconds)
-    int writer_can_fuse(int fd)
+    int can_write_synced(int fd)
     int direct_is_possible(int fd)
 
 
 def passes_cache(int fd, /):
     """Whether a writer with `blank_behind` bypasses the page cache when it syncs this file."""
-    return bool(writer_can_fuse(fd) and direct_is_possible(fd))
+    return bool(can_write_synced(fd) and direct_is_possible(fd))
 
 
 @cython.final

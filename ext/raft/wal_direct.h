@@ -8,23 +8,7 @@
 #ifndef PYRAFT_FAST_PEN_DIRECT_H
 #define PYRAFT_FAST_PEN_DIRECT_H
 
-#ifndef _GNU_SOURCE
-#define _GNU_SOURCE
-#endif
-#include <errno.h>
-#include <fcntl.h>
-#include <stdint.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <sys/syscall.h>
-#include <sys/uio.h>
-#include <unistd.h>
-
-#ifndef RWF_DSYNC
-#define RWF_DSYNC 0x00000002
-#endif
+#include "platform.h"
 
 enum { DIRECT_BLOCK = 4096 };
 
@@ -78,8 +62,7 @@ static void direct_refuse(direct *d) {
 /* Ask the kernel about a file, and for nothing but what `mask` names. */
 static int direct_ask(int fd, unsigned int mask, info *found) {
     memset(found, 0, sizeof *found);
-    return syscall(SYS_statx, fd, "", AT_EMPTY_PATH, mask, found) == 0 &&
-           (found->mask & mask) == mask;
+    return describe_file(fd, mask, found) == 0 && (found->mask & mask) == mask;
 }
 
 /* Whether the kernel (Linux 6.1 or later) reports direct I/O for this file. Without that, it may
@@ -105,7 +88,6 @@ static int direct_identify(int fd, info *found) {
 /* Reopen the file of `fd` with O_DIRECT, unless that is already done. */
 static int direct_open(direct *d, int fd, const info *found) {
     const uint64_t device = (uint64_t)found->device_major << 32 | found->device_minor;
-    char name[40];
     if (d->has_file && d->device == device && d->inode == found->inode)
         return d->fd >= 0;
     direct_refuse(d);
@@ -114,8 +96,7 @@ static int direct_open(direct *d, int fd, const info *found) {
     d->inode = found->inode; /* cannot be reused while the file is open */
     if (!direct_is_possible(fd))
         return 0;
-    snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
-    d->fd = open(name, O_WRONLY | O_DIRECT | O_CLOEXEC);
+    d->fd = reopen_uncached(fd);
     return d->fd >= 0;
 }
 
@@ -188,8 +169,7 @@ static void direct_landed(direct *d) {
 static int direct_write(direct *d) {
     size_t done = 0;
     while (done < d->length) {
-        struct iovec part = {d->bytes + done, d->length - done};
-        ssize_t count = pwritev2(d->fd, &part, 1, d->start + (off_t)done, RWF_DSYNC);
+        ssize_t count = write_synced(d->fd, d->bytes + done, d->length - done, d->start + (off_t)done);
         if (count < 0 && errno == EINTR)
             continue;
         if (count < 0)

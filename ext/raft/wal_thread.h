@@ -8,20 +8,9 @@
 #ifndef PYRAFT_FAST_PEN_THREAD_H
 #define PYRAFT_FAST_PEN_THREAD_H
 
-#ifndef _GNU_SOURCE
-#define _GNU_SOURCE
-#endif
-#include <errno.h>
-#include <pthread.h>
-#include <signal.h>
-#include <stdint.h>
-#include <stdlib.h>
-#include <sys/uio.h>
-#include <sys/vfs.h>
-#include <time.h>
-#include <unistd.h>
-
 #include "wal_direct.h"
+
+#include <signal.h>
 
 enum { WRITER_IDLE, WRITER_JOB, WRITER_DONE, WRITER_ENDED };
 
@@ -44,40 +33,25 @@ typedef struct {
     direct direct;
 } wal_writer;
 
-/* Whether the file system of `fd` is known to honour RWF_DSYNC. Others might ignore it. */
-static int writer_can_fuse(int fd) {
-    static const unsigned long known[] = {
-        0xEF53, 0x58465342, 0x9123683E, 0xF2F52010, 0x794C7630, 0x01021994,
-    }; /* ext2 to ext4, xfs, btrfs, f2fs, overlayfs (the one below does it), tmpfs */
-    struct statfs found;
-    if (fstatfs(fd, &found) != 0)
-        return 0;
-    for (size_t at = 0; at < sizeof known / sizeof *known; at++)
-        if (known[at] == ((unsigned long)found.f_type & 0xFFFFFFFFul))
-            return 1;
-    return 0;
-}
-
 static int writer_fuses(wal_writer *p, int fd) {
     if (p->fusing == 0)
-        p->fusing = writer_can_fuse(fd) ? 1 : -1; /* all files of a log lie in one folder */
+        p->fusing = can_write_synced(fd) ? 1 : -1; /* all files of a log lie in one folder */
     return p->fusing > 0;
 }
 
 /* One write, and with `is_synced` what it wrote is durable. */
 static ssize_t writer_write_once(wal_writer *p, const char *data, size_t length, off_t offset) {
-    struct iovec part = {(void *)data, length};
     ssize_t count;
     if (!p->is_synced)
         return pwrite(p->fd, data, length, offset);
     if (writer_fuses(p, p->fd)) {
-        count = pwritev2(p->fd, &part, 1, offset, RWF_DSYNC);
+        count = write_synced(p->fd, data, length, offset);
         if (count >= 0 || (errno != EOPNOTSUPP && errno != ENOSYS))
             return count;
         p->fusing = -1;
     }
     count = pwrite(p->fd, data, length, offset);
-    if (count >= 0 && fdatasync(p->fd) != 0)
+    if (count >= 0 && sync_data(p->fd) != 0)
         return -1;
     return count;
 }
@@ -110,11 +84,7 @@ static int writer_write_all(wal_writer *p) {
     return 0;
 }
 
-static uint64_t writer_now_ns(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
+static uint64_t writer_now_ns(void) { return (uint64_t)clock_ns(TIMER_CLOCK); }
 
 static void *writer_run(void *argument) {
     wal_writer *p = argument;
@@ -157,7 +127,7 @@ static wal_writer *writer_start(int wakeup, int may_pass) {
     direct_begin(&p->direct);
     pthread_mutex_init(&p->mutex, NULL);
     pthread_condattr_init(&attributes);
-    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    use_condition_clock(&attributes);
     pthread_cond_init(&p->changed, &attributes);
     pthread_condattr_destroy(&attributes);
     sigfillset(&all);
@@ -220,7 +190,7 @@ static void writer_settle(wal_writer *p) {
 static int writer_wait(wal_writer *p, double seconds, int ended) {
     struct timespec until;
     int is_over;
-    uint64_t end = writer_now_ns() + (seconds > 0 ? (uint64_t)(seconds * 1e9) : 0);
+    uint64_t end = (uint64_t)clock_ns(CONDITION_CLOCK) + (seconds > 0 ? (uint64_t)(seconds * 1e9) : 0);
     until.tv_sec = (time_t)(end / 1000000000u);
     until.tv_nsec = (long)(end % 1000000000u);
     pthread_mutex_lock(&p->mutex);

@@ -12,17 +12,16 @@ import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from random import Random
 from typing import Final, NoReturn
 
 from pyraft_fast._ipc import spawn
 from pyraft_fast._ipc.os_threads import start_ticker
 from pyraft_fast._native import _system
+from pyraft_fast._platform import steady_ns
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
 BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
-_STEADY_NS: Final = partial(time.clock_gettime_ns, time.CLOCK_BOOTTIME)
 
 
 def read_boot_id() -> str:
@@ -40,7 +39,7 @@ class System:
 
     monotonic: Callable[[], float] = _system.monotonic  # seconds, without time spent suspended
     steady_ms: Callable[[], int] = _system.steady_ms  # including that time
-    steady_ns: Callable[[], int] = _STEADY_NS
+    steady_ns: Callable[[], int] = steady_ns
     wall_ms: Callable[[], int] = _system.now_ms
     cpu_seconds: Callable[[], float] = time.thread_time  # of the calling thread
     boot_id: Callable[[], str] = read_boot_id

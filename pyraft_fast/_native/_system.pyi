@@ -1,6 +1,8 @@
 """System calls: clocks, wakeups, returning memory, and the exit status."""
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
+IS_LINUX: bool  # False after a build with PYRAFT_FAST_POSIX
+STEADY_CLOCK: int
 
 def now_ms() -> int: ...
 def steady_ms() -> int: ...

@@ -23,6 +23,7 @@ import os
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, Protocol
 
+from pyraft_fast._platform import open_uncached, sync_data, sync_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import NewerFile, StorageError
 
@@ -116,7 +117,7 @@ class OsDisk:
         return os.open(path, (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC)
 
     def open_uncached(self, path: str) -> int:
-        return os.open(path, os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC)
+        return open_uncached(path)
 
     def close(self, fd: int) -> None:
         os.close(fd)
@@ -135,7 +136,7 @@ class OsDisk:
         return os.pwrite(fd, data, offset)
 
     def fdatasync(self, fd: int) -> None:
-        os.fdatasync(fd)
+        sync_data(fd)
 
     def rename(self, old: str, new: str) -> None:
         os.replace(old, new)
@@ -146,7 +147,7 @@ class OsDisk:
     def fsync_dir(self, folder: str) -> None:
         fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(fd)
+            sync_file(fd)
         finally:
             os.close(fd)
 

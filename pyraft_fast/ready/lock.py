@@ -14,16 +14,12 @@ import uuid
 from contextlib import suppress
 from typing import Any, Final
 
+from pyraft_fast._platform import steady_seconds
 from pyraft_fast.errors import ClusterDown, Loading, RaftException, TryAgain, Uncertain
 from pyraft_fast.ready.locks import Locks
 
 PASSING: Final = (ClusterDown, Loading, TryAgain, Uncertain)  # temporary, e.g. during an election
 RETRY_SECONDS: Final = 0.1
-
-
-def _now() -> float:
-    """Return seconds on a monotonic clock that keeps running during suspend, as leases do."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class NotFree(RaftException, TimeoutError):
@@ -58,7 +54,7 @@ class Lock:
     @property
     def is_held(self) -> bool:
         """Whether the lease is certain to be valid now."""
-        return _now() < self._until
+        return steady_seconds() < self._until
 
     # For threads
 
@@ -80,7 +76,7 @@ class Lock:
     def _renew(self, ended: threading.Event) -> None:
         pause = self.lease / 3
         while not ended.wait(pause):
-            asked, pause = _now(), min(RETRY_SECONDS, self.lease / 3)
+            asked, pause = steady_seconds(), min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
                 if self._locks.renew(self.name, self._owner, self.lease) and not ended.is_set():
                     self._until = asked + self.lease
@@ -114,7 +110,7 @@ class Lock:
         pause = self.lease / 3
         while True:
             await asyncio.sleep(pause)
-            asked, pause = _now(), min(RETRY_SECONDS, self.lease / 3)
+            asked, pause = steady_seconds(), min(RETRY_SECONDS, self.lease / 3)
             with suppress(RaftException):
                 if await self._locks.renew(self.name, self._owner, self.lease):
                     self._until = asked + self.lease
@@ -135,10 +131,10 @@ class Lock:
             raise RuntimeError(f"lock {self.name!r} is in use: make a Lock for each block of code")
         self._locks, self._owner, self.token = cluster[Locks], uuid.uuid4().hex, 0
         self._is_known = False
-        self._patient_until = math.inf if self.wait is None else _now() + self.wait
+        self._patient_until = math.inf if self.wait is None else steady_seconds() + self.wait
 
     def _take(self) -> Any:
-        self._asked = _now()
+        self._asked = steady_seconds()
         wait = None if self.wait is None else max(0, self._patient_until - self._asked)
         return self._locks.take(self.name, self._owner, self.lease, wait)
 
@@ -147,13 +143,13 @@ class Lock:
             raise NotFree(f"lock {self.name!r} was not free within {self.wait} s")
         # We count the lease from when we asked. After a long wait, little of it would be left, so
         # we ask again; the holder gets an immediate answer.
-        is_quick = _now() < self._asked + self.lease / 3
+        is_quick = steady_seconds() < self._asked + self.lease / 3
         self._is_known, self.token = is_quick or token == self.token, token
         self._until = self._asked + self.lease
 
     def _pause(self, error: RaftException) -> float:
         """Return the delay before a (harmless) retry, or raise `error` if the wait is over."""
-        if _now() > self._patient_until:
+        if steady_seconds() > self._patient_until:
             raise error
         return RETRY_SECONDS
 

@@ -16,6 +16,7 @@ from pyraft_fast._consensus.transport.handshake import Authenticator, ClientHand
 from pyraft_fast._consensus.transport.replies import ReplyProtocol
 from pyraft_fast._limits import KIB
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
+from pyraft_fast._platform import limit_send_queue
 from pyraft_fast._serialization import convert
 from pyraft_fast.errors import (
     ClusterDown,
@@ -33,7 +34,6 @@ PROOF_SECONDS_MAX: Final = 2.0
 LOOKUP_SECONDS_MAX: Final = 5.0
 USER_TIMEOUT_MS: Final = 3000  # close a connection whose data go unacknowledged this long
 NOT_SENT_BYTES_MAX: Final = 256 * KIB  # a short kernel queue lets us see whether data move
-TCP_NOTSENT_LOWAT: Final = 25  # from linux/tcp.h; the Python builds that uv installs may lack it
 
 Connected = TypeVar("Connected", bound=asyncio.BaseProtocol)
 
@@ -117,8 +117,7 @@ async def _connect(protocol: Any, client_address: Address) -> asyncio.Transport:
     try:
         if sock is not None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, USER_TIMEOUT_MS)
-            sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, NOT_SENT_BYTES_MAX)
+            limit_send_queue(sock, USER_TIMEOUT_MS, NOT_SENT_BYTES_MAX)
     except OSError as error:
         transport.abort()
         raise Unreachable(f"{client_address.peer} closed the connection at once") from error

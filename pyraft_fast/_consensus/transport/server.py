@@ -27,6 +27,7 @@ from pyraft_fast._consensus.transport.identity import (
 from pyraft_fast._consensus.transport.receiver import Receiver
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
+from pyraft_fast._platform import TCP_KEEPIDLE
 from pyraft_fast._security.certificates import reason_of
 from pyraft_fast._serialization import convert
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain
@@ -299,7 +300,7 @@ def _enable_keepalive(sock: socket.socket | None) -> None:
         return
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5)
+        sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, 5)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
     except OSError:

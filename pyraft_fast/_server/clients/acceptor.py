@@ -20,6 +20,7 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from pyraft_fast._limits import FILES_FREE
+from pyraft_fast._platform import NO_SIGPIPE, TCP_KEEPIDLE
 
 logger = logging.getLogger(__name__)
 
@@ -80,7 +81,7 @@ class ClientPort:
     def _refuse(self, sock: socket.socket) -> None:
         """Close at once. A `Connection` would keep its descriptor for several turns."""
         with sock, contextlib.suppress(OSError):
-            sock.send(REFUSAL, socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)
+            sock.send(REFUSAL, socket.MSG_DONTWAIT | NO_SIGPIPE)
             sock.recv(65536, socket.MSG_DONTWAIT)  # unread input would turn the close into a reset
         self.on_refusal()
 
@@ -89,7 +90,7 @@ class ClientPort:
             if sock.family != socket.AF_UNIX:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
+                sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_SECONDS)
             transport, _ = await self._loop.connect_accepted_socket(self._protocol, sock)
         except Exception as error:
             sock.close()

@@ -25,6 +25,7 @@ from pyraft_fast._commands.notifications.channels import PubSubMessage, deliver_
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._config.address import address_of
 from pyraft_fast._native._resp import Parser, drain, encode_into
+from pyraft_fast._platform import cork
 from pyraft_fast._server.clients import monitor, transactions
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.long_reads import in_steps
@@ -564,7 +565,7 @@ class Connection(Origin):
         if is_last and self.socket is not None and self.socket.family != socket.AF_UNIX:
             # Send the last answer and the FIN in one packet. Otherwise the client might send
             # another command in between, and could not know whether it ran.
-            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+            cork(self.socket)
         transport.write(out)
         if is_last:
             transport.close()

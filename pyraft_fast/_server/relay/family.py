@@ -5,25 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-FORKED_WITHOUT_EXEC: Final = 0x40  # PF_FORKNOEXEC of Linux
+from pyraft_fast._platform import describe_process
+
 RELOADER_VARIABLES: Final = ("WERKZEUG_RUN_MAIN", "RUN_MAIN")  # of Flask and of Django
-
-
-class ProcessInfo(NamedTuple):
-    """What /proc says about a process."""
-
-    parent: int
-    session: int
-    flags: int
-    command: bytes
-
-
-def _look_up(pid: int) -> ProcessInfo:
-    fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    command = Path(f"/proc/{pid}/cmdline").read_bytes()
-    return ProcessInfo(int(fields[1]), int(fields[3]), int(fields[6]), command)
 
 
 def shares_namespace(pid: int) -> bool:
@@ -60,10 +46,10 @@ def server_pid() -> int:
     pid = reloader_pid() or (creator and creator.pid) or os.getpid()
     with contextlib.suppress(OSError):  # the parent is gone, or hidden from us
         while True:
-            process = _look_up(pid)
-            parent = _look_up(process.parent)
+            process = describe_process(pid)
+            parent = describe_process(process.parent)
             # Sandboxes report no flags, and servers may change their workers' titles.
-            is_fork = process.flags & FORKED_WITHOUT_EXEC or process.command == parent.command
+            is_fork = process.is_fork or process.command == parent.command
             if not is_fork or process.session != parent.session:  # a daemon has left its parent
                 break
             pid = process.parent

@@ -8,12 +8,13 @@ import socket
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._platform import peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
 from pyraft_fast._server.relay.code_stamp import CodeStamp
 from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._server.relay.journal import Follower, Journal
-from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL, peer_of
+from pyraft_fast._server.relay.rendezvous import GREETING, PROTOCOL
 from pyraft_fast._server.relay.values import unpack
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
 from pyraft_fast.future import Future

@@ -10,9 +10,9 @@ import contextlib
 import os
 import socket
 import struct
-from collections.abc import Iterator
 from typing import Final
 
+from pyraft_fast._platform import peer_of, short_path
 from pyraft_fast._server.process.startup import CLIENT_BACKLOG
 from pyraft_fast._server.relay.channel import frame
 from pyraft_fast._server.relay.family import shares_namespace
@@ -20,34 +20,16 @@ from pyraft_fast._storage.lock import ELSEWHERE
 from pyraft_fast._storage.names import socket_name
 from pyraft_fast.errors import StartError
 
-CREDENTIALS: Final = struct.Struct("iII")  # pid, uid and gid
 GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
 PROTOCOL: Final = b"relay 2\n"
 OLD_PROTOCOL: Final = b"relay 1\n"  # up to release 0.4; it has the same `resign`
 GREETING_SECONDS: Final = 1.0
 
 
-@contextlib.contextmanager
-def _short_path(folder: str, nid: str) -> Iterator[str]:
-    """A path to the socket that is short enough, however long the folder's is."""
-    fd = os.open(folder, os.O_PATH | os.O_DIRECTORY)
-    try:
-        yield f"/proc/self/fd/{fd}/{socket_name(nid)}"
-    finally:
-        os.close(fd)
-
-
-def peer_of(connection: socket.socket) -> tuple[int, int]:
-    """The pid and the uid at the other end."""
-    found = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
-    pid, uid, _ = CREDENTIALS.unpack(found)
-    return pid, uid
-
-
 def listen(folder: str, nid: str) -> socket.socket:
     """Create the socket. The caller must hold the folder's lock. Raises OSError."""
     remove(folder, nid)
-    with contextlib.ExitStack() as undo, _short_path(folder, nid) as path:
+    with contextlib.ExitStack() as undo, short_path(folder, socket_name(nid)) as path:
         listener = undo.enter_context(socket.socket(socket.AF_UNIX))
         listener.bind(path)
         os.chmod(path, 0o600)  # nobody can connect before `listen`
@@ -80,7 +62,7 @@ def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
         connection = undo.enter_context(socket.socket(socket.AF_UNIX))
         connection.settimeout(GREETING_SECONDS)
         try:
-            with _short_path(folder, nid) as path:
+            with short_path(folder, socket_name(nid)) as path:
                 connection.connect(path)
             pid, uid = peer_of(connection)
             if uid != os.geteuid():

@@ -23,6 +23,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.loop import LoopThread
+from pyraft_fast._platform import peer_of
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.engine import Engine, RemoteEngine
@@ -157,7 +158,7 @@ class SharedNode:
                     ) from None
                 until = time.monotonic() + LOCK_SECONDS
             else:
-                if connection is None or rendezvous.peer_of(connection)[0] != family.reloader_pid():
+                if connection is None or peer_of(connection)[0] != family.reloader_pid():
                     return connection
                 rendezvous.dismiss(connection)  # our reloader would keep the old code forever
                 until = time.monotonic() + LOCK_SECONDS
@@ -288,7 +289,7 @@ class SharedNode:
                 self._disconnect()
             return link
 
-        pid = rendezvous.peer_of(connection)[0]
+        pid = peer_of(connection)[0]
         self._node.log_info(f"process {os.getpid()} works through the node in process {pid}")
         connection.setblocking(False)
         link = self._run(connect)

@@ -8,7 +8,6 @@ group 0 fails, all are stopped. Any other node that fails is started again, and 
 from __future__ import annotations
 
 import argparse
-import ctypes
 import logging
 import os
 import signal
@@ -20,6 +19,7 @@ from typing import Final
 
 from pyraft_fast._config.address import listed_members
 from pyraft_fast._limits import GROUPS_MAX
+from pyraft_fast._platform import signal_when_orphaned, take_signal
 from pyraft_fast._server.sharding.siblings import PORT_STEP, VARIABLE, shifted
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OS_DISK
@@ -30,7 +30,6 @@ from pyraft_fast.errors import ConfigError, StartError
 logger = logging.getLogger(__name__)
 
 PAUSE_SECONDS_MAX: Final = 30.0  # before a node that has failed starts again
-PR_SET_PDEATHSIG: Final = 1
 
 
 def folder_of(folder: str, number: int) -> str:
@@ -97,11 +96,11 @@ def launch(argv: Sequence[str], args: argparse.Namespace) -> int:
     if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:  # under nohup
         awaited.remove(signal.SIGHUP)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
-    prctl = ctypes.CDLL(None).prctl
+    die_with_us = signal_when_orphaned(signal.SIGKILL)
 
     def prepare() -> None:
-        prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # no orphan may keep a port
         os.setsid()  # Ctrl-C reaches each node once, through us
+        die_with_us()  # no orphan may keep a port
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
     def start(number: int) -> subprocess.Popen[bytes]:
@@ -138,8 +137,8 @@ def _supervise(
         for number in [number for number, at in due.items() if at <= now]:
             nodes[number], started[number] = start(number), now
             del due[number]
-        caught = signal.sigtimedwait(awaited, min(due.values(), default=now + 3600) - now)
-        if caught is not None and caught.si_signo != signal.SIGCHLD:
+        caught = take_signal(awaited, min(due.values(), default=now + 3600) - now)
+        if caught not in (None, signal.SIGCHLD):
             return
         for number, node in list(nodes.items()):
             if (status := node.poll()) is None:

@@ -24,8 +24,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, NoReturn
 
 from pyraft_fast import common
-from pyraft_fast._ipc.scheduling_policy import has_default_policy, set_batch
 from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
+from pyraft_fast._platform import DESCRIPTORS, has_default_policy, set_batch
 from pyraft_fast._storage.disk import FULL, Disk, read_exactly, replace_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
@@ -98,10 +98,12 @@ class SnapshotWriter:
         self._is_full = False
         path = self.target or snapshot_path(self._folder, self._nid, int(time.time()), meta.index)
         try:
-            reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+            reader, writer = os.pipe()
         except OSError as error:
             self._finish(f"cannot make a pipe: {error.strerror}")
             return
+        os.set_blocking(reader, False)
+        os.set_blocking(writer, False)
         before_ns = time.perf_counter_ns()
         try:
             pid = fork()
@@ -274,7 +276,7 @@ def close_all_but(kept: int) -> None:
     a billion. So the range ends at the highest open descriptor.
     """
     try:
-        end = max(map(int, os.listdir("/proc/self/fd"))) + 1
+        end = max(map(int, os.listdir(DESCRIPTORS))) + 1
     except OSError:  # /proc is not mounted, or every descriptor is in use
         end = os.sysconf("SC_OPEN_MAX")
     os.closerange(3, kept)

@@ -15,11 +15,11 @@ import asyncio
 import logging
 import secrets
 import threading
-import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.os_threads import start_apart
+from pyraft_fast._platform import steady_seconds
 from pyraft_fast._server.tasks.lease import Lease
 from pyraft_fast._server.tasks.runs import (
     LoopRun,
@@ -58,11 +58,6 @@ class SupervisorHost(Protocol):
     @property
     def term(self) -> int:
         """The current Raft term."""
-
-
-def clock() -> float:
-    """Seconds on a monotonic clock that keeps running during suspend."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class TaskSupervisor:
@@ -122,7 +117,7 @@ class TaskSupervisor:
             if self._node.state != "l":
                 self._news.wait()
                 continue
-            asked = clock()
+            asked = steady_seconds()
             token = self._claim()
             if token is not None:
                 self._hold(token, asked)
@@ -141,7 +136,7 @@ class TaskSupervisor:
 
     def _complain(self, error: RaftException) -> None:
         """Warn once if claims keep failing. A few failures are normal right after a start."""
-        now = clock()
+        now = steady_seconds()
         if self._failing_since is None:
             self._failing_since, self._has_warned = now, False
         if not self._has_warned and now >= self._failing_since + WARN_SECONDS:
@@ -150,7 +145,7 @@ class TaskSupervisor:
 
     def _give_back(self, token: int, until: float) -> None:
         """Release the lease, so that the next leader need not wait for it to expire."""
-        while clock() < until:
+        while steady_seconds() < until:
             try:
                 self._lease.give_back(token).get(None)
                 return
@@ -214,7 +209,7 @@ class TaskSupervisor:
                 elif kept is False:
                     logger.warning("lost the lease for leader tasks")
                     return asked
-            now, until = clock(), asked + HELD_SECONDS
+            now, until = steady_seconds(), asked + HELD_SECONDS
             if now >= until or not self._leads(term) or all(run.has_ended for run in runs):
                 return asked
             if renewal is None and now >= sent + RENEW_SECONDS:
@@ -241,7 +236,7 @@ class TaskSupervisor:
             self._news.clear()
             if all(run.has_ended for run in left):
                 return
-            now = clock()
+            now = steady_seconds()
             if now >= until and not is_late:
                 is_late = True
                 for run in left:

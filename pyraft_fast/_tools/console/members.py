@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import http.client
 import os
 import shlex
@@ -15,7 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyraft_fast._limits import KIB
-from pyraft_fast._server.sharding.launcher import PR_SET_PDEATHSIG
+from pyraft_fast._platform import has_exited, signal_when_orphaned
 from pyraft_fast.errors import StartError
 
 HOST: Final = "127.0.0.1"
@@ -66,13 +65,12 @@ class DevMember:
 
     def start(self) -> None:
         """Start the process. Raises StartError."""
-        prctl = ctypes.CDLL(None).prctl
         reading, writing = os.pipe()
         try:
             self.process = subprocess.Popen(
                 self._command, env=self._environment, stdin=subprocess.DEVNULL, stdout=writing,
                 stderr=writing, start_new_session=True,  # Ctrl-C reaches it once, through us
-                preexec_fn=lambda: prctl(PR_SET_PDEATHSIG, signal.SIGTERM),
+                preexec_fn=signal_when_orphaned(signal.SIGTERM),
             )  # fmt: skip
         except OSError as error:
             os.close(reading)
@@ -84,13 +82,12 @@ class DevMember:
 
     @property
     def has_ended(self) -> bool:
-        """Whether the process has exited, and `kill` is due. Its pid stays reserved until then."""
-        flags = os.WEXITED | os.WNOHANG | os.WNOWAIT
-        return self.process is not None and os.waitid(os.P_PID, self.process.pid, flags) is not None
+        """Whether the process has exited, and `kill` is due."""
+        return self.process is not None and has_exited(self.process)
 
     def terminate(self) -> None:
         """Ask the node to stop."""
-        if self.process is not None:
+        if self.process is not None and not self.has_ended:
             os.kill(self.process.pid, signal.SIGTERM)
 
     def kill(self) -> int:
@@ -98,7 +95,7 @@ class DevMember:
         process, self.process = self.process, None
         if process is None:
             return 0
-        with contextlib.suppress(ProcessLookupError):
+        with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
         return process.wait()
 

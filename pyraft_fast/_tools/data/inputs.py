@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager
 from typing import IO, Any, Final
 
 from pyraft_fast._limits import MIB
+from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast._tools.data.connection_flags import redacted
 from pyraft_fast.errors import DamagedFile, StorageError
 
@@ -52,7 +53,7 @@ def unpacked(name: str) -> Iterator[str]:
         for kind, (offset, signature) in ARCHIVES.items():
             if top.startswith(signature, offset):
                 raise StorageError(f"{name} is a {kind} archive; unpack it first")
-        path = f"/proc/self/fd/{file.fileno()}"
+        path = f"{DESCRIPTORS}/{file.fileno()}"
         try:
             yield path
         except StorageError as error:

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
+from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast._server.replica.members import Members, read_members
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OsDisk, failed
@@ -48,7 +49,7 @@ class _PinningDisk(OsDisk):
 
     def lasting(self, path: str) -> str:
         """A path to the file that stays valid in this process and its forks."""
-        return f"/proc/self/fd/{self._held[path]}"
+        return f"{DESCRIPTORS}/{self._held[path]}"
 
     def open(self, path: str, *, writable: bool = False) -> int:
         return os.dup(self._held[path])

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Final, NoReturn
 
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast.errors import CommandError, StorageError
 
 SECONDS_MAX: Final = 3600
@@ -77,7 +78,7 @@ def _run(function: Callable[[], Iterable[Any]], file: IO[bytes], parent: int) ->
         logging.disable()  # its files are closed below
         os.nice(NICENESS)
         signal.set_wakeup_fd(-1)
-        for number in map(int, os.listdir("/proc/self/fd")):
+        for number in map(int, os.listdir(DESCRIPTORS)):
             if number > 2 and number != file.fileno():
                 with contextlib.suppress(OSError):
                     os.close(number)

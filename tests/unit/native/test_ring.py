@@ -18,6 +18,7 @@ from pyraft_fast._native import _ring
 from pyraft_fast._native._ring import Ring
 from pyraft_fast.errors import InvariantError
 from tests.fuzz.fuzz_ring import PAIRS, compare, content, fuzz_round
+from tests.support.platform import LINUX_ONLY
 from tests.support.samples import examples
 from tests.support.sealed_memory import SEALS, memory_file
 from tests.support.twins.ring_twin import CONTROL_BYTES, HEAD, TAIL, TURN, VERSION
@@ -187,7 +188,9 @@ def test_the_reader_frees_the_parts_of_a_long_record_and_wakes_the_writer() -> N
     assert reader.sleep()
     doorbells.wake(wakeup)
     doorbells.wake(wakeup)
-    assert os.eventfd_read(wakeup) == 2
+    doorbells.clear(wakeup)  # of both signals
+    with pytest.raises(BlockingIOError):
+        os.read(wakeup, 8)
     os.close(wakeup)
     ring.close()
     writer.close()
@@ -327,7 +330,7 @@ GOOD = struct.pack("<QIIQ", int.from_bytes(b"raftring", "little"), VERSION, 0, S
 @pytest.mark.parametrize(
     ("start", "length", "seals"),
     [
-        (GOOD, CONTROL_BYTES + SIZE, 0),
+        pytest.param(GOOD, CONTROL_BYTES + SIZE, 0, marks=LINUX_ONLY),
         (GOOD, CONTROL_BYTES, SEALS),
         (GOOD, CONTROL_BYTES + 2 * SIZE, SEALS),
         (b"x" + GOOD[1:], CONTROL_BYTES + SIZE, SEALS),

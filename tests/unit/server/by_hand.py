@@ -68,13 +68,13 @@ class Children:
 
         patch.setattr(snapshot.SnapshotWriter, "start", watched)
         patch.setattr(snapshot, "fork", lambda: next(PIDS))
-        replaced = {"pipe2": self._pipe2, "kill": self._kill, "waitpid": self._waitpid}
+        replaced = {"pipe": self._make_pipe, "kill": self._kill, "waitpid": self._waitpid}
         patch.setattr(snapshot, "os", SimpleNamespace(**{**vars(os), **replaced}))
         for sync in ("fdatasync", "fsync_dir"):  # these tests have no power cuts
             patch.setattr(type(OS_DISK), sync, lambda *_: None)
 
-    def _pipe2(self, flags: int) -> tuple[int, int]:
-        reader, writer = os.pipe2(flags)
+    def _make_pipe(self) -> tuple[int, int]:
+        reader, writer = os.pipe()
         self._pipe = os.dup(writer)
         return reader, writer
 

@@ -1,0 +1,50 @@
+"""Calls that only Linux has stay in the platform layer, and the extensions need no glibc."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from tests import ROOT
+from tests.support.sources import PYTHON
+
+IN_PYTHON = re.compile(
+    r"\bos\.(sched_[gs]et|SCHED_|O_DIRECT\b|O_PATH|O_TMPFILE|pipe2|fdatasync|fsync|eventfd|memfd"
+    r"|waitid|pidfd|posix_fa)|\bsocket\.(TCP_(CORK|KEEPIDLE|USER|QUICK)|SO_PEERCRED|MSG_NOSIGNAL)"
+    r"|\btime\.CLOCK_|\bsignal\.sig(timedwait|waitinfo)|\.prctl|\.epoll|\.EpollSelector"
+    r"|/proc/self/fd"
+)
+IN_C = re.compile(
+    r"[<\"](linux/\w+|endian|sys/(epoll|eventfd|syscall|vfs))\.h|\bCLOCK_(BOOTTIME|MONOTONIC)"
+    r"|\b(eventfd\w*|fdatasync|mremap|pthread_condattr_setclock|pwritev2|syscall)\("
+)
+
+
+def test_only_the_platform_layer_uses_calls_of_linux() -> None:
+    python = [path for path in PYTHON if not {"_platform.py", "bench"} & set(path.parts)]
+    c = [path for path in ROOT.glob("ext/*/*") if path.parent.name != "platform"]
+    found = [(path, IN_PYTHON.search(path.read_text())) for path in python]
+    found += [(path, IN_C.search(path.read_text())) for path in c]
+    assert not [f"{path}: {call[0]}" for path, call in found if call]
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("musl-gcc"), reason="musl-tools is not installed")
+@pytest.mark.parametrize("source", sorted(ROOT.glob("ext/*/*.pyx")), ids=lambda path: path.stem)
+def test_extensions_compile_against_musl(source: Path, tmp_path: Path) -> None:
+    folders = [f"-I{folder}" for folder in (ROOT, *ROOT.glob("ext/*/"))]
+    c, name = tmp_path / "made.c", f"--module-name=pyraft_fast._native.{source.stem}"
+    subprocess.run([sys.executable, "-m", "cython", *folders, name, source, "-o", c], check=True)
+    # Debian's pyconfig.h includes a file that lies among glibc's headers.
+    python = Path(sysconfig.get_path("include"))
+    config = Path(sysconfig.get_config_var("MULTIARCH"), python.name)
+    (tmp_path / config).parent.mkdir(exist_ok=True)
+    (tmp_path / config).symlink_to(python.parent / config)
+    flags = ["-fsyntax-only", "-Werror=implicit-function-declaration", f"-I{python}", "-I."]
+    subprocess.run(["musl-gcc", *flags, *folders, c], cwd=tmp_path, check=True)
