@@ -123,7 +123,7 @@ HANDLERS = [
 # Code that runs for every command or batch gets -O2. That takes nearly twice as long to compile as
 # -O1, and saves 5 to 15 % of the instructions.
 HOT = {
-    "_ahead", "_lua", "_quorum", "_rdb", "_resp", "_routing", "_wire",
+    "_ahead", "_borrow", "_lua", "_quorum", "_rdb", "_resp", "_routing", "_wire",
     "apply", "connection", "gate", "origin", "reader", "row",
     "driver", "follower", "log", "progress", "publisher", "raft", "replication", "state", "wal",
     "work", "write_groups",

@@ -1,17 +1,19 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""Finds the decoded values that a loop has neither changed nor kept, without encoding them again.
+"""A loop over a machine's dict, which forgets the values that were neither changed nor kept.
 
-A value is listed as the objects that it consists of, and after each container comes its reference
-count. `order.lines.append(line)` changes the objects, and `found.append(order.lines)` a count. The
-list refers to every object, so no address is reused meanwhile.
+Encoding a value again would cost more than decoding it. So it is listed as the objects that it
+consists of, and after each container comes its reference count. `order.lines.append(line)` changes
+the objects, and `found.append(order.lines)` a count. The list refers to every object, so no address
+is reused meanwhile.
 """
 
 cimport cython
 from cpython.dict cimport PyDict_GetItem, PyDict_Next
-from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
+from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.object cimport (
     Py_TPFLAGS_HAVE_GC, Py_TPFLAGS_HEAPTYPE, PyObject, PyTypeObject, visitproc,
 )
+from cpython.ref cimport Py_XDECREF, Py_XINCREF
 
 from collections import deque
 
@@ -19,85 +21,163 @@ cdef extern from "Python.h":
     Py_ssize_t Py_REFCNT(PyObject *)
     PyTypeObject *Py_TYPE(PyObject *)
     bint PyDict_Check(PyObject *)
-    bint PyByteArray_Check(PyObject *)
+    Py_ssize_t PyTuple_GET_SIZE(PyObject *)
+    PyObject *PyTuple_GET_ITEM(PyObject *, Py_ssize_t)
+    PyTypeObject PyByteArray_Type, PySet_Type
 
 cdef enum:
+    RECENT = 4  # the loop's variables may still refer to the latest values
     DEPTH_MAX = 64  # a deeper value is kept, since it may contain itself
 
-cdef frozenset CONTAINERS = frozenset({list, tuple, set, frozenset, deque})
+cdef struct Listing:  # a value's name, and then its objects
+    PyObject **objects
+    Py_ssize_t size, capacity
+    Py_ssize_t at  # the next object to compare; 0 while they are listed
+    int depth
+    PyObject *classes  # a tuple of those that have parts, with pydantic's models first
+    Py_ssize_t models  # how many of those there are
+
+cdef tuple CONTAINERS = (list, set, tuple, frozenset, deque)
 cdef tuple EMPTY = ()  # all values share it, so its count means nothing
 
 
 @cython.final
-cdef class Borrowed:
-    """Values that are in `held` while a loop is near them. `records` are their classes."""
+cdef class Loop:
+    """The values of these names in a table, or with `key_of`, pairs of key and value.
 
-    cdef dict held
-    cdef list names
-    cdef frozenset records
-    cdef list objects
-    cdef list starts  # in `objects`, by value; -1 for one that cannot be watched
-    cdef Py_ssize_t at  # the next object to compare; -1 while they are listed
-    cdef int depth
+    `records` are the classes of the values' parts, or None if the values must all be kept.
+    """
 
-    def __init__(self, dict held not None, list names not None, frozenset records not None):
+    cdef object table, names, fetch, key_of, resizes
+    cdef tuple classes
+    cdef dict held, changes
+    cdef set assigned
+    cdef list looks
+    cdef Listing recent[RECENT]
+    cdef Py_ssize_t count
+
+    def __init__(self, table, names, key_of, records):
+        self.table, self.names, self.key_of = table, iter(names), key_of
+        models = [one for one in records or () if hasattr(one, "model_construct")]
+        self.classes = None if records is None else (*models, *CONTAINERS, *records)
+        for at in range(RECENT):
+            self.recent[at].classes, self.recent[at].models = <PyObject *>self.classes, len(models)
+        self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.work.looks
+        self.held, self.changes, self.assigned = table.held, table.changes, table.set_names
+
+    def __dealloc__(self):
+        for at in range(RECENT):
+            clear(&self.recent[at])
+            PyMem_Free(self.recent[at].objects)
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        cdef Listing *listing = &self.recent[self.count % RECENT]
+        cdef Py_ssize_t known
+        if self.table.resizes != self.resizes:
+            self.table.refuse_loop()
+        name = next(self.names, None)
+        if name is None:
+            for at in range(RECENT):
+                self.give_back(&self.recent[at])
+            raise StopIteration
+        self.count += 1
+        self.give_back(listing)
+        known = len(self.held)
+        value = self.fetch(name)
+        if self.looks:  # the command depends on all items anyway
+            self.looks.pop()
+        if self.classes is not None and len(self.held) > known and name not in self.changes:
+            value = None  # its count must be as it will be when the loop has moved on
+            value = self.watch(name, listing)
+        return value if self.key_of is None else (self.key_of(name), value)
+
+    cdef watch(self, name, Listing *listing):
+        cdef PyObject *value = PyDict_GetItem(self.held, name)
+        if value == NULL:
+            return self.fetch(name)
+        listing.at = listing.depth = 0
+        note(listing, <PyObject *>name)
+        if visit(value, listing):
+            clear(listing)
+        return <object>value
+
+    cdef give_back(self, Listing *listing):
         cdef PyObject *value
-        cdef Py_ssize_t start
-        self.held, self.names, self.records = held, names, records
-        self.objects, self.starts, self.at = [], [], -1
-        for name in names:
-            value, start = PyDict_GetItem(held, name), len(self.objects)
-            self.starts.append(-1 if value == NULL or visit(value, <void *>self) else start)
-
-    def give_back(self, set assigned not None, /):
-        """Remove the values from `held` that are as they were, unless they are `assigned`."""
-        cdef PyObject *value
-        for name, start in zip(self.names, self.starts):
-            value, self.at = PyDict_GetItem(self.held, name), start
-            if self.at >= 0 and value != NULL and name not in assigned:
-                if not visit(value, <void *>self):
-                    del self.held[name]
-        self.names = []
-
-    cdef inline int note(self, PyObject *one) except -1:
-        """List an object, or return whether another one was listed here."""
-        if self.at < 0:
-            self.objects.append(<object>one)
-            return 0
-        self.at += 1
-        return (
-            self.at > PyList_GET_SIZE(self.objects)
-            or PyList_GET_ITEM(self.objects, self.at - 1) != one
-        )
+        if listing.size:
+            name, listing.at = <object>listing.objects[0], 1
+            value = NULL if name in self.assigned else PyDict_GetItem(self.held, name)
+            if value != NULL and not visit(value, listing):
+                del self.held[name]
+            clear(listing)
 
 
-cdef int visit(PyObject *one, void *owner) except -1:
+cdef void clear(Listing *listing) noexcept:
+    while listing.size:
+        listing.size -= 1
+        Py_XDECREF(listing.objects[listing.size])
+
+
+cdef inline int note(Listing *listing, PyObject *one) except -1:
+    """List an object, or return whether another one was listed here."""
+    cdef void *grown
+    if listing.at:
+        listing.at += 1
+        return listing.at > listing.size or listing.objects[listing.at - 1] != one
+    if listing.size == listing.capacity:
+        grown = PyMem_Realloc(listing.objects, (2 * listing.size + 64) * sizeof(PyObject *))
+        if grown == NULL:
+            raise MemoryError
+        listing.objects, listing.capacity = <PyObject **>grown, 2 * listing.size + 64
+    Py_XINCREF(one)
+    listing.objects[listing.size] = one
+    listing.size += 1
+    return 0
+
+
+cdef int visit(PyObject *one, void *state) except -1:
     """Go through a value, and return 1 at the first difference or unknown part."""
-    cdef Borrowed self = <Borrowed>owner
+    cdef Listing *listing = <Listing *>state
+    cdef PyTypeObject *kind = Py_TYPE(one)
+    cdef Py_ssize_t at
+    if note(listing, one):
+        return 1
+    if not kind.tp_flags & (Py_TPFLAGS_HAVE_GC | Py_TPFLAGS_HEAPTYPE):  # as strings and numbers
+        return kind == &PyByteArray_Type
+    if PyDict_Check(one):
+        return visit_parts(one, listing, NULL)
+    for at in range(PyTuple_GET_SIZE(listing.classes)):
+        if PyTuple_GET_ITEM(listing.classes, at) == <PyObject *>kind and one != <PyObject *>EMPTY:
+            if at < listing.models:
+                return visit_parts(one, listing, <visitproc>visit_in_model)
+            return visit_parts(one, listing, <visitproc>visit)
+    return 0
+
+
+cdef int visit_in_model(PyObject *one, void *state) except -1:
+    """A model's only set is `model_fields_set`, which is not stored."""
+    return 0 if Py_TYPE(one) == &PySet_Type else visit(one, state)
+
+
+cdef int visit_parts(PyObject *one, Listing *listing, visitproc each) except -1:
     cdef PyTypeObject *kind = Py_TYPE(one)
     cdef PyObject *key
     cdef PyObject *item
     cdef Py_ssize_t position = 0
     cdef int differs = 0
-    if self.note(one):
+    if listing.depth == DEPTH_MAX or not kind.tp_flags & Py_TPFLAGS_HAVE_GC:
         return 1
-    if not kind.tp_flags & (Py_TPFLAGS_HAVE_GC | Py_TPFLAGS_HEAPTYPE):  # as strings and numbers
-        return PyByteArray_Check(one)
-    if not (PyDict_Check(one) or <object>kind in self.records or <object>kind in CONTAINERS):
-        return 0
-    if one == <PyObject *>EMPTY:
-        return 0
-    if self.depth == DEPTH_MAX or not kind.tp_flags & Py_TPFLAGS_HAVE_GC:
-        return 1
-    self.depth += 1
-    if PyDict_Check(one):  # its `tp_traverse` leaves out the keys
+    listing.depth += 1
+    if each == NULL:  # a dict, whose `tp_traverse` leaves out the keys
         while not differs and PyDict_Next(<object>one, &position, &key, &item):
-            differs = self.note(key) or visit(item, owner)
+            differs = note(listing, key) or visit(item, listing)
     else:
-        differs = kind.tp_traverse(one, <visitproc>visit, owner)
-    self.depth -= 1
+        differs = kind.tp_traverse(one, each, listing)
+    listing.depth -= 1
     if differs:
         return differs
     # Python shares small integers, so equal counts are the same object.
     count = <object>Py_REFCNT(one)
-    return self.note(<PyObject *>count)
+    return note(listing, <PyObject *>count)

@@ -1,10 +1,16 @@
-"""Finds the decoded values that a loop has neither changed nor kept."""
+"""A loop over a machine's dict, which forgets the values that were neither changed nor kept."""
 
+from collections.abc import Callable, Iterator
 from typing import Any, final
 
 @final
-class Borrowed:
+class Loop:
     def __init__(
-        self, held: dict[str, Any], names: list[str], records: frozenset[type]
+        self,
+        table: Any,
+        names: Iterator[str],
+        key_of: Callable[[str], Any] | None,
+        records: list[type] | None,
     ) -> None: ...
-    def give_back(self, assigned: set[str], /) -> None: ...
+    def __iter__(self) -> Loop: ...
+    def __next__(self) -> Any: ...

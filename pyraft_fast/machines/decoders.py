@@ -42,6 +42,16 @@ def decoder_of(
     return decode if convert is None else lambda stored: convert(decode(stored))
 
 
+def refuses_unknown(codec: Codec, outer: tuple[Codec, ...] = ()) -> bool:
+    """Whether the decoder for STORE refuses unknown fields in every record of a type."""
+    if not any(isinstance(one, RecordCodec) for one in codec.walk(set())):
+        return True
+    is_mirrored = (
+        codec not in outer and _mirror(codec, Purpose.STORE, None, outer, False)[0] is not Any
+    )
+    return is_mirrored and all(refuses_unknown(one, (*outer, codec)) for one in codec.children())
+
+
 def _mirror(
     codec: Codec, use: Purpose, paths: list[list[str]] | None, outer: tuple[Codec, ...], lifts: bool
 ) -> Mirror:
@@ -78,7 +88,9 @@ def _record(
             hints.append((field.name, hint))
             converters += [(field.name, convert)] if convert else []
             stored_names[field.name] = field.stored_name
-    struct = msgspec.defstruct("Mirror", hints, rename=stored_names, gc=False)
+    struct = msgspec.defstruct(
+        "Mirror", hints, rename=stored_names, gc=False, forbid_unknown_fields=use is Purpose.STORE
+    )
     cls, as_dict, assemble = codec.cls, msgspec.structs.asdict, models.assemble
 
     def finish(mirror: Any) -> Any:

@@ -20,6 +20,7 @@ cdef class Form:
     cdef public bint has_rules
     cdef public bint takes_bytes
     cdef public object check
+    cdef public object fetch_known
     cdef public object gaps
     cdef public object generated_gaps
     cdef int _complete_byte

@@ -36,7 +36,7 @@ from pyraft_fast.machines.codecs import (
     codec_of,
 )
 from pyraft_fast.machines.constraints import check_of
-from pyraft_fast.machines.decoders import decoder_of
+from pyraft_fast.machines.decoders import decoder_of, refuses_unknown
 from pyraft_fast.machines.gaps import gaps_of
 from pyraft_fast.machines.loops import TableKeys, TableValues
 from pyraft_fast.machines.models import has_own_output, is_model, output_of
@@ -152,9 +152,11 @@ class Form:
         # Whether `reply` may differ from `answer`.
         self.has_replies = self.needs_codec or self.has_zones or self._has_own_output
         self._fetch = self._verify = None if self._lifts else self._decode
+        self.fetch_known: Any = None  # see `unknown_fields`
         if any(isinstance(part, Model) for part in parts):
             self._fetch = decoder_of(self.codec, Purpose.FETCH)
             self._verify = decoder_of(self.codec, Purpose.STORE)
+            self.fetch_known = self._verify if refuses_unknown(self.codec) else None
 
     # Words and answers
 
@@ -387,15 +389,6 @@ class Form:
             except msgspec.ValidationError:
                 pass  # a named time zone, or a number that a generic class stored as text
         return self.codec.lift(msgspec.msgpack.decode(stored), Purpose.FETCH)
-
-    def fetch_all(self, stored: list[Any]) -> list[Any]:
-        """`fetch` for many values."""
-        if self.is_simple:
-            return stored
-        if self._fetch is not None:
-            with contextlib.suppress(msgspec.ValidationError):
-                return list(map(self._fetch, stored))
-        return list(map(self.fetch, stored))
 
 
 def _equal(one: Any, other: Any) -> bool:

@@ -1,18 +1,15 @@
 """The views and iterators of a machine's dict. They follow its changes, as a dict's do.
 
-A loop decodes a few items at a time, and forgets those that the command has neither changed nor
+A loop decodes one item at a time, and forgets those that the command has neither changed nor
 kept. So a search through a million items needs no more memory than one through a hundred.
 """
 
 from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, KeysView, ValuesView
-from itertools import islice, tee
-from typing import Any, Final
+from typing import Any
 
-from pyraft_fast._native._borrow import Borrowed
-
-CHUNK_ITEMS_MAX: Final = 32
+from pyraft_fast._native._borrow import Loop
 
 
 class TableKeys(KeysView[Any]):
@@ -43,8 +40,7 @@ class TableValues(ValuesView[Any]):
         return [*self][at]
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
-        table = self._mapping
-        return guarded(table, _values(table, table.in_order(backwards)))
+        return _loop(self._mapping, backwards, None)
 
 
 class TableItems(TableValues, ItemsView[Any, Any]):
@@ -56,47 +52,27 @@ class TableItems(TableValues, ItemsView[Any, Any]):
 
     def _walk(self, backwards: bool) -> Iterator[Any]:
         table = self._mapping
-        for_keys, names = tee(table.in_order(backwards))
-        return guarded(table, zip(table.keys_of(for_keys), _values(table, names), strict=True))
+        return _loop(table, backwards, str if table.has_texts else table.names.key)
 
 
-def guarded(table: Any, items: Iterator[Any]) -> Iterator[Any]:
-    """The same items, with a RuntimeError once the table gains or loses a key."""
+def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
+    form, names = table.form, table.in_order(backwards)
+    # An inner call's savepoint refers to every value that it might have to restore.
+    keeps_all = form.is_fixed or form.is_opaque or table.work.savepoint is not None
     table.is_iterated = True
-    return _guarded(table, items, table.resizes)
+    return Loop(table, names, key_of, None if keeps_all else form.classes)
 
 
-def _guarded(table: Any, items: Iterator[Any], resizes: int) -> Iterator[Any]:
-    if table.resizes == resizes:
-        for item in items:
-            yield item
-            if table.resizes != resizes:
-                break
-        else:
-            return
-    table.walk()  # raises if the command has ended
-    raise RuntimeError(f"{table.title} changed size during iteration: loop over a list() of it")
+def guarded(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
+    """The same keys, with a RuntimeError once the table gains or loses one."""
+    table.is_iterated = True
+    return _guarded(table, keys, table.resizes)
 
 
-def _values(table: Any, names: Iterator[str]) -> Iterator[Any]:
-    form = table.form
-    if form.is_fixed or form.is_opaque or table.is_incomplete or table.work.savepoint is not None:
-        return map(table.fetch, names)
-    return _borrowed_values(table, names, frozenset(form.classes))
-
-
-def _borrowed_values(table: Any, names: Iterator[str], records: frozenset[type]) -> Iterator[Any]:
-    borrowed: list[Borrowed] = []
-    count = 1  # grows, since the loop may end early
-    while chunk := [*islice(names, count)]:
-        held, changes = table.held, table.changes
-        new = [name for name in chunk if name not in held and name not in changes]
-        held.update(zip(new, table.fetch_all(new), strict=True))
-        borrowed.append(Borrowed(held, new, records))
-        for name in chunk:
-            yield held[name] if name in held else table.fetch(name)
-        if len(borrowed) > 1:  # the loop's variable still refers to a value of the newer one
-            borrowed.pop(0).give_back(table.set_names)
-        count = min(2 * count, CHUNK_ITEMS_MAX)
-    for last in borrowed:
-        last.give_back(table.set_names)
+def _guarded(table: Any, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
+    if table.resizes != resizes:
+        table.refuse_loop()
+    for key in keys:
+        yield key
+        if table.resizes != resizes:
+            table.refuse_loop()

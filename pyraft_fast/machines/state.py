@@ -33,7 +33,7 @@ from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, guarded
 from pyraft_fast.machines.overlay import Overlay
 from pyraft_fast.machines.table import Table
-from pyraft_fast.machines.unknown_fields import UnknownFields
+from pyraft_fast.machines.unknown_fields import UnknownFields, known_fetcher
 from pyraft_fast.machines.views import Spellings, View
 
 if TYPE_CHECKING:
@@ -287,11 +287,16 @@ class Part:
             if gaps is not None and gaps.in_stored(stored):
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
         try:
-            value = form.fetch(stored, self.work.is_exact)
+            if self.overlay is None or not form.classes:
+                value = form.fetch(stored, self.work.is_exact)
+            else:
+                try:
+                    value = (form.fetch_known or known_fetcher(form))(stored)
+                except msgspec.ValidationError:
+                    value = form.fetch(stored, True)
+                    self.work.unknown.note((self.title, name), form, stored, value)
         except msgspec.ValidationError as error:
             raise self.unreadable(name, error) from None
-        if self.overlay is not None and form.classes:
-            self.work.unknown.note((self.title, name), form, stored, value)
         if not form.is_fixed:
             self.held[name] = value
         return value
@@ -693,17 +698,10 @@ class StoredDict(Part):
             return names
         return map(partial(self.names.key, is_exact=self.work.is_exact), names)
 
-    def fetch_all(self, names: list[str]) -> list[Any]:
-        """New objects for items that the command has not touched."""
-        stored, work = [*map(self.before, names)], self.work
-        try:
-            values: list[Any] = self.form.fetch_all(stored)
-        except msgspec.ValidationError:
-            return [*map(self.fetch, names)]  # for its error
-        if self.overlay is not None and self.form.classes:
-            for name, one, value in zip(names, stored, values, strict=True):
-                work.unknown.note((self.title, name), self.form, one, value)
-        return values
+    def refuse_loop(self) -> None:
+        """Raise the error for a loop that the table has changed under."""
+        self.walk()  # raises if the command has ended
+        raise RuntimeError(f"{self.title} changed size during iteration: loop over a list() of it")
 
     @property
     def may_have_due(self) -> bool:

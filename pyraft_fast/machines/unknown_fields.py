@@ -9,7 +9,6 @@ fetches, and stores them with it wherever it goes. A copy that takes the object'
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from functools import lru_cache
 from typing import Any, TypeAlias
 
 import msgspec
@@ -45,11 +44,6 @@ class UnknownFields:
 
     def note(self, place: Path, form: Form, stored: bytes, value: Any) -> None:
         """Remember the unknown fields of a value that was just decoded from `stored`."""
-        try:
-            _screen_of(form)(stored)
-            return
-        except msgspec.ValidationError:
-            pass
         for path, codec, data, one in _records(
             form.codec, msgspec.msgpack.decode(stored), value, place
         ):
@@ -73,10 +67,16 @@ class UnknownFields:
         return msgspec.msgpack.encode(tree) if has_grown else stored
 
 
-@lru_cache(maxsize=1024)
-def _screen_of(form: Form) -> Callable[[bytes], Any]:
-    """A quick check that raises ValidationError for unknown fields, and for some other values."""
-    return msgspec.msgpack.Decoder(_known(form.codec, ())).decode
+def known_fetcher(form: Form) -> Callable[[bytes], Any]:
+    """`form.fetch`, but it raises ValidationError for unknown fields, and for some other values."""
+    screen = msgspec.msgpack.Decoder(_known(form.codec, ())).decode
+
+    def fetch(stored: bytes) -> Any:
+        screen(stored)
+        return form.fetch(stored)
+
+    form.fetch_known = fetch
+    return fetch
 
 
 def _known(codec: Codec, outer: tuple[Codec, ...]) -> Any:

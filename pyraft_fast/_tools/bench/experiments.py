@@ -91,10 +91,11 @@ def models(session: Session, server: Server) -> None:
         record("CPU from a restart until ready", " s", sum(map(cpu_seconds, server.pids())))
         before = memory_bytes(server.pids())
         record("memory of the node", " MB", before / 1e6)
-        record("decoding all", " s", float(client.ask("SHOP.TIME_DECODING")))
+        record("a loop that only decodes the items", " s", float(client.ask("SHOP.TIME_DECODING")))
         record("a loop over values()", " s", float(client.ask("SHOP.TIME_LOOP")))
+        record("the same in a write", " s", float(client.ask("SHOP.TIME_WRITE_LOOP")))
         record(
-            "memory added by that loop", " MB", max(0, memory_bytes(server.pids()) - before) / 1e6
+            "memory added by these loops", " MB", max(0, memory_bytes(server.pids()) - before) / 1e6
         )
         for title, offset in (("first", 0), ("last", max(0, count - STATE_PAGE_ITEMS))):
             meter = CpuMeter(server.pids())

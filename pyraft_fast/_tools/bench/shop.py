@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import time
-from collections import deque
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any, Literal
@@ -61,11 +60,15 @@ class Shop(Machine):
         sum(order.amount for order in self.orders.values())
         return time.thread_time() - began
 
+    @write
+    def time_write_loop(self) -> float:
+        return self.time_loop()
+
     @read
     def time_decoding(self) -> float:
         table: Any = self.orders
         began = time.thread_time()
-        deque(map(table.form.fetch, dict.values(table.data)), 0)
+        sum(order.amount for order in map(table.form.fetch, dict.values(table.data)))
         return time.thread_time() - began
 
 

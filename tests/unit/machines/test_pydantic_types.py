@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections import OrderedDict
@@ -15,6 +16,7 @@ from typing import Annotated, Any
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+import msgspec
 import pydantic
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator
@@ -24,7 +26,9 @@ from pyraft_fast import Machine, read, write
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.client.typed import check_arguments, written
 from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.machines.unknown_fields import known_fetcher
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -209,3 +213,18 @@ def test_earlier_releases_and_redis_clients_get_only_the_offset() -> None:
     assert cluster.command("box.get") == "2026-10-25T01:30:00Z"
     with pytest.raises(CommandError, match="not a time in a known time zone"):
         cluster.command("box.put", "2026-10-25T01:30:00[Mars/Olympus 0]")
+
+
+def test_the_quick_decoder_of_models_notices_fields_of_another_release() -> None:
+    def fetches(kind: Any, data: Any) -> bool:
+        form = Form(kind, "here")
+        with contextlib.suppress(msgspec.ValidationError):
+            return bool((form.fetch_known or known_fetcher(form))(msgspec.msgpack.encode(data)))
+        return False
+
+    known = {"name": "ann", "hash": "", "token": "t"}
+    for user in (known, {**known, "note": "new"}):
+        shapes = {User: user, list[User | None]: [user], dict[str, User]: {"a": user}}
+        for kind, data in {**shapes, Team: {"lead": user}}.items():
+            outer = pydantic.create_model("Outer", value=(kind, ...))
+            assert fetches(kind, data) == fetches(outer, {"value": data}) == (user is known)

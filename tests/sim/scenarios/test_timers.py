@@ -1,0 +1,124 @@
+"""Timers and indexes in a cluster whose nodes fail."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Index, Machine, Timers, read, write
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.machines import indexer, views
+from tests.sim.cluster import Cluster
+
+
+class Bare(Machine, name="alarms"):
+    planned: dict[int, float]
+    late: dict[int, list[float]]  # seconds, for each time that a timer ran
+
+    @read
+    def lateness(self) -> list[list[float]]:
+        return [self.late.get(id, []) for id in self.planned]
+
+
+class Alarms(Bare, name="alarms"):
+    timers: Timers
+
+    @write
+    def plan(self, id: int, seconds: float) -> None:
+        self.planned[id] = self.now.timestamp() + seconds
+        self.timers.after(seconds).ring(id)
+
+    @write(internal=True)
+    def ring(self, id: int) -> None:
+        self.late.setdefault(id, []).append(round(self.now.timestamp() - self.planned[id], 3))
+
+
+def lateness(cluster: Cluster) -> list[float]:
+    """How late each timer was. All must have run exactly once."""
+    runs = cluster.client().call("alarms.lateness")
+    assert Counter(map(len, runs)).keys() == {1}
+    return [float(one) for (one,) in runs]
+
+
+def test_timers_run_within_50_ms_on_a_quiet_cluster() -> None:
+    with Cluster(machines=[Alarms]) as cluster:
+        client = cluster.client(cluster.follower())
+        for id, seconds in enumerate([3.21, 0, 0.005, 0.4, 0.4, 1.7]):
+            client.call("alarms.plan", id, seconds)
+        assert client.send("alarms.timers", "a", 0).error.startswith("NOPERM")
+        cluster.run(3.3)
+        assert all(0 <= seconds < 0.05 for seconds in lateness(cluster))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_each_timer_runs_once_while_leaders_die_and_hang(seed: int) -> None:
+    rng = random.Random(seed)
+    with Cluster(machines=[Alarms], seed=seed) as cluster:
+        client = cluster.client()
+        for reply in [client.send("alarms.plan", id, 0.2 + id / 80) for id in range(400)]:
+            reply.result()
+        for _ in range(4):
+            cluster.run(rng.uniform(0.1, 0.3))
+            leader = cluster.leader()
+            if rng.random() < 0.5:
+                leader.kill()
+                cluster.leader()
+                cluster.start(leader)
+            else:
+                cluster.pause(leader)
+                cluster.leader()
+                cluster.resume()
+            cluster.wait_ready()
+        cluster.run(5)
+        assert all(0 <= seconds < 2 for seconds in lateness(cluster))
+
+
+def test_timers_run_while_the_leader_has_a_program_without_them() -> None:
+    with Cluster(machines=[Bare]) as cluster:
+        leader, follower = cluster.leader(), cluster.follower()
+        follower.kill()
+        cluster.start(follower, machines=[Alarms])
+        cluster.wait_ready()
+        cluster.client(follower).call("alarms.plan", 1, 0.1)
+        cluster.run(3.3)
+        assert cluster.leader() is leader and lateness(cluster)[0] > 1
+
+
+class Scores(Machine):
+    points: dict[int, int]
+    ranks: Index[int] = Index("points", unique=True)
+
+    @write
+    def put(self, id: int, points: int) -> None:
+        self.points[id] = points
+
+    @read
+    def best(self) -> int:
+        return self.ranks.values(limit=1, reverse=True)[0]
+
+
+def test_only_one_of_many_callers_gets_a_unique_value() -> None:
+    with Cluster(machines=[Scores]) as cluster:
+        clients = [cluster.client(node) for node in cluster.nodes]
+        replies = [clients[id % 3].send("scores.put", id, id // 6) for id in range(60)]
+        assert Counter(one.error.partition(" ")[0] for one in replies) == {"": 10, "DUPLICATE": 50}
+
+
+def test_a_restarted_node_is_ready_only_with_its_indexes(monkeypatch: Any) -> None:
+    monkeypatch.setattr(indexer, "STEP_ITEMS", 8)
+    monkeypatch.setattr(views, "READ_ITEMS_MAX", 8)
+    with Cluster(1, machines=[Scores]) as cluster:
+        node, client = cluster.leader(), cluster.client()
+        for reply in [client.send("scores.put", id, id) for id in range(800)]:
+            reply.result()
+        client.call("save")
+        node.kill()
+        cluster.start(node)
+        cluster.run_until(lambda: "indexing scores.points" in node.info.get("unready", ""))
+        with pytest.raises(TryAgain, match="indexing"):
+            cluster.wait(node.host.catch_up())  # which `wait_ready` and `with node` wait for
+        cluster.wait_ready()
+        assert cluster.client().call("scores.best") == 799
