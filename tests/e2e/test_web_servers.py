@@ -362,7 +362,7 @@ EDITS = [  # each release edits the one before it
 
 @pytest.mark.long
 def test_three_releases_of_the_wallet_are_deployed_and_taken_back_under_load(serve: Serve) -> None:
-    command = "-B -m uvicorn wallet:app --port PORT --no-access-log"
+    command = "-m uvicorn wallet:app --port PORT --no-access-log"
     servers = [serve("fastapi-wallet", command, nid) for nid in "123"]
     members = "-e " + ",".join(f"{one.nid}/127.0.0.1:{one.node_port}" for one in servers)
     ledger, releases = servers[0].folder / "ledger.py", []

@@ -178,6 +178,8 @@ class Ledgers(Kind):
             for words in (["multi"], ["append", marks, f"<{name}>"], ["ledger.book", name]):
                 line.send(*words)
             answer = await line.send("exec")
+            if isinstance(answer, list) and "not all nodes are upgraded" in str(answer[1]):
+                self.marked.remove(name)  # as in Redis, a command that fails undoes no other
             return answer[1] if isinstance(answer, list) else answer
 
         self.marked.add(name)
