@@ -307,6 +307,7 @@ _TYPES: Final[dict[int, type[Message]]] = {
 }
 _FREQUENT: Final = (ReadRequest, Uncomputed, Computed)  # they get the compiled codec
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
+READ_REQUEST: Final = _NUMBERS[ReadRequest]
 
 
 def encode(message: Message) -> bytes:

@@ -28,7 +28,7 @@ import msgspec
 
 from pyraft_fast._ipc import boot
 from pyraft_fast._ipc.os_threads import popen
-from pyraft_fast._ipc.ring import Ring, RingReader, make_wakeup
+from pyraft_fast._ipc.ring import Ring, make_wakeup
 from pyraft_fast._limits import MIB, RING_BYTES
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast.errors import ConfigError, StartError
@@ -58,7 +58,7 @@ class Child:
     """The serving process's handle on the consensus process.
 
     `pipe` is a non-blocking socket. `to_serving` is the wakeup to wait for, and `to_consensus` the
-    one that `reader` signals. The handle owns everything except the descriptors passed to
+    one to signal. The handle owns everything except the descriptors passed to
     `start_child`. The caller must `close` it, which also kills and reaps the process.
     """
 
@@ -76,7 +76,6 @@ class Child:
         self.pipe = pipe
         self.ring = ring
         self.mailbox = mailbox
-        self.reader = RingReader(ring, to_consensus)
         self.to_serving = to_serving
         self.to_consensus = to_consensus
 

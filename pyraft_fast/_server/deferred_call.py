@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
-from functools import partial
 
 
 class DeferredCall:
@@ -13,15 +13,30 @@ class DeferredCall:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, action: Callable[[], None], seconds: float = 0.0
     ) -> None:
-        self._schedule = partial(loop.call_later, seconds) if seconds else loop.call_soon
-        self._action = action
-        self._is_due = False
+        self._loop, self._action, self._seconds = loop, action, seconds
+        self._handle: asyncio.Handle | None = None
+        self.is_due = False
 
     def __call__(self) -> None:
-        if not self._is_due:
-            self._is_due = True
-            self._schedule(self._run)
+        if self.is_due:
+            return
+        self.is_due = True
+        if self._seconds:
+            self._handle = self._loop.call_later(self._seconds, self._run)
+        else:
+            self._handle = self._loop.call_soon(self._run)
+
+    def from_any_thread(self) -> None:
+        """Like a call. The action begins after this, unless the loop is closed."""
+        if not self.is_due:
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self)
+
+    def cancel(self) -> None:
+        """If the action is due, drop it and ignore further calls."""
+        if self.is_due and self._handle is not None:
+            self._handle.cancel()
 
     def _run(self) -> None:
-        self._is_due = False
+        self.is_due = False
         self._action()

@@ -163,7 +163,7 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-unapplied",
         "a read by the lease that shows does not wait for what the lease covers",
-        ("_server.replica.shard:Shard.lease", " or shown[0] != self.applier.index", ""),
+        ("_server.replica.turn:Turn.lease", " or shown[0] != self._applier.index", ""),
         seeds=300,
     ),
     bug(

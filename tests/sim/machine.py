@@ -183,7 +183,6 @@ class SimChild:
         self.pipe_fd = 3 * self.pid
         self.to_serving = 3 * self.pid + 1
         self.to_consensus = 3 * self.pid + 2
-        self.reader = ring_module.RingReader(self.ring, self.to_consensus, self.send_wakeup)
         self.woken: dict[int, Process] = {}
         machine.simulation.wakeups[self.to_serving] = self
         machine.simulation.wakeups[self.to_consensus] = self

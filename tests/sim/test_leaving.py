@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from pyraft_fast._server.replica import shard
+from pyraft_fast._server.replica import turn
 from tests.sim.machine import Machine
 from tests.sim.scene import Scene
 from tests.support.samples import sample
@@ -34,8 +34,8 @@ def pause_serving(machine: Machine, seconds: float) -> None:
 
 @pytest.mark.parametrize("seed", sample(8, range(40)))
 def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shard, "SLICE_SECONDS", -1.0)
-    monkeypatch.setattr(shard, "TAKE_BYTES", 500)
+    monkeypatch.setattr(turn, "SLICE_SECONDS", -1.0)
+    monkeypatch.setattr(turn, "TAKE_BYTES", 500)
     rng = Random(seed)
     shape = {name: rng.choice(sizes) for name, sizes in SMALL.items()}
     with Scene(rng.choice((3, 4, 5)), answer_seconds=2.0, digests="sampled", **shape) as scene:

@@ -21,7 +21,7 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._ipc import pipe, spawn
-from pyraft_fast._ipc.ring import RingReader, clear, wake
+from pyraft_fast._ipc.ring import clear, wake
 from pyraft_fast._native._ring import Ring
 
 WAIT_SECONDS = 60.0  # reached only when a wake-up was lost
@@ -84,7 +84,9 @@ def write_stream(
     return count, checksum
 
 
-def read_stream(side: Side, reader: RingReader, count: int, seen: Callable[[bytes], None]) -> None:
+def read_stream(
+    side: Side, reader: Ring, writer_wakeup: int, count: int, seen: Callable[[bytes], None]
+) -> None:
     """Take `count` records, sleeping whenever there is nothing."""
     left = count
     while left:
@@ -92,10 +94,11 @@ def read_stream(side: Side, reader: RingReader, count: int, seen: Callable[[byte
         for record in records:
             seen(bytes(record))
         left -= len(records)
-        if records:
-            records.clear()
-            reader.release()
-        elif reader.sleep():
+        was_empty = not records
+        records.clear()
+        if reader.release():
+            wake(writer_wakeup)
+        if was_empty and reader.sleep():
             side.rest()
 
 
@@ -115,7 +118,7 @@ def play_read(ends: spawn.Ends, wish: dict[str, Any]) -> object:
         nonlocal count, checksum
         count, checksum = count + 1, zlib.crc32(record, checksum)
 
-    read_stream(side, RingReader(ends.ring, ends.to_serving), wish["count"], seen)
+    read_stream(side, ends.ring, ends.to_serving, wish["count"], seen)
     return [count, checksum, side.sleeps]
 
 

@@ -24,6 +24,7 @@ from pyraft_fast._server.replica.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.propose import Proposer
 from pyraft_fast._server.replica.reader import Reader
+from pyraft_fast._server.replica.reads import ReadQueue
 from pyraft_fast._server.replica.rounds import ReadGroup, ReadMode, Rounds
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
@@ -136,6 +137,13 @@ class Allowance:
         return self.left >= 0
 
 
+class PlayedQueue(ReadQueue):
+    """A read queue whose rounds the world plays."""
+
+    def __init__(self) -> None:
+        """The world sets the fields that are used."""
+
+
 class Caller(Origin):
     """The origin of in-process calls."""
 
@@ -181,15 +189,16 @@ class World:
             changes=SimpleNamespace(tracking=SimpleNamespace(end=id)),
             data={},
             outcome=SimpleNamespace(log=[]),
-            databases=SimpleNamespace(first_keys={}, gate=Gate()),
+            databases=SimpleNamespace(
+                enter=lambda _: SimpleNamespace(data={}), first_keys={}, gate=Gate()
+            ),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),
         )
         self.host: Any = SimpleNamespace(data_lock=nullcontext(), store=store, name="host")
-        gate: Any = SimpleNamespace(
-            clock_ms=7, default=self.levels[0], strict=self.levels[0], linearizable=self.rounds,
-            behind=[1], applied=self.noted("applied"),
-        )  # fmt: skip
+        gate: Any = PlayedQueue()
+        gate.clock_ms, gate.behind, gate.applied = 7, [1], self.noted("applied")
+        gate.default, gate.strict, gate.linearizable = self.levels[0], self.levels[0], self.rounds
         loop: Any = SimpleNamespace(
             time=lambda: self.time,
             call_soon=self.due.append,
@@ -202,7 +211,7 @@ class World:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
-            stopwatch=Stopwatch(), unknown=CommandStats(),
+            stopwatch=Stopwatch(), unknown=CommandStats(), computer=None,
         )  # fmt: skip
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(

@@ -44,11 +44,13 @@ CURE: Final = (
 class GuardOwner(Protocol):
     """The shard, as its guard sees it."""
 
+    @property
+    def arm(self) -> Callable[[], None]: ...
+
     def send_note(self, nid: str, note: bytes) -> None: ...
     def halt(self) -> None: ...
     def is_loading(self) -> bool: ...
     def update_loading(self) -> None: ...
-    def arm(self) -> None: ...
     def fail(self, text: str, status: int) -> None: ...
 
 
@@ -96,11 +98,8 @@ class Guard:
         self.track.has_peers = not self.judge.alone
         self._changed()
 
-    def turn(self) -> bool:
-        """Compare and report newly applied entries, before any reply is sent.
-
-        Returns False if the node must not send replies any more.
-        """
+    def turn(self) -> None:
+        """Compare and report newly applied entries, before any reply is sent."""
         track = self.track
         if track.every and track.index != self._judged and not self.halted:
             self._judged = track.index
@@ -110,21 +109,21 @@ class Guard:
                 judge.applied()
             if judge.is_asked_for_all or (track.fresh and self._is_due()):
                 self._send_report()
-            elif track.has_new_outcomes and not self._will_report:
+            elif (track.fresh or track.has_new_outcomes) and not self._will_report:
                 self._will_report = True
                 wait = self._reported_at + REPORT_SECONDS - self._loop.time()
-                self._loop.call_later(max(wait, 0.0), self._send_outcomes)
+                self._loop.call_later(max(wait, 0.0), self._send_late)
             if waited or self.holder is not None:
                 self._changed()
-        return not self.halted
+            track.needs_guard = judge.waits or judge.is_asked_for_all
 
     def _is_due(self) -> bool:
         """Whether to report now. Reports are batched unless replies are waiting for them."""
         return self.holder is not None or self._loop.time() - self._reported_at >= REPORT_SECONDS
 
-    def _send_outcomes(self) -> None:
+    def _send_late(self) -> None:
         self._will_report = False
-        if self.track.has_new_outcomes:
+        if self.track.fresh or self.track.has_new_outcomes:
             self.tick()
 
     def tick(self) -> None:
@@ -155,6 +154,7 @@ class Guard:
             self.peers.reported(nid, note.index)
             if not self.halted:
                 self.judge.receive(nid, note)
+                self.track.needs_guard = bool(self.track.every)
                 self._changed()
         elif isinstance(note, DigestRequest):
             self.search.answer(nid, note)

@@ -74,6 +74,7 @@ class Track:
         self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
         self.has_peers = True  # somebody may ask for details
         self.has_new_outcomes = False  # the others have not been told the sum that includes them
+        self.needs_guard = bool(self.every)  # the next entries give `Guard.turn` something to do
         self._store = store
         self._known: dict[int, tuple[int | None, int, int]] = {}  # digest, totals
         self._order: deque[int] = deque()
@@ -103,7 +104,7 @@ class Track:
         outcome, log = self._store.outcome.take()
         if not self.every:
             return
-        digest = outcome
+        digest, self.needs_guard = outcome, True
         if self._store.databases.is_digesting:
             digest, digested = self._digest_touched(index)
             digest, log = mix(digest, outcome) if outcome else digest, digested + log

@@ -20,6 +20,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import OS, System
+from pyraft_fast._native._entry import packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._server.replica.consensus_link import ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.replica.propose import Shortcut
@@ -54,19 +55,17 @@ class ConsensusChild:
         events: ConsensusEvents,
         system: System = OS,
     ) -> None:
-        self._wake, self._clear = system.wake, system.clear
+        self._clear = system.clear
         self._loop = loop
         self._events = events
         self._child = system.start_child(listen_fd, lock_fd, ring_bytes=settings.ring_bytes)
         self._pipe = self._child.pipe
-        self.take = self._child.reader.take  # the ring
-        self.release = self._child.reader.release
-        self.sleep = self._child.reader.sleep
-        self.lease = self._child.reader.posted
+        self._wake = partial(system.wake, self._child.to_consensus)
+        ring = self._ring = self._child.ring
+        self.take, self.sleep, self.lease = ring.take, ring.sleep, ring.posted
         self._mailbox = self._child.mailbox
-        shortcut = Shortcut(self._mailbox.put, partial(system.wake, self._child.to_consensus))
+        shortcut = Shortcut(self._mailbox.put, self._wake)
         self.shortcut = None if has_greenlets() else shortcut  # they must not hold a thread's lock
-        self._received_bytes = self._child.reader.received
         self._given_bytes = 0  # total written or queued for the pipe
         # End of the last batch in the pipe; the mailbox must not overtake it.
         self._proposed_bytes = 0
@@ -84,7 +83,7 @@ class ConsensusChild:
     # Sending
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        may_pass = self._received_bytes() >= self._proposed_bytes
+        may_pass = self._ring.received() >= self._proposed_bytes
         if may_pass and self._is_added(self._mailbox.put(start, batch, count, payload)):
             return True
         self._write(pipe.propose_head(start, batch, count, len(payload)), payload)
@@ -101,15 +100,16 @@ class ConsensusChild:
     def _is_added(self, added: int) -> bool:
         """Interpret the mailbox's result, and wake consensus if it asked for that."""
         if added == ADDED_WAKE:
-            self._wake(self._child.to_consensus)
+            self._wake()
         return added != NOT_ADDED
 
     def is_behind(self) -> bool:
-        return self._open and self._received_bytes() != self._given_bytes
+        return self._open and self._ring.received() != self._given_bytes
 
     def read(self, context: int, by_lease: bool) -> None:
         if len(self._backlog) < BACKLOG_PARTS_MAX:
-            self._send(pipe.ReadRequest(context, by_lease))
+            payload = packb((context, by_lease))
+            self._write(pipe.PREFIX.pack(len(payload), pipe.READ_REQUEST) + payload)
 
     def applied(self, index: int) -> None:
         self._send(pipe.AppliedIndex(index))
@@ -139,16 +139,17 @@ class ConsensusChild:
     def _send(self, message: pipe.Message) -> None:
         self._write(pipe.encode(message))
 
-    def _write(self, *parts: bytes) -> None:
+    def _write(self, head: bytes, body: bytes = b"") -> None:
         if not self._open:
             return
-        given = sum(map(len, parts))
+        parts = (head, body) if body else (head,)  # a tick has no payload
+        given = len(head) + len(body)
         self._given_bytes += given
         sent = 0 if self._backlog else self._try_send(parts)
         if sent < given:
             if not self._backlog:
                 self._loop.add_writer(self._pipe.fileno(), self._writable)
-            self._backlog.extend(part for part in parts if part)  # a tick has no payload
+            self._backlog.extend(parts)
             self._forget(sent)
 
     def _writable(self) -> None:
@@ -229,6 +230,10 @@ class ConsensusChild:
     def _on_wakeup(self) -> None:
         self._clear(self._child.to_serving)
         self._events.records()
+
+    def release(self) -> None:
+        if self._ring.release():  # consensus waits for space
+            self._wake()
 
     # Closing
 

@@ -238,12 +238,7 @@ class Engine:
         """Zero the counters."""
         if self._service is not None:
             self._service.front.stats.reset()
-            self._service.shard.read_queue.reset_stats()
-            self._service.shard.rows.failures.clear()
-            self._service.shard.rows.reset_stats()
-            self._service.shard.proposer.refused.reset()
-            self._service.shard.proposer.commits.reset()
-            self._service.shard.callbacks.failures = 0
+            self._service.shard.reset_stats()
             self._host.store.changes.evicted = self._host.store.databases.expired_keys = 0
 
     def in_loop(self) -> bool:
@@ -369,7 +364,7 @@ class Engine:
             loop.call_soon_threadsafe(service.stop, timeout * CHILD_STOP_SHARE)
         if self.in_loop() or self.in_direct_read():
             return
-        while not self._ended.wait(timeout) and service.shard.writes_last:
+        while not self._ended.wait(timeout) and service.writes_last:
             pass
         with self._lock:
             if not self._is_started or self._service is not service:

@@ -71,7 +71,7 @@ class NodeService:
             system,
             system.make_snapshot_writer,
         )
-        front = self.front = Front(loop, shard.rows, shard.reader, shard.settle_soon)
+        front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon)
         self.direct = DirectReads(shard, front)
         self.readiness = Readiness(shard)
         self.timers = TimerDriver(
@@ -103,6 +103,7 @@ class NodeService:
         self.born = system.monotonic()
         self.stopped = Future(("stop",))
         self.all_stop = False  # the whole cluster is stopping
+        self.writes_last = False  # a snapshot that the stop waits for, however long it takes
         self.ports: Ports | None = None
         self._stop: ShutdownSequence | None = None
 
@@ -122,6 +123,7 @@ class NodeService:
         self.front.limit_clients(self.settings)
         self.host.store.changes.choose_events(self.settings.notify_events)
         self.shard.memory.check()
+        self.shard.saving.check_at_bytes = 0
 
     # Called by the shard
 
@@ -200,13 +202,6 @@ class NodeService:
     def halt(self) -> None:
         self.front.halt()
 
-    def has_waiters(self) -> bool:
-        """Whether a client waits for the writes of others, listens to them, or caches keys."""
-        store = self.host.store
-        if store.changes.has_feed:
-            return True
-        return bool(self.waits.waiters or store.channels.clients or store.changes.tracking.clients)
-
     def ended(self) -> None:
         if self._stop is not None:
             self._stop.over()
@@ -231,7 +226,7 @@ class NodeService:
         if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
         self.front.stats.commands += 1
-        self.shard.arm_from_outside()
+        self.shard.arm.from_any_thread()  # a sweep that begins after this sees the batch
         return True
 
     def propose(self, level: int, words: list[Any]) -> Future:

@@ -50,6 +50,7 @@ class ShutdownHost(Protocol):
     waits: Waits
     grouping: GroupReplica
     all_stop: bool
+    writes_last: bool
     stopped: Future
 
 
@@ -89,7 +90,8 @@ class ShutdownSequence:
             return
         if not (service.shard.role.serving or service.shard.proposer.is_awaited_sent):
             self._refuse_rest()  # there is no leader to send it to
-        may_wait = service.shard.can_answer and service.loop.time() < self._until
+        can_answer = service.shard.consensus is not None and service.shard.turn.is_sound()
+        may_wait = can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
             service.loop.call_later(POLL_SECONDS, self._finish)
         else:
@@ -143,12 +145,27 @@ class ShutdownSequence:
         """Continue after consensus has left the cluster, timed out or died."""
         if not self._is_over:
             self._service.shard.apply_remaining()
-            self._service.shard.write_last(self._end)
+            self._write_last()
+
+    def _write_last(self) -> None:
+        """Write a last snapshot if needed, so that a newer program replays no old commands."""
+        service, shard = self._service, self._service.shard
+        is_needed = bool(shard.versions.used) and shard.turn.is_whole() and not shard.stall
+        service.writes_last = is_needed and shard.consensus is not None
+        if not service.writes_last:
+            self._end()
+        elif shard.saving.writer.busy:
+            service.loop.call_later(POLL_SECONDS, self._write_last)
+        else:
+            future = Future(("snapshot",))
+            future.add_done_callback(lambda _: self._end())
+            shard.saving.write([(future, None)])
 
     # End
 
     def _end(self) -> None:
         service = self._service
+        service.writes_last = False
         if service.shard.consensus is not None:
             service.shard.consensus.shutdown()
             service.loop.call_later(END_SECONDS_MAX, self.over)

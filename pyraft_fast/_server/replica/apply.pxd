@@ -4,7 +4,9 @@ from pyraft_fast._native._ahead cimport warm_entry
 from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.replica.origin cimport Origin
 from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._server.replica.reads cimport ReadQueue
 from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.replica.sessions cimport Sessions
 from pyraft_fast._server.replica.command_stats cimport Stopwatch, CommandStats
 
 
@@ -14,7 +16,7 @@ cdef class Applier:
     cdef public object _rows
     cdef public Stopwatch _stopwatch
     cdef public Proposer _proposer
-    cdef public object _read_queue
+    cdef public ReadQueue _read_queue
     cdef public list _dirty
     cdef public object _membership_changed
     cdef public object _track
@@ -26,7 +28,7 @@ cdef class Applier:
     cdef public dict _foreign
     cdef public object _has_new_others
     cdef public object founded_ms
-    cdef public object sessions
+    cdef public Sessions sessions
     cdef public object results
     cdef public unsigned long long incarnation
     cdef public unsigned long long index
@@ -46,7 +48,11 @@ cdef class Applier:
     cdef public object _rng_seed
     cdef public double _runs_until
 
+    @cython.locals(began=double, now=double, waited_for=bint)
+    cpdef give_way(self)
+    cpdef record(self, record)
     cdef _take(self, head, record)
+    cdef _other(self, head, record)
     cdef _check_next(self, head)
     cdef _advance(self, head)
     @cython.locals(every=cython.ulonglong)

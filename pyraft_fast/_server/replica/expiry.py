@@ -44,6 +44,7 @@ class Expiry:
         self._asked_behind = 0  # the applied index at that time
         self._checked_behind = -1  # the newest entry at the last check
         self._is_resting = False
+        self.removed = -1  # call `applied` once the store's count of expired keys differs from this
 
     def lead(self, leading: bool) -> None:
         """Start or stop the timer when leadership changes."""
@@ -59,6 +60,8 @@ class Expiry:
         is_far = deadline is None or deadline > self._now_ms() + 2 * REST_SECONDS * 1000
         self._is_resting = is_far and self._store.version == self._checked_behind
         self._checked_behind = self._store.version
+        if self._is_resting:
+            self.removed = -1
         pause = REST_SECONDS if self._is_resting else CHECK_SECONDS
         self._timer = self._loop.call_later(pause, self._check)
         if leases.is_paused(self._store.databases) and now - self._resumed_at > REST_SECONDS:
@@ -79,6 +82,7 @@ class Expiry:
     def applied(self) -> None:
         """An entry removes a limited number of keys. Propose another if more are due."""
         store = self._store
+        self.removed = store.removed
         if self._is_resting and self._timer is not None:  # there may be a nearer deadline
             self._timer.cancel()
             self._check()

@@ -5,6 +5,7 @@ from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.replica.bounds cimport Bounds
 from pyraft_fast._server.replica.origin cimport Origin
 from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._server.replica.reads cimport ReadQueue
 from pyraft_fast._server.replica.rounds cimport ReadMode, ReadGroup, Rounds
 from pyraft_fast._server.replica.row cimport Row
 from pyraft_fast._server.replica.command_stats cimport Stopwatch, CommandStats
@@ -16,7 +17,7 @@ cdef Bounds bounds
 cdef class Reader:
     cdef public object host
     cdef public Proposer proposer
-    cdef public object read_queue
+    cdef public ReadQueue read_queue
     cdef public Stopwatch stopwatch
     cdef public Gate gate
     cdef public object holder

@@ -20,8 +20,6 @@ STALE: Final = 3  # of a session that a newer one replaced, or of a removed memb
 class Sessions:
     """{incarnation: (start, last applied batch)}; part of every snapshot."""
 
-    __slots__ = ("_known", "_removed")
-
     def __init__(self) -> None:
         self._known: dict[int, tuple[int, int]] = {}
         self._removed: frozenset[int] = frozenset()

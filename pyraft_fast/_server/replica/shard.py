@@ -1,13 +1,13 @@
 """This node's replica of one Raft group: the link to consensus, the applied log and the data.
 
-Each turn applies records from the ring for a bounded time, then releases the answers. If the
-consensus process dies, it is restarted and the data are kept. Clients belong to the `ShardOwner`.
+It builds the parts and handles what is rare: changes of role, snapshots and failures. If the
+consensus process dies, it is restarted and the data are kept. What happens for every entry is in
+`turn`. Clients belong to the `ShardOwner`.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import math
 from collections import deque
@@ -23,23 +23,19 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
-from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast._ipc.system import System
-from pyraft_fast._limits import MIB
-from pyraft_fast._native import _entry
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.divergence.guard import Guard
 from pyraft_fast._server.divergence.outcomes import OutcomeLog
 from pyraft_fast._server.divergence.repair import Repair
 from pyraft_fast._server.host import Host, log_line
-from pyraft_fast._server.replica import clocks
+from pyraft_fast._server.replica import clocks, turn
 from pyraft_fast._server.replica.apply import Applier, NodeFailure
 from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.replica.eviction import Evictor
-from pyraft_fast._server.replica.expiry import Expiry, NextDeadline
+from pyraft_fast._server.replica.expiry import Expiry
 from pyraft_fast._server.replica.memory import Memory
-from pyraft_fast._server.replica.origin import Origin, settle_all
 from pyraft_fast._server.replica.propose import SWEEP_SECONDS, Proposer
 from pyraft_fast._server.replica.reader import Reader
 from pyraft_fast._server.replica.reads import ReadQueue
@@ -61,19 +57,14 @@ from pyraft_fast.future import Future
 
 logger = logging.getLogger(__name__)
 
-SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
 JOB_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
-TAKE_BYTES: Final = MIB // 4
 RECENT_MAX: Final = 50
-LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 
 Spawn = Callable[[asyncio.AbstractEventLoop, ConsensusEvents], Consensus]
 
 
 class ShardOwner(Protocol):
     """The service, as its shard sees it."""
-
-    waits: Any  # `Waits`, the callers that wait for keys
 
     def open(self) -> None: ...
     def role_changed(self) -> None: ...
@@ -82,7 +73,6 @@ class ShardOwner(Protocol):
     def resume(self) -> None: ...
     def halt(self) -> None: ...
     def ended(self) -> None: ...
-    def has_waiters(self) -> bool: ...
 
 
 class Shard(VersionOwner):
@@ -108,25 +98,24 @@ class Shard(VersionOwner):
         self._owner = owner
         self.gate = host.store.databases.gate
         self.gate.reset(loop.time)
-        self.dirty: list[Origin] = []
-        self._has_waiters = False  # consensus knows that clients wait for what others write
-        self._drain_soon = DeferredCall(loop, self.drain)
-        self.settle_soon = DeferredCall(loop, self.settle)
+        self.turn = turn.Turn(loop, system)
+        self.settle, dirty = self.turn.settle, self.turn.dirty
+        self.arm = DeferredCall(loop, self._sweep, SWEEP_SECONDS)  # a check for overdue commands
         self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
         self.versions = Versions(host, loop, self, settings.folder, system.disk)
         self.versions.accepts_changes = settings.accept_changes
         self.versions.databases = settings.databases
         self.rows = Rows(host, self.versions, about_connections)
         host.store.changes.choose_events(settings.notify_events)
-        self.proposer = Proposer(loop, self.dirty, owner.resume, self.arm)
-        self.read_queue = ReadQueue(loop, self, self.dirty, settings.reads, self.arm, system)
+        self.proposer = Proposer(loop, dirty, owner.resume, self.arm)
+        self.read_queue = ReadQueue(loop, self.turn, dirty, settings.reads, self.arm, system)
         self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
         self.guard = Guard(host, settings.digests, loop, self, settings.folder, system.disk)
         self.stall = apply_stall.ApplyStall(host, loop, self.versions, self)
         self.outcomes = OutcomeLog(host, loop, settings, self.versions, self.stall, system.disk)
         self.reader.holder = self.guard.holder
         self.applier = Applier(
-            host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
+            host, self.rows, self.proposer, self.read_queue, dirty, self._membership,
             self.guard.track, self.versions.foreign, lambda: self.versions.has_new_others, system,
         )  # fmt: skip
         host.store.databases.once = Once(host.store, self.applier.run_wrapped)
@@ -135,7 +124,6 @@ class Shard(VersionOwner):
         self.computing = self._takeover.computing
         self.clocks = clocks.Clocks(host, loop, self, system)
         self.expiry = Expiry(loop, host.store, self.proposer, self.clocks.now_ms)
-        self._next_deadline = NextDeadline(host.store, self.read_queue.lock)
         evictor = Evictor(host.store, self.proposer, self.versions.need, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, self.versions, system)
         self.saving = SnapshotScheduler(
@@ -147,20 +135,19 @@ class Shard(VersionOwner):
         self.restarts = Restarts(loop, self._start_consensus)
         self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
         self._named: list[str] = []  # the members last recorded in `recent`
-        self.consensus: Consensus | None = None
         self.role = self._reported_role = NO_ROLE
         self.cluster = 0
         self.started_ms = system.wall_ms()
         self.started = Future(("start",))
         self.is_current = False  # it has caught up with the log since its data were replaced
         self._barrier: Barrier | None = None
-        self._fatal: tuple[int, str] | None = None
-        self._taken: deque[Any] = deque()
-        self._loading: Iterator[None] | None = None
-        self._after_load: Callable[[], None] | None = None
         self.is_stopping = False
-        self.writes_last = False  # a snapshot that the stop waits for, however long it takes
-        self._sweeping: asyncio.TimerHandle | None = None
+        self.turn.connect(self)
+
+    @property
+    def consensus(self) -> Consensus | None:
+        """The consensus process, while it runs."""
+        return self.turn.consensus
 
     # Starting
 
@@ -181,10 +168,10 @@ class Shard(VersionOwner):
         events = ConsensusEvents(
             self._ready, self._role, self._resend, self.requests.done,
             partial(log_line, self.host), lambda status, text: self.fail(text, status),
-            self.drain, self._ended, self._receive, self.saving.ask, self.stage.add,
+            self.turn.drain, self._ended, self._receive, self.saving.ask, self.stage.add,
         )  # fmt: skip
         try:
-            self.consensus = self._spawn(self.loop, events)
+            self.turn.consensus = self._spawn(self.loop, events)
         except (OSError, RaftException) as error:
             self.fail(f"the consensus process cannot be started: {error}", 1)
 
@@ -214,7 +201,7 @@ class Shard(VersionOwner):
             self.ask(Future(("transfer",)), ConsensusRequest("transfer", [""]))
         if self.consensus is not None:
             self.consensus.fetch(index, nid)
-        self._drain_soon()  # entries are skipped until it arrives
+        self.turn.drain_soon()  # entries are skipped until it arrives
 
     def _ready(self, ready: Ready) -> None:
         self.cluster = ready.cluster
@@ -224,53 +211,36 @@ class Shard(VersionOwner):
         if self.guard.track.every:
             self.outcomes.open(ready.incarnation, ready.snapshot_index)
             self.applier.check_with(self.outcomes)
-        self._has_waiters = False
+        self.turn.has_waiters = False
         self.saving.known(ready.snapshot_index)
         shortcut = None if self.consensus is None else self.consensus.shortcut
         self.proposer.new_session(ready.start, self.consensus, shortcut)
-        loaded = partial(self._loaded, self.consensus)
         if ready.snapshot_path and ready.snapshot_index > self.applier.index:
-            self._load(ready.snapshot_path, loaded)
+            self.load(ready.snapshot_path, self.consensus)
         else:
-            loaded()
+            self._loaded(self.consensus)
 
     def _loaded(self, consensus: Consensus | None) -> None:
         """The snapshot, if any, is loaded: ask `consensus` for the log after it."""
         if consensus is not None and consensus is self.consensus:
             consensus.applied(self.applier.index)
-        self._drain_soon()
+        self.turn.drain_soon()
         if not self.started.done():
             self.callbacks.notify("on_start")
             self._owner.open()
 
     # Messages to and from consensus
 
-    def read(self, context: int, by_lease: bool) -> None:
-        if self.consensus is not None:
-            self.consensus.read(context, by_lease)
-
-    def lease(self) -> tuple[int, int] | None:
-        consensus = self.consensus  # the caller may be in another thread
-        shown = None if consensus is None else consensus.lease()
-        if shown is None or shown[0] != self.applier.index:
-            return None
-        index, clock_ms, expiry = shown
-        if not HORIZON_UNIT <= expiry < SOLE_VOTER:
-            return clock_ms, expiry
-        if self.applier.applying or self.is_loading():
-            return None
-        horizon_ms = clock_ms + expiry // HORIZON_UNIT
-        is_clear = horizon_ms < self._next_deadline.after(index)
-        return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
-
     def _role(self, now: RoleStatus) -> None:
         self._reported_role = now
         self.stage.lead(now.role == "leader")
-        self._show_role()
+        self.show_role()
 
-    def _show_role(self) -> None:
+    def show_role(self) -> None:
+        """Act on the role that consensus has reported, as far as the applied log allows."""
         before = self.role
         now = self.role = shown(self._reported_role, before, self.applier.term)
+        self.turn.is_role_pending = now.role != self._reported_role.role
         leads = now.role == "leader" and now.serving
         self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
         # A leader that still reads its log is shown as a follower, but nobody tells it the time.
@@ -294,7 +264,7 @@ class Shard(VersionOwner):
             self.callbacks.notify("on_ready")
         if before.serving and not now.serving:
             self.host.store.changes.tracking.forget()  # we no longer see other nodes' writes
-        self.settle_soon()
+        self.turn.settle_soon()
 
     def update_serving(self) -> None:
         """Serve if both the leader and the cluster's time are known."""
@@ -319,7 +289,7 @@ class Shard(VersionOwner):
         A program with its own commands knows that only after it has caught up with the log.
         """
         serving = self.role.serving and self.clocks.is_settled
-        if serving and not self.is_current and self._is_whole and not self.is_stopping:
+        if serving and not self.is_current and self.turn.is_whole() and not self.is_stopping:
             if self.role.role == "leader":  # it has applied an entry of its own term
                 self._set_current(True)
             elif self._barrier is None:
@@ -332,7 +302,7 @@ class Shard(VersionOwner):
 
     def _barrier_passed(self, done: Future) -> None:
         self._barrier = None
-        if done.value is True and self._is_whole:
+        if done.value is True and self.turn.is_whole():
             self._set_current(True)
         self.loop.call_soon(self._let_write)
 
@@ -352,10 +322,9 @@ class Shard(VersionOwner):
 
     def fail(self, text: str, status: int) -> None:
         """Stop the node with an error. Only the first call counts."""
-        if self._fatal is not None or self.is_stopping:
+        if self.turn.has_failed or self.is_stopping:
             return
-        self._fatal = (status, text)
-        self.gate.loading = True
+        self.turn.has_failed = self.gate.loading = True
         if not self.started.done():
             self.started.set(RaftException(text))
         else:
@@ -363,14 +332,11 @@ class Shard(VersionOwner):
 
     def _ended(self, how: str) -> None:
         """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
-        consensus, self.consensus = self.consensus, None
+        consensus, self.turn.consensus = self.consensus, None
         if consensus is None:
             return
-        if self._fatal is None and not self.guard.halted:
-            with self.read_queue.lock:
-                self._drain_rest(consensus)
-                self.guard.turn()
-        self._taken.clear()
+        self.turn.drain_rest(consensus)
+        self.turn.forget()
         self.proposer.drop_session()  # first, or another thread might use a closed descriptor
         consensus.kill()
         consensus.close()
@@ -381,7 +347,7 @@ class Shard(VersionOwner):
             return
         self._role(RoleStatus("joining", self.role.term, "", "", False))
         self.settle()
-        if self._fatal is not None:
+        if self.turn.has_failed:
             return
         text = self.restarts.ended(how)
         if text is not None:
@@ -415,7 +381,7 @@ class Shard(VersionOwner):
         return program._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill)
 
     def is_loading(self) -> bool:
-        return self._loading is not None or self.stall.is_inside_entry
+        return self.turn.is_loading or self.stall.is_inside_entry
 
     def write_ahead(self, words: list[Any]) -> None:
         """Propose a system command ahead of all unsent writes, whose meaning may depend on it."""
@@ -425,7 +391,7 @@ class Shard(VersionOwner):
 
     def may_compute(self) -> bool:
         is_settled = self.clocks.is_settled and self.role.role == self._reported_role.role
-        is_sound = self._is_whole and not (self._is_blocked or self.guard.is_undecided)
+        is_sound = self.turn.is_whole() and not (self._is_blocked or self.guard.is_undecided)
         return is_settled and is_sound and self.proposer.start != 0
 
     def log_time_ms(self) -> int:
@@ -452,14 +418,9 @@ class Shard(VersionOwner):
 
     # Applying
 
-    @property
-    def _is_whole(self) -> bool:
-        """Whether the data are complete and correct as of some entry."""
-        return self._loading is None and self._fatal is None and not self.guard.halted
-
     def is_ending(self) -> bool:
         """Whether no more commands are taken."""
-        return self.is_stopping or self._fatal is not None or self.guard.halted
+        return self.is_stopping or not self.turn.is_sound()
 
     @property
     def _is_blocked(self) -> bool:
@@ -473,7 +434,7 @@ class Shard(VersionOwner):
 
     @property
     def _holds_clients(self) -> bool:
-        return self._is_blocked or self.guard.is_undecided or not self._is_whole
+        return self._is_blocked or self.guard.is_undecided or not self.turn.is_whole()
 
     def update_loading(self) -> None:
         """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
@@ -489,105 +450,14 @@ class Shard(VersionOwner):
     def go_on(self) -> None:
         """Resume after an apply stall."""
         self.update_loading()
-        self.drain()
-
-    def _pass_over(self, record: Any) -> None:
-        """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
-        head, error = _entry.header(record), self.stall.error
-        if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self.applier.index:
-            self.applier.index += error.is_applied
-            self.stall.end()
-            self.update_loading()
-        elif not (error and head.kind in LOGGED):
-            self.applier.record(record)
-
-    def drain(self) -> None:
-        """Take and apply records for at most a time slice, then answer."""
-        if not self._is_whole or (self.stall and not self.stall.is_fetching):
-            return  # `drain` is called again after the load or apply stall
-        with self.read_queue.lock:  # the program's threads see no entry before it is checked
-            self._apply_slice()
-            if not self.guard.turn():  # before any answer leaves
-                return
-        if self._reported_role.role != self.role.role:
-            self._show_role()
-        self.settle()
-        if self.stage.is_busy:
-            self.stage.run()
-        self.expiry.applied()
-        if self._is_whole and not self.is_stopping:  # a stop would kill the writer
-            self.saving.write_if_due()
-
-    def _apply_slice(self) -> None:
-        until = self.system.monotonic() + SLICE_SECONDS
-        changes = self.host.store.changes
-        deferred = changes.deferred = {}
-        try:
-            while self.consensus is not None and self._drain_some(self.consensus):
-                if self.system.monotonic() > until:
-                    self._drain_soon()
-                    break
-        except Exception as error:
-            self._apply_failed(error)
-        changes.deferred = None
-        for call in deferred:
-            call()
-        if self.outcomes.unwritten:
-            self.outcomes.write()
+        self.turn.drain()
 
     def drain_to_removal(self) -> bool:
         """Apply the remaining records, and return whether they include this node's removal."""
         self.apply_remaining()
         return self.applier.incarnation in self.applier.members.removed
 
-    def _drain_some(self, consensus: Consensus) -> bool:
-        """Apply one portion of the ring. Returns False if nothing more can be applied."""
-        taken = self._taken
-        if not taken:
-            taken.extend(consensus.take(TAKE_BYTES))
-        applier = self.applier
-        take = self._pass_over if self.stall.is_fetching else applier.record
-        while taken and self._loading is None:
-            if self._owner.waits.waiters:
-                self._apply_watched(taken[0], take)
-            else:
-                take(taken[0])
-            taken.popleft()
-            applier.give_way()
-            if self.stall.after_entry is not None:
-                after_entry, self.stall.after_entry = self.stall.after_entry, None
-                after_entry()
-            if applier.snapshot_wanted is not None:
-                path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
-                self._load(path, partial(self._loaded, consensus))
-                take = applier.record  # a small snapshot has already ended the apply stall
-            elif taken and self.versions.has_migrated:  # such entries are short, but slow to apply
-                self.versions.has_migrated = False
-                return True
-        if not taken:  # even during a load: the next record may be a long time coming
-            consensus.release()
-        return self._loading is None and not consensus.sleep()
-
-    def _apply_watched(self, record: Any, take: Callable[[Any], None]) -> None:
-        """Apply a record, and wake the callers that wait for a key that it touched."""
-        self._owner.waits.start_tracking()
-        try:
-            take(record)
-        finally:
-            hits = self._owner.waits.stop_tracking()
-        self._owner.waits.touched(hits)
-
-    def _drain_rest(self, consensus: Consensus) -> None:
-        """Apply the committed records left in the ring. Any that we cannot run stay in the log."""
-        if self.stall and not self.stall.is_fetching:
-            return
-        try:
-            while self._loading is None and self._drain_some(consensus):
-                continue
-        except Exception as error:
-            self._apply_failed(error)
-
-    def _apply_failed(self, error: Exception) -> None:
+    def apply_failed(self, error: Exception) -> None:
         """Stand still before an entry that this program cannot run. Other errors are fatal."""
         index = self.applier.index
         if isinstance(error, Unable):
@@ -600,50 +470,38 @@ class Shard(VersionOwner):
             logger.error("applying the log failed after entry %d", index, exc_info=error)
             self.fail(f"applying the log failed after entry {index}: {error!r}", 1)
 
-    def settle(self) -> None:
-        """Send the answers, and let connections resume their held commands."""
-        settle_all(self.dirty)
-        has_waiters = self._owner.has_waiters()
-        if has_waiters != self._has_waiters and self.consensus is not None:
-            self._has_waiters = has_waiters
-            self.consensus.set_has_waiters(has_waiters)
-
     # Snapshots
 
-    def _load(self, path: str, then: Callable[[], None]) -> None:
-        """Load a snapshot in slices, then call `then`."""
+    def load(self, path: str, consensus: Consensus | None) -> None:
+        """Load a snapshot in slices, and then ask `consensus` for the log after it."""
         self.saving.writer.measure(path)
         self._owner.entries_skipped()
         self._set_current(False)
-        self._loading = self.applier.load(path)
-        self._after_load = then
+        self.turn.is_loading = True
         self.reader.begin_load(self.loop.time())
         self.arm()
-        self._load_step()
+        self._load_step(self.applier.load(path), consensus)
 
-    def _load_step(self) -> None:
-        loading, then = self._loading, self._after_load
-        if loading is None or then is None:
-            return
-        until = self.system.monotonic() + SLICE_SECONDS
+    def _load_step(self, steps: Iterator[None], consensus: Consensus | None) -> None:
+        until = self.system.monotonic() + turn.SLICE_SECONDS
         try:
-            for _ in loading:
+            for _ in steps:
                 if self.system.monotonic() > until:
-                    self.loop.call_soon(self._load_step)
+                    self.loop.call_soon(self._load_step, steps, consensus)
                     return
         except Exception as error:  # half a snapshot must never be served
             self.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
             return
-        self._loading = self._after_load = None
+        self.turn.is_loading = False
         self.stall.end()
         self.guard.forget()
-        self._owner.waits.all_touched()
+        self.rows.waits.all_touched()
         self._replaced()
         shared_settings.adopt(self.host)
         self.note(f"loaded the snapshot of entry {self.applier.index}")
         self.saving.loaded()
         self.update_loading()
-        then()
+        self._loaded(consensus)
 
     def _replaced(self) -> None:
         """Notify observers that the data were replaced."""
@@ -687,31 +545,29 @@ class Shard(VersionOwner):
     def second_passed(self) -> None:
         self.guard.tick()
         self.repair.second_passed()
-        if self._is_whole:
+        if self.turn.is_whole():
             self.outcomes.tick(self.applier.index, self.applier.term)
         self.memory.second_passed()
+        self.saving.check_at_bytes = 0  # the settings may have changed
         self.versions.tick()
         with self.read_queue.lock:  # it packs values
             self.host.store.databases.second_passed()
+
+    def reset_stats(self) -> None:
+        """Zero the counters."""
+        self.read_queue.reset_stats()
+        self.rows.reset_stats()
+        self.rows.failures.clear()
+        self.proposer.refused.reset()
+        self.proposer.commits.reset()
+        self.callbacks.failures = 0
 
     def _run_jobs(self) -> None:
         with self.host.data_lock:
             if self.host.store.background_jobs.do_some():
                 self._jobs_soon()
 
-    def arm(self) -> None:
-        """Schedule a check for overdue commands."""
-        if self._sweeping is None:
-            self._sweeping = self.loop.call_later(SWEEP_SECONDS, self._sweep)
-
-    def arm_from_outside(self) -> None:
-        """`arm` for any thread. A sweep that begins after this call sees the thread's batch."""
-        if self._sweeping is None:
-            with contextlib.suppress(RuntimeError):  # the loop is closed
-                self.loop.call_soon_threadsafe(self.arm)
-
     def _sweep(self) -> None:
-        self._sweeping = None
         now = self.loop.time()
         self._takeover.sweep()
         self.proposer.sweep(now)
@@ -719,16 +575,11 @@ class Shard(VersionOwner):
         self.requests.sweep(now)
         self.reader.sweep(now)
         self.settle()
-        held = self.guard.sweep(now) or self._loading is not None
+        held = self.guard.sweep(now) or self.turn.is_loading
         if held or not (self.proposer.idle and self.read_queue.idle and self.requests.idle):
             self.arm()
 
     # Stopping
-
-    @property
-    def can_answer(self) -> bool:
-        """Whether commands in flight can still complete."""
-        return self.consensus is not None and self._fatal is None and not self.guard.halted
 
     def refuse_unsent(self, error: RaftException) -> None:
         """Answer every read, and every write that has not left this node, with `error`."""
@@ -739,42 +590,22 @@ class Shard(VersionOwner):
 
     def apply_remaining(self) -> None:
         """Apply and answer everything left in the ring."""
-        if self.consensus is not None and self._is_whole:
-            with self.read_queue.lock:
-                self._drain_rest(self.consensus)
-                self.guard.turn()
+        if self.consensus is not None and self.turn.is_whole():
+            self.turn.drain_rest(self.consensus)
             self.settle()
-
-    def write_last(self, then: Callable[[], None]) -> None:
-        """Write a last snapshot if needed, so that a newer program replays no old commands."""
-        is_needed = bool(self.versions.used) and self._is_whole and not self.stall
-        self.writes_last = is_needed and self.consensus is not None
-        if not self.writes_last:
-            then()
-        elif self.saving.writer.busy:
-            self.loop.call_later(SWEEP_SECONDS, self.write_last, then)
-        else:
-            future = Future(("snapshot",))
-            future.add_done_callback(lambda _: self._wrote_last(then))
-            self.saving.write([(future, None)])
-
-    def _wrote_last(self, then: Callable[[], None]) -> None:
-        self.writes_last = False
-        then()
 
     def drop_consensus(self) -> None:
         """Kill consensus, and fail everything that depends on it."""
         self.stall.end()
         self.versions.lead(False, False)
         self.memory.stop()
-        if self._sweeping is not None:
-            self._sweeping.cancel()
+        self.arm.cancel()
         self.saving.stop()
         self.outcomes.close()
         self.requests.drop()
         self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
-        self._taken.clear()
-        consensus, self.consensus = self.consensus, None
+        self.turn.forget()
+        consensus, self.turn.consensus = self.consensus, None
         if consensus is not None:
             consensus.kill()
             consensus.close()

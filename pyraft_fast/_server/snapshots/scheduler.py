@@ -60,14 +60,16 @@ class SnapshotScheduler:
         self.backups = Backups(loop, self.want)
         self.index = 0  # the last entry in the newest snapshot
         self.seconds = 0  # when this process last wrote a snapshot
+        self.check_at_bytes = 0  # none is due while the applier's `log_bytes` are fewer
         self._inside = (0, 0)  # commands and log bytes of the one being written
         self._wanted: list[Waiter] = []  # need a snapshot that starts after their request
 
     def write_if_due(self) -> None:
         """Start a snapshot if the log has grown enough since the last one."""
-        if self._owner.is_loading():
-            return
-        if self.writer.is_due(*self._applier.behind(self.index), self._settings.log_max):
+        left = self.writer.bytes_left(*self._applier.behind(self.index), self._settings.log_max)
+        self.check_at_bytes = self._applier.log_bytes + left
+        is_due = left <= 0 and self.writer.may_start
+        if is_due and not (self._owner.is_loading() or self._owner.is_ending()):
             self.write([])
 
     def write(self, waiters: list[Waiter]) -> None:
@@ -121,7 +123,7 @@ class SnapshotScheduler:
 
     def known(self, index: int) -> None:
         """Record that a snapshot exists at this index."""
-        self.index = max(self.index, index)
+        self.index, self.check_at_bytes = max(self.index, index), 0
 
     def loaded(self) -> None:
         """Record that the data were loaded from a snapshot, at startup or from a peer."""

@@ -121,24 +121,22 @@ class SnapshotWriter:
         self._result = b""
         self._loop.add_reader(reader, self._readable)
 
-    def is_due(self, commands: int, log_bytes: int, entries: int, commands_max: int | None) -> bool:
-        """Whether a snapshot is due and may start now.
+    def bytes_left(self, commands: int, nbytes: int, entries: int, commands_max: int | None) -> int:
+        """The least that the log must still grow by until a snapshot is due. It may be negative.
 
         The number of commands decides. Unless the user has set `commands_max`, the log must also be
         large enough to justify a snapshot. The limit on entries always applies, because the log
-        must reach back to the newest snapshot.
+        must reach back to the newest snapshot. A command or an entry counts as one byte.
         """
-        if not self.may_start:
-            return False
-        if entries >= SNAPSHOT_ENTRIES_MAX:
-            return True
+        entries_left = SNAPSHOT_ENTRIES_MAX - entries
         if commands_max or common.CONF_LOG_MAX != common.LOG_MAX_DEFAULT:
-            return commands >= (commands_max or common.CONF_LOG_MAX)
-        commands_enough = max(LOG_COMMANDS_MAX, self.last_bytes // ITEM_BYTES)
-        if log_bytes >= LOG_BYTES_MAX or commands >= commands_enough:
-            return True  # a few commands with large values make a long log, too
-        log_bytes_min = max(LOG_BYTES_MIN, self.last_bytes)
-        return commands >= common.LOG_MAX_DEFAULT and log_bytes >= log_bytes_min
+            return min(entries_left, (commands_max or common.CONF_LOG_MAX) - commands)
+        return min(
+            entries_left,
+            max(LOG_COMMANDS_MAX, self.last_bytes // ITEM_BYTES) - commands,
+            LOG_BYTES_MAX - nbytes,  # a few commands with large values make a long log, too
+            max(common.LOG_MAX_DEFAULT - commands, max(LOG_BYTES_MIN, self.last_bytes) - nbytes),
+        )
 
     def measure(self, path: str) -> None:
         """Record the size of the newest snapshot, which is at `path`."""

@@ -47,7 +47,7 @@ class _ReplayApplier(Applier):
     def __init__(self, service: NodeService, track: Track) -> None:
         super().__init__(
             service.host, service.shard.rows, service.shard.proposer,
-            service.shard.read_queue, service.shard.dirty,
+            service.shard.read_queue, service.shard.turn.dirty,
             lambda: None, track,
         )  # fmt: skip
         self._versions = service.shard.versions

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.replica import shard
+from pyraft_fast._server.replica import turn
 from pyraft_fast.node import RaftNode
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
@@ -62,7 +62,7 @@ def test_a_leader_hands_over_although_a_follower_has_just_restarted(
 
 
 def test_nothing_counts_on_a_node_that_replays_its_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shard, "TAKE_BYTES", 1)  # one entry in each turn, as if they were large
+    monkeypatch.setattr(turn, "TAKE_BYTES", 1)  # one entry in each turn, as if they were large
     slow: list[Node] = []
 
     def prepare(program: RaftNode) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pyraft_fast._ipc import pipe
-from pyraft_fast._ipc.ring import clear
+from pyraft_fast._ipc.ring import clear, wake
 from pyraft_fast._ipc.spawn import Child, start_child
 from pyraft_fast._native import _entry
 from pyraft_fast._server.replica.sessions import FRESH, Sessions
@@ -136,7 +136,7 @@ class FakeServing:
         if self.child is None or self.is_gone:
             return
         watched = [self.child.pipe.fileno(), self.child.to_serving]
-        if self.is_taking and not self.child.reader.sleep():
+        if self.is_taking and not self.child.ring.sleep():
             seconds = 0.0
         select.select(watched, [], [], seconds)
         clear(self.child.to_serving)
@@ -186,10 +186,16 @@ class FakeServing:
 
     def _take_records(self) -> None:
         assert self.child is not None
-        while records := self.child.reader.take(1 << 20):
+        while records := self.child.ring.take(1 << 20):
             for record in records:
                 self._record(bytes(record))
-            self.child.reader.release()
+            self._release()
+        self._release()  # part of a large record may have been taken
+
+    def _release(self) -> None:
+        assert self.child is not None
+        if self.child.ring.release():
+            wake(self.child.to_consensus)
 
     def _record(self, record: bytes) -> None:
         assert _entry.verify(record)

@@ -27,7 +27,7 @@ from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotOffer
-from pyraft_fast._ipc.ring import RingReader, clear, make_wakeup, wake
+from pyraft_fast._ipc.ring import clear, make_wakeup, wake
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._ring import Ring
@@ -326,9 +326,8 @@ class Process:
         self.loop = HandLoop()
         self.is_alive = True
         self.to_serving, self.to_consensus = self._wakeups = [make_wakeup(), make_wakeup()]
-        self.given_ring = Ring.create(rng.choice(RING_SIZES))
-        self.ring = Ring.attach(self.given_ring.fd)
-        self.reader = RingReader(self.given_ring, self.to_consensus)
+        self.ring = Ring.create(rng.choice(RING_SIZES))
+        self.own_ring = Ring.attach(self.ring.fd)
         self.given_mailbox = Mailbox.create(rng.choice(SLOT_SIZES))
         self.mailbox_taken = Mailbox.attach(self.given_mailbox.fd)
         self.pipe, self.link = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -337,10 +336,10 @@ class Process:
             end.setblocking(False)
         self.out = bytearray()
         transport: Any = SimpleNamespace(write=self._write, get_write_buffer_size=self._unsent)
-        self.parent = Pipe(lambda _: self.node, idle, str, self.ring.add_received)
+        self.parent = Pipe(lambda _: self.node, idle, str, self.own_ring.add_received)
         self.parent.connection_made(transport)
         later = partial(self.loop.call_later, LAZY_SECONDS) if rng.random() < 0.8 else None
-        self.publisher = Publisher(self.ring, lambda: wake(self.to_serving), later)
+        self.publisher = Publisher(self.own_ring, lambda: wake(self.to_serving), later)
         self.node = Half(self.parent, self.publisher)
         self.chief: Chief | None = None
         self.is_joining = start == 1 and rng.random() < 0.5
@@ -412,13 +411,13 @@ class Process:
         if self.is_alive:
             self.is_alive = False
             self.link.close()
-            self.ring.close()
+            self.own_ring.close()
             self.mailbox_taken.close()
 
     def close(self) -> None:
         self.kill()
         self.pipe.close()
-        self.given_ring.close()
+        self.ring.close()
         self.given_mailbox.close()
         while self._wakeups:
             os.close(self._wakeups.pop())

@@ -16,8 +16,7 @@ from typing import Any
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import OS
 from pyraft_fast._native import _entry
-from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.replica import shard as shard_module
+from pyraft_fast._server.replica import turn
 from pyraft_fast._server.replica.roles import NO_ROLE
 from pyraft_fast._server.replica.shard import Shard
 from tests.sim.loop import HandLoop
@@ -109,16 +108,13 @@ class Applier:
         self.cluster = cluster
         self.files = files
         self.own = own
-        self.incarnation = self.index = self.term = 0
+        self.incarnation = self.index = self.term = self.log_bytes = 0
         self.session = Session(0, 0)
         self.asked: set[int] = set()  # contexts of reads
         self.answered: set[int] = set()
         self.snapshot_wanted: tuple[str, int, int] | None = None
         self.members = SimpleNamespace(members=())
         self.discount = self.give_way = idle
-
-    def behind(self, _: int) -> tuple[int, int, int]:
-        return 0, 0, 0
 
     def record(self, record: Any) -> None:
         head = _entry.header(record)
@@ -166,7 +162,7 @@ class NoStall:
     """An apply stall that never happens, because every command is known."""
 
     is_fetching = False
-    after_entry = None
+    error = after_entry = None
     end = staticmethod(idle)
 
     def __bool__(self) -> bool:
@@ -176,7 +172,7 @@ class NoStall:
 class Nobody:
     """An empty set of waiting clients."""
 
-    waiters = ()
+    waiters = clients = ()
     all_touched = staticmethod(idle)
 
 
@@ -184,6 +180,7 @@ class Saved:
     """Stands in for snapshot saving, which the test does itself."""
 
     writer = SimpleNamespace(measure=idle)
+    check_at_bytes = 1
     ask = write_if_due = staticmethod(idle)
 
     def __init__(self, applier: Applier) -> None:
@@ -208,17 +205,20 @@ class Server(Shard):
         spawn: Callable[[Any, Any], Any],
     ) -> None:
         quiet: Any = SimpleNamespace(
-            halted=False, loading=False, done=lambda *_: True, turn=lambda: True,
+            halted=False, loading=False, done=lambda *_: True, turn=idle,
             receive=idle, drop=idle, hold=idle, notify=idle, announce=idle,
             go_on=idle, log_error=idle,
             applied=idle, update_status=idle, has_migrated=False, is_settled=True,
-            begin=idle, all_touched=idle, has_waiters=lambda: False, resume=idle, open=idle,
+            begin=idle, all_touched=idle, is_busy=False, add=idle, resend=idle,
+            removed=0, resume=idle, open=idle,
             entries_skipped=idle, currency_changed=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),
             ended=self._again, is_undecided=False, forget=idle,
             store=SimpleNamespace(
-                changes=SimpleNamespace(on_replaced=idle),
+                removed=0,
+                changes=SimpleNamespace(on_replaced=idle, has_feed=False, tracking=Nobody()),
+                channels=Nobody(),
                 databases=SimpleNamespace(
                     users=SimpleNamespace(refresh=idle),
                     enter=lambda _: SimpleNamespace(data=SimpleNamespace(pairs=list)),
@@ -234,25 +234,20 @@ class Server(Shard):
         self.applier: Any = Applier(rng, cluster, files, self.own)
         self.gate = self.reader = quiet
         self.host = self.callbacks = self.read_queue = self._owner = self.guard = quiet
-        quiet.waits, quiet.track, quiet.lock = Nobody(), SimpleNamespace(every=0), nullcontext()
+        quiet.waits, quiet.lock = Nobody(), nullcontext()
+        quiet.track = SimpleNamespace(every=0, needs_guard=False)
         self.outcomes = SimpleNamespace(unwritten=[], snapshot_taken=id, close=list)
-        self.versions = self.rows = self.expiry = self.clocks = quiet
+        self.versions = self.rows = self.expiry = self.clocks = self.stage = quiet
         self.stall: Any = NoStall()
         self.requests = self.restarts = self.started = quiet
         self.saving: Any = Saved(self.applier)
         self._spawn, self.system = spawn, OS
-        self.dirty, self._has_waiters = [], False
-        self.consensus = None
+        self.turn = turn.Turn(loop, OS)
+        self.turn.connect(self)
+        self.settle, self.arm = self.turn.settle, idle  # requests never time out here
         self.role = self._reported_role = NO_ROLE
         self.cluster = 0
-        self._fatal = None
         self._barrier = quiet  # stays pending; no client here waits for it
-        self._taken = deque()
-        self._loading = self._after_load = None
-        self._drain_soon, self.settle_soon = (
-            DeferredCall(loop, self.drain),
-            DeferredCall(loop, self.settle),
-        )
         self.is_stopping = self.is_current = False
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
@@ -267,14 +262,11 @@ class Server(Shard):
     def note(self, text: str) -> None:
         """Do nothing, because no test reads this node's status."""
 
-    def _apply_failed(self, error: Exception) -> None:
+    def apply_failed(self, error: Exception) -> None:
         raise error
 
     def _role(self, now: RoleStatus) -> None:
         self._reported_role = self.role = now
-
-    def arm(self) -> None:
-        """Do nothing, because requests never time out here."""
 
     def _again(self, _: str) -> None:
         self.played.call_later(0, self._start_consensus)
@@ -282,12 +274,12 @@ class Server(Shard):
     @property
     def is_loading(self) -> bool:
         """Whether a snapshot is being loaded."""
-        return self._loading is not None
+        return self.turn.is_loading
 
     def step(self) -> bool:
         """Run one callback or descriptor, at a random speed."""
-        shard_module.SLICE_SECONDS = self.rng.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
-        shard_module.TAKE_BYTES = self.rng.choice((1, 200, 5000))  # type: ignore[misc]
+        turn.SLICE_SECONDS = self.rng.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
+        turn.TAKE_BYTES = self.rng.choice((1, 200, 5000))  # type: ignore[misc]
         if self.rng.random() < 0.5:
             return self.played.step() or self.played.poll(self.rng)
         return self.played.poll(self.rng) or self.played.step()
@@ -297,7 +289,7 @@ class Server(Shard):
         if self.consensus is not None and self.own.start:
             self.contexts += 1
             self.applier.asked.add(self.contexts)
-            self.read(self.contexts, False)
+            self.turn.read(self.contexts, False)
 
     def begin_snapshot(self) -> None:
         """Start a snapshot of the current data."""

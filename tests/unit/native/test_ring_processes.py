@@ -69,9 +69,9 @@ def test_a_stream_from_the_child_arrives_whole(
     wish = {"seed": ring_bytes + length_max, "count": count, "length_max": length_max}
     with child_with(ring_bytes, part="write", **wish) as child:
         side = Side(child.pipe, child.to_serving)
-        read_stream(side, child.reader, count, got.append)
+        read_stream(side, child.ring, child.to_consensus, count, got.append)
         sent, checksum, _ = receive(child.pipe).value
-        assert child.reader.take(1) == []
+        assert child.ring.take(1) == []
         assert child.ring.stats()["used"] == 0
     assert sent == count == len(got)
     assert zlib.crc32(b"".join(got)) == checksum
@@ -94,7 +94,7 @@ def test_both_sides_sleep_often_and_always_wake() -> None:
     got: list[bytes] = []
     with child_with(4096, part="write", seed=5, count=count, length_max=900) as child:
         side = Side(child.pipe, child.to_serving)
-        read_stream(side, child.reader, count, got.append)
+        read_stream(side, child.ring, child.to_consensus, count, got.append)
         _, _, writer_sleeps = receive(child.pipe).value
         stats = child.ring.stats()
     check_prefix(got, 5, 900)
@@ -150,9 +150,11 @@ def test_a_killed_writer_leaves_a_prefix_of_its_stream(seed: int) -> None:
     wish = {"seed": seed, "count": 10**9, "length_max": length_max}
     with child_with(ring_bytes, part="write", **wish) as child:
         with pytest.raises((Gone, ConnectionResetError)):
-            read_stream(Side(child.pipe, child.to_serving), child.reader, 10**9, seen)
+            read_stream(
+                Side(child.pipe, child.to_serving), child.ring, child.to_consensus, 10**9, seen
+            )
         assert child.how() == "signal SIGKILL"
-        assert child.reader.take(1) == []
+        assert child.ring.take(1) == []
     assert len(got) >= stop_after
     check_prefix(got, seed, length_max)
 
@@ -186,8 +188,8 @@ def test_a_killed_child_leaves_no_memory_and_no_descriptor() -> None:
         with child_with(MIB, part="write", seed=1, count=10**9, length_max=300) as child:
             records: list[memoryview | bytes] = []
             side = Side(child.pipe, child.to_serving)
-            while not (records := child.reader.take(1000)):
-                if child.reader.sleep():
+            while not (records := child.ring.take(1000)):
+                if child.ring.sleep():
                     side.rest()
             child.kill()
         assert bytes(records[0]) == next(stream(1, 1, 300))
@@ -201,6 +203,8 @@ def test_the_next_ring_starts_afresh_after_a_death() -> None:
         got: list[bytes] = []
         with child_with(4096, part="write", seed=seed, count=200, length_max=9_000) as child:
             assert isinstance(child.ring, Ring)
-            read_stream(Side(child.pipe, child.to_serving), child.reader, 200, got.append)
+            read_stream(
+                Side(child.pipe, child.to_serving), child.ring, child.to_consensus, 200, got.append
+            )
             child.kill()
         check_prefix(got, seed, 9_000)

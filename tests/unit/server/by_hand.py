@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.replica import apply, shard
+from pyraft_fast._server.replica import apply, turn
 from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.disk import OS_DISK
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
@@ -125,7 +125,7 @@ def small_slices(patch: pytest.MonkeyPatch, rng: Random) -> Callable[[], float]:
         now += rng.random() * longest
         return now
 
-    patch.setattr(shard, "SLICE_SECONDS", rng.choice([0.0, 0.01]))
-    patch.setattr(shard, "TAKE_BYTES", rng.choice([1, 300, 1 << 20]))
+    patch.setattr(turn, "SLICE_SECONDS", rng.choice([0.0, 0.01]))
+    patch.setattr(turn, "TAKE_BYTES", rng.choice([1, 300, 1 << 20]))
     patch.setattr(apply, "ITEMS_PER_SLICE", rng.choice([1, 1, 3, 1000]))
     return monotonic

@@ -33,7 +33,7 @@ class Ends:
         self.wakeup = make_wakeup()
         started = SimpleNamespace(
             pipe=ours,
-            reader=self.ring,
+            ring=self.ring,
             mailbox=self.mailbox,
             to_serving=0,
             to_consensus=self.wakeup,

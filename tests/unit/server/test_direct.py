@@ -101,6 +101,7 @@ def test_no_read_sees_an_entry_before_its_outcome_is_checked(
         return may_go_on.wait(60)
 
     monkeypatch.setattr(service(bench.node).shard.guard, "turn", check)
+    service(bench.node).shard.guard.track.needs_guard = True  # as after an entry with an outcome
     written = bench.node.engine.submit(["set", "k", "2"])
     assert is_checking.wait(60)
     answer = bench.read("local")

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.divergence.running_digest import ALL, SAMPLED, Track
 from pyraft_fast._server.replica.apply import RUN_SECONDS, Applier
@@ -41,10 +42,10 @@ def applier_of(
     mode: str = SAMPLED,
     answered: bool = False,
 ) -> Applier:
-    host: Any = SimpleNamespace(store=SimpleNamespace(outcome=SimpleNamespace(log=[])))
+    host: Any = SimpleNamespace(store=Store())
     waiting: Any = SimpleNamespace(idle=proposer)
     reading: Any = SimpleNamespace(idle=gate)
-    rows: Any = SimpleNamespace(stopwatch=Stopwatch())
+    rows: Any = SimpleNamespace(stopwatch=Stopwatch(), computer=None)
     dirty: list[Any] = [object()] if answered else []
     system = System(monotonic=processor.monotonic, yield_cpu=processor.sched_yield)
     track = Track(mode, host.store)

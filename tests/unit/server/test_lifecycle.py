@@ -16,7 +16,7 @@ import pytest
 from pyraft_fast import common
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.process import engine, startup
-from pyraft_fast._server.replica import shard
+from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast.errors import StartError, StorageError, TryAgain
@@ -352,7 +352,7 @@ def test_an_installed_snapshot_replaces_the_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slice_seconds: float
 ) -> None:
     """The snapshot loads in one slice, or in many while the ring holds nothing after it."""
-    monkeypatch.setattr(shard, "SLICE_SECONDS", slice_seconds)
+    monkeypatch.setattr(turn, "SLICE_SECONDS", slice_seconds)
     log = FakeLog()
     with running(tmp_path / "a", log) as node, node.client() as client:
         client.ask(*[f"SET key:{number} {number}" for number in range(3000)])

@@ -11,7 +11,7 @@ import pytest
 
 from pyraft_fast._commands.state.codes import LIST, PLAIN
 from pyraft_fast._native import _entry
-from pyraft_fast._server.replica import shard
+from pyraft_fast._server.replica import turn
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast.errors import Loading, Uncertain
@@ -43,7 +43,7 @@ def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
             yield
         yield from slices
 
-    monkeypatch.setattr(shard, "SLICE_SECONDS", 0.0)
+    monkeypatch.setattr(turn, "SLICE_SECONDS", 0.0)
     monkeypatch.setattr(Applier, "load", slow)
     return event
 
@@ -58,8 +58,8 @@ def install(node: FakeNode, file: str, *before: list[str]) -> None:
         consensus.pump()
         log.records += [b""] * (INDEX - len(log.records))
         consensus.name(file, INDEX, 1)
-        service(node).shard.drain()
-        assert service(node).shard._loading is not None
+        service(node).shard.turn.drain()
+        assert service(node).shard.turn.is_loading
 
     node.in_loop(come)
 
@@ -96,7 +96,7 @@ def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
             for words in (["SET", "a", "1"], ["SET", "a", "2"], ["SET", "a", "3"], ["NONE"]):
                 node.log.append_commands(words)
             node.consensus().pump()
-            service(node).shard.drain()
+            service(node).shard.turn.drain()
 
         node.in_loop(come)
         assert "no handler 'none'" in node.failures[0][0]
@@ -114,14 +114,14 @@ def test_an_older_snapshot_does_not_reduce_the_command_count_after_a_newer_one_i
             for _ in range(5):
                 log.append_commands(["INCR", "n"])
             consensus.pump()
-            service(node).shard.drain()
+            service(node).shard.turn.drain()
             service(node).shard.saving.write([])
             log.records += [b""] * (INDEX - len(log.records))
             consensus.name(file, INDEX, 1)
             for _ in range(3):
                 log.append_commands(["INCR", "n"])
             consensus.pump()
-            service(node).shard.drain()
+            service(node).shard.turn.drain()
 
         node.in_loop(come)
         eventually(lambda: node.log.snapshots)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -19,6 +20,7 @@ from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, A
 from pyraft_fast._native import _entry
 from pyraft_fast._server.divergence.digests import DigestReport
 from pyraft_fast._server.divergence.running_digest import SAMPLED, Sum
+from pyraft_fast._server.process.shutdown import ShutdownSequence
 from pyraft_fast._storage.outcomes import RECORD_BYTES
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.machines.purity import pure
@@ -120,8 +122,8 @@ def started(folder: Path, log: FakeLog, **settings: Any) -> Iterator[FakeNode]:
     try:
         yield node
     finally:
-        service(node).shard.write_last = lambda then: then()
-        node.engine.stop()
+        with patch.object(ShutdownSequence, "_write_last", ShutdownSequence._end):
+            node.engine.stop()
 
 
 def crash_after(folder: Path, *commands: str, **settings: Any) -> FakeLog:

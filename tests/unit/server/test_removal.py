@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -126,16 +125,15 @@ def test_a_refusal_is_for_what_waits_and_not_for_later_reads(tmp_path: Path, rea
         service = node.engine._service
         assert service is not None
 
-        def load(loading: Iterator[None] | None) -> None:
-            service.shard._loading = loading
-            service.front.gate.loading = loading is not None
+        def load(is_loading: bool) -> None:
+            service.shard.turn.is_loading = service.front.gate.loading = is_loading
 
-        node.in_loop(lambda: load(iter(())))
+        node.in_loop(lambda: load(True))
         call = node.in_loop(lambda: node.engine.submit(("get", "key")))
         leave(node)
         with pytest.raises(ClusterDown, match="was removed from the cluster"):
             call.get(5)
-        node.in_loop(lambda: load(None))
+        node.in_loop(lambda: load(False))
         node.in_loop(lambda: node.consensus().die())
         client.ask("SET key value")
         assert client.ask("GET key") == "value"

@@ -65,7 +65,7 @@ def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
         batch.add(words, offset)
     node.in_loop(lambda: node.log.append(batch.take(), len(commands)))
     node.in_loop(node.consensus().pump)
-    node.in_loop(service(node).shard.drain)
+    node.in_loop(service(node).shard.turn.drain)
 
 
 def declare(node: FakeNode, number: int, **changed: Any) -> None:

@@ -130,7 +130,7 @@ def test_each_node_of_a_stopping_cluster_waits_for_the_last_writes_of_the_others
                 written.append(loop.time())
                 log.append_commands(["incr", "n"])
                 fake.pump()
-                service(node).shard.drain()
+                service(node).shard.turn.drain()
                 loop.call_later(QUIET_SECONDS / 10, write)
 
         fake.request = note  # type: ignore[method-assign]

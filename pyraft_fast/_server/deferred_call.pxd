@@ -1,0 +1,3 @@
+cdef class DeferredCall:
+    cdef readonly bint is_due
+    cdef object _loop, _action, _seconds, _handle

@@ -1,0 +1,5 @@
+cdef class Sessions:
+    cdef dict _known
+    cdef frozenset _removed
+
+    cpdef judge(self, origin, start, batch)

@@ -1,0 +1,194 @@
+"""A shard's turn: apply the records from the ring for a bounded time, then release the answers.
+
+This is compiled, and the shard's other parts are not. So it calls them only when they have work,
+which each one shows in a field. A turn for a lone SET then runs no interpreted code.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import Any, Final
+
+from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
+from pyraft_fast._ipc.system import System
+from pyraft_fast._limits import MIB
+from pyraft_fast._native import _entry
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.consensus_link import Consensus
+from pyraft_fast._server.replica.expiry import NextDeadline
+from pyraft_fast._server.replica.origin import Origin, settle_all
+
+SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
+TAKE_BYTES: Final = MIB // 4
+LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
+
+
+class Turn:
+    """Loop thread only, except for `lease` and `is_sound`."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, system: System) -> None:
+        self._monotonic = system.monotonic
+        self.dirty: list[Origin] = []  # they have answers
+        self.drain_soon = DeferredCall(loop, self.drain)
+        self.settle_soon = DeferredCall(loop, self.settle)
+        self.consensus: Consensus | None = None
+        self.is_loading = False  # a snapshot
+        self.has_failed = False  # the node is stopping with an error
+        self.is_role_pending = False  # the shard shows it once an entry of its term is applied
+        self.has_waiters = False  # consensus knows that clients wait for what others write
+        self._taken: deque[Any] = deque()
+
+    def connect(self, shard: Any) -> None:
+        """Take the parts of the `Shard`, some of which need this object to be built."""
+        self._shard, self._store, self._lock = shard, shard.host.store, shard.read_queue.lock
+        self._applier: Applier = shard.applier
+        self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
+        self._next_deadline = NextDeadline(self._store, self._lock)
+
+    def forget(self) -> None:
+        """Drop the records that were taken, because their ring is about to be closed."""
+        self._taken.clear()
+
+    def is_sound(self) -> bool:
+        """Whether no error is stopping the node."""
+        return not (self.has_failed or self._guard.halted)
+
+    def is_whole(self) -> bool:
+        """Whether the data are complete and correct as of some entry."""
+        return self.is_sound() and not self.is_loading
+
+    def _may_apply(self) -> bool:
+        return self.is_whole() and (self._stall.error is None or self._stall.is_fetching)
+
+    # For the read queue
+
+    def read(self, context: int, by_lease: bool) -> None:
+        if self.consensus is not None:
+            self.consensus.read(context, by_lease)
+
+    def lease(self) -> tuple[int, int] | None:
+        consensus = self.consensus  # the caller may be in another thread
+        shown = None if consensus is None else consensus.lease()
+        if shown is None or shown[0] != self._applier.index:
+            return None
+        index, clock_ms, expiry = shown
+        if not HORIZON_UNIT <= expiry < SOLE_VOTER:
+            return clock_ms, expiry
+        if self._applier.applying or self._shard.is_loading():
+            return None
+        horizon_ms = clock_ms + expiry // HORIZON_UNIT
+        is_clear = horizon_ms < self._next_deadline.after(index)
+        return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
+
+    # Applying
+
+    def drain(self) -> None:
+        """Take and apply records for at most a time slice, then answer."""
+        if not self._may_apply():
+            return  # `drain` is called again after the load or apply stall
+        shard, applier = self._shard, self._applier
+        with self._lock:  # the program's threads see no entry before it is checked
+            self._apply_slice()
+            if self._track.needs_guard:  # before any answer leaves
+                self._guard.turn()
+        if self._guard.halted:
+            return
+        if self.is_role_pending:
+            shard.show_role()
+        self.settle()
+        if shard.stage.is_busy:
+            shard.stage.run()
+        if self._store.removed != shard.expiry.removed:
+            shard.expiry.applied()
+        if applier.log_bytes >= shard.saving.check_at_bytes:
+            shard.saving.write_if_due()
+
+    def _apply_slice(self) -> None:
+        until = self._monotonic() + SLICE_SECONDS
+        changes = self._store.changes
+        deferred = changes.deferred = {}
+        try:
+            while self.consensus is not None and self._drain_some(self.consensus):
+                if self._monotonic() > until:
+                    self.drain_soon()
+                    break
+        except Exception as error:
+            self._shard.apply_failed(error)
+        changes.deferred = None
+        for call in deferred:
+            call()
+        if self._shard.outcomes.unwritten:
+            self._shard.outcomes.write()
+
+    def drain_rest(self, consensus: Consensus) -> None:
+        """Apply all records left in the ring. Any that we cannot run stay in the log."""
+        with self._lock:
+            try:
+                while self._may_apply() and self._drain_some(consensus):
+                    continue
+            except Exception as error:
+                self._shard.apply_failed(error)
+            if not self.has_failed:
+                self._guard.turn()
+
+    def _drain_some(self, consensus: Consensus) -> bool:
+        """Apply one portion of the ring. Returns False if nothing more can be applied."""
+        shard, applier, stall, taken = self._shard, self._applier, self._stall, self._taken
+        if not taken:
+            taken.extend(consensus.take(TAKE_BYTES))
+        while taken and not self.is_loading:
+            if shard.rows.waits.waiters:
+                self._apply_watched(taken[0], shard.rows.waits)
+            else:
+                self._apply(taken[0])
+            taken.popleft()
+            applier.give_way()
+            if stall.after_entry is not None:
+                after_entry, stall.after_entry = stall.after_entry, None
+                after_entry()
+            if applier.snapshot_wanted is not None:
+                path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
+                shard.load(path, consensus)
+            elif taken and shard.versions.has_migrated:  # such entries are short, but slow to apply
+                shard.versions.has_migrated = False
+                return True
+        if not taken:  # even during a load: the next record may be a long time coming
+            consensus.release()
+        return not (self.is_loading or consensus.sleep())
+
+    def _apply(self, record: Any) -> None:
+        if self._stall.is_fetching:
+            self._pass_over(record)
+        else:
+            self._applier.record(record)
+
+    def _apply_watched(self, record: Any, waits: Any) -> None:
+        """Apply a record, and wake the callers that wait for a key that it touched."""
+        waits.start_tracking()
+        try:
+            self._apply(record)
+        finally:
+            hits = waits.stop_tracking()
+        waits.touched(hits)
+
+    def _pass_over(self, record: Any) -> None:
+        """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
+        head, error = _entry.header(record), self._stall.error
+        if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self._applier.index:
+            self._applier.index += error.is_applied
+            self._stall.end()
+            self._shard.update_loading()
+        elif not (error and head.kind in LOGGED):
+            self._applier.record(record)
+
+    def settle(self) -> None:
+        """Send the answers, and let connections resume their held commands."""
+        settle_all(self.dirty)
+        changes = self._store.changes
+        is_heard = changes.has_feed or self._store.channels.clients or changes.tracking.clients
+        has_waiters = bool(is_heard or self._shard.rows.waits.waiters)
+        if has_waiters != self.has_waiters and self.consensus is not None:
+            self.has_waiters = has_waiters
+            self.consensus.set_has_waiters(has_waiters)
