@@ -107,7 +107,7 @@ class RaftNode(NodeContextManager):
             self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
         self.worker_map: dict[int, Worker] = {0: self.worker}
         self.worker.init_node(self)
-        self.machines = Machines(self, lambda: self.engine.in_direct_read())
+        self.machines = Machines(self, in_direct_read=lambda: self.engine.in_direct_read())
         self._machine_calls: dict[str | None, MachineCalls] = {}  # by read level
         self.engine = Engine(self, self.settings)
         self.machines.add(*settings.machines)

@@ -56,9 +56,11 @@ def changed_key(kind: type[Machine]) -> tuple[str, str]:
 
 
 class Machines:
-    """A node's machines. Every node adds the same ones before it starts."""
+    """A node's machines. Every node adds them before it starts. `is_checked` has no effect."""
 
-    def __init__(self, node: MachineHost, in_direct_read: Callable[[], bool] = bool) -> None:
+    def __init__(
+        self, node: MachineHost, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
+    ) -> None:
         self._node = node
         self._work = Work(node.store)
         self._work.in_direct_read = in_direct_read
