@@ -33,7 +33,7 @@ from pyraft_fast._server.clients import (
 from pyraft_fast._server.clients.client_memory import unsent_bytes
 from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.replica.reads import ReadMode
+from pyraft_fast._server.replica.rounds import ReadMode
 from pyraft_fast._server.replica.row import NOWHERE
 from pyraft_fast._server.sharding.commands import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._server.clients.calls import Call, CallQueue
-from pyraft_fast._server.replica.reads import ReadMode
+from pyraft_fast._server.replica.rounds import ReadMode
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast.future import Future
 

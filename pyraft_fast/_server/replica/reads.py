@@ -40,8 +40,6 @@ from pyraft_fast.read_level import (
     parse_level,
 )
 
-__all__ = ["ReadMode", "ReadQueue"]
-
 RETRY_SECONDS: Final = 0.02
 NS_PER_MS: Final = 1_000_000
 TIMED_ONE_IN: Final = 8  # rounds; a power of two
