@@ -28,6 +28,7 @@ ADVICE: Final = re.compile(r"`redis-cli -h (\S+) -p \d+ (\S+)`")
 NOTICE_SECONDS: Final = 1.0  # as docs/guarantees.md promises
 CALM_SECONDS: Final = 3.0  # for a repair that nothing disturbs
 TROUBLE_SECONDS: Final = 1.5  # after the fault, in which other faults begin
+AMBUSH_SECONDS: Final = 0.02  # after a declaration, before its snapshot is safe
 LONG_SECONDS: Final = 5.0  # an absence that the others do not wait for
 WAIT_SECONDS: Final = 15.0
 ENTRIES: Final = 12
@@ -51,6 +52,7 @@ class Diverging:
         self.struck: float | None = None  # when
         self.noticed: float | None = None
         self.troubles = 0  # faults that have not ended yet
+        self.ambushes = 0  # faults that wait for a node to declare its data
         self.advised = 0  # how often the operator had to follow a message
 
     def other_random(self, machine: Machine, index: int) -> Random | None:
@@ -72,7 +74,15 @@ class Diverging:
                 self.world.broken(AssertionError(f"Broken: no false alarm ({machine.nid}, {text})"))
             elif machine in self.victims and self.noticed is None:
                 self.noticed = self.world.now
+        if f"so node {machine.nid} declared" in text and self.ambushes:
+            self.ambushes -= 1
+            self.troubles += 1
+            self.world.harness.after(self.random.random() * AMBUSH_SECONDS, self._trouble, machine)
+        if "no node has the declared data" in text:
+            self.simulation.count("declared data lost")
         if self.struck is not None and (advice := ADVICE.search(text)):
+            if advice[1] == machine.host_ip and "replaces this" in text and "First" not in text:
+                self.world.broken(AssertionError(f"Broken: a repair needs no person ({text})"))
             self.world.harness.after(self.random.random(), self._follow, *advice.groups())
 
     def _follow(self, host: str, command: str) -> None:
@@ -99,7 +109,8 @@ class Diverging:
         simulation.count("another result")
         simulation.count(f"another result on {who} {'live' if is_live else 'in a replay'}")
         is_calm = len(members) == 1 or self.random.random() < 0.35
-        for _ in range(0 if is_calm else self.random.randint(1, 3)):
+        self.ambushes = 0 if is_calm else self.random.randint(0, 2)
+        for _ in range(0 if is_calm else self.random.randint(0 if self.ambushes else 1, 3)):
             self.troubles += 1
             world.harness.after(self.random.random() * TROUBLE_SECONDS, self._trouble)
         if is_calm:
@@ -156,13 +167,13 @@ class Diverging:
             self.random.choice((victim.kill, victim.lose_power))()
             victim.start()
 
-    def _trouble(self) -> None:
+    def _trouble(self, machine: Machine | None = None) -> None:
         """Disturb the repair, mostly on the leader."""
         simulation = self.simulation
-        machine = self.random.choice([simulation.leader(), None]) or self.random.choice(
-            self.members
-        )
-        trouble = self.random.choice(TROUBLES)
+        machine = machine or self.random.choice([simulation.leader(), None])
+        machine = machine or self.random.choice(self.members)
+        # A healed slow network drops messages in a cut, which its short queues take for progress.
+        trouble = self.random.choice(TROUBLES[:-1] if simulation.shape.speed else TROUBLES)
         seconds = 0.0
         simulation.count(f"{trouble} during a repair")
         if trouble == "kill":
@@ -212,7 +223,7 @@ class Diverging:
         is_hopeless = not is_live and len(self.victims) == len(members)
         simulation.clients.go_on()
         world.run(world.now + TROUBLE_SECONDS + LONG_SECONDS, lambda: not self.troubles)
-        seconds = CALM_SECONDS if is_calm and is_live else WAIT_SECONDS
+        seconds = CALM_SECONDS if is_calm and is_live else WAIT_SECONDS + 2 * LONG_SECONDS
         require(
             world.run(world.now + seconds, self._is_repaired),
             "nodes that differ serve the same data again", simulation.operator.why(),

@@ -22,6 +22,7 @@ BUGS = {
     ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "else self._culprit()", 'else ""'),
+    "lost data are waited for": (f"{_RELOAD}_choose", "= True, 0.0", "= False, 0.0"),
     "the advice names no command": (f"{_RELOAD}_choose", "if best.rank:", "if False:"),
 }  # fmt: skip
 
@@ -32,12 +33,13 @@ def test_another_result_is_repaired_in_every_seed() -> None:
         for when in ("live", "in a replay"):
             assert any(name.endswith(f"{who} {when}") for name in faults)
     assert any(name.endswith("during a repair") for name in faults)
+    assert faults["declared data lost"] or not IS_LONG
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_broken_repair_fails_the_run(bug: str) -> None:
-    rules = "notices that it differs|the same data|is suspended|a person decides"
+    rules = "notices that it differs|the same data|is suspended|person|is on record"
     with made(Edit(*BUGS[bug])), pytest.raises(Violation, match=rules):
-        for seed in range(1, 101):
+        for seed in range(1, 301):
             simulate(seed, QUICK)
