@@ -81,7 +81,8 @@ test-lowest:
 
 ## The manual as a site. A broken link fails the build.
 docs: $(VENV)/.ready-test
-	env -u PYTHONDONTWRITEBYTECODE NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
+	$(BIN)/python tools/site_pages.py
+	env -u PYTHONDONTWRITEBYTECODE $(BIN)/zensical build --clean --strict
 	@echo "to read and search it: $(BIN)/python -m http.server -b 127.0.0.1 -d build/site"
 
 ## Style, types and the manual only; changes no source.

@@ -1,20 +1,13 @@
-# `make docs` builds this site into build/site. tools/docs_hooks.py adds the pages outside docs/.
+# `make docs` builds this site with Zensical, from the pages that tools/site_pages.py has gathered.
 site_name: pyraft-fast
 site_description: A replicated state machine for Python that speaks the Redis protocol
+docs_dir: build/pages
 site_dir: build/site
 strict: true
 use_directory_urls: false
 extra_css: [site.css]
-hooks: [tools/docs_hooks.py]
-
-validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
 
 theme:
-  name: material
   font: false # it would come from the network
   features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, search.highlight]
   palette:
@@ -34,6 +27,7 @@ plugins:
   - mkdocstrings:
       handlers:
         python:
+          paths: [.]
           options:
             allow_inspection: false
             docstring_style: null
@@ -86,6 +80,7 @@ nav:
       - limits.md
       - performance.md
       - CHANGELOG.md
+      - security-policy.md
   - Contributing:
       - CONTRIBUTING.md
       - ARCHITECTURE.md

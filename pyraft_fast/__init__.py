@@ -1,16 +1,35 @@
-"""pyraft-fast: a replicated, linearizable state machine that speaks the Redis protocol.
+"""pyraft-fast keeps a program's state on several machines. You write a class; Raft replicates it.
 
-from pyraft_fast import raft
+    from pyraft_fast import Machine, Node, read, write
 
-node = raft.make_default_node()
-node.worker.handler["cas"] = [do_cas, "we", 3, 3]
-node.start()
-node.join()
+    class Orders(Machine):
+        items: dict[str, str]
 
-The names below are loaded when they are first used: the consensus process imports this package
-too, and must not load the serving side with it.
+        @write
+        def add(self, id: str, item: str) -> None:
+            self.items[id] = item
+
+        @read
+        def get(self, id: str) -> str | None:
+            return self.items.get(id)
+
+    async with Node("1", "127.0.0.1:5010", machines=[Orders]) as node:
+        await node[Orders].add("a", "pen")
+
+`pyraft-fast dev` runs a program on three nodes, and each node also speaks the Redis protocol.
+Besides the names below, there are:
+
+- `pyraft_fast.client`: clients for programs that are not nodes
+- `pyraft_fast.errors`: what calls can raise
+- `pyraft_fast.ready`: ready-made locks, queues, schedules and more
+- `pyraft_fast.testing`: a cluster inside a test
+- `pyraft_fast.raft`: pyraft's API, with a table of handler functions
+
+A name is public if the API reference (docs/api.md) lists it. All others may change in any release.
 """
 
+# Names are loaded when they are first used: the consensus process imports this package too, and
+# must not load the serving side with it.
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -22,56 +41,40 @@ if TYPE_CHECKING:
     from pyraft_fast._server.tasks.services import Service
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
+    from pyraft_fast.machines.dict_changes import DictChange
+    from pyraft_fast.machines.feed import Position
+    from pyraft_fast.machines.followers import Change, Changes
     from pyraft_fast.machines.index import Index, Page
     from pyraft_fast.machines.machine import Machine, converts, read, write
     from pyraft_fast.machines.table import Leases, Table
-    from pyraft_fast.machines.timers import Timers
+    from pyraft_fast.machines.timers import Timer, Timers
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
 
 __all__ = [
-    "Future",
-    "Index",
-    "Leases",
-    "Login",
-    "Machine",
-    "Node",
-    "Page",
-    "RaftException",
-    "RaftNode",
-    "Service",
-    "Table",
-    "Timers",
-    "__version__",
-    "converts",
-    "make_default_node",
-    "parse_default_args",
-    "raft",
-    "read",
-    "resp",
+    "Change", "Changes", "DictChange", "Future", "Index", "Leases", "Login", "Machine", "Node",
+    "Page", "Position", "RaftException", "RaftNode", "Service", "Table", "Timer", "Timers",
+    "__version__", "converts", "make_default_node", "parse_default_args", "raft", "read", "resp",
     "write",
-]
+]  # fmt: skip
 
-_HOMES = {
-    "Future": "future",
-    "Index": "machines.index",
-    "Leases": "machines.table",
-    "Login": "_commands.acl.login",
-    "Machine": "machines.machine",
-    "Node": "node",
-    "Page": "machines.index",
-    "RaftException": "errors",
-    "RaftNode": "node",
-    "Service": "_server.tasks.services",
-    "Table": "machines.table",
-    "Timers": "machines.timers",
-    "converts": "machines.machine",
-    "make_default_node": "raft",
-    "parse_default_args": "raft",
-    "read": "machines.machine",
-    "write": "machines.machine",
+_EXPORTS = {
+    "_commands.acl.login": ["Login"],
+    "_server.tasks.services": ["Service"],
+    "errors": ["RaftException"],
+    "future": ["Future"],
+    "machines.dict_changes": ["DictChange"],
+    "machines.feed": ["Position"],
+    "machines.followers": ["Change", "Changes"],
+    "machines.index": ["Index", "Page"],
+    "machines.machine": ["Machine", "converts", "read", "write"],
+    "machines.table": ["Leases", "Table"],
+    "machines.timers": ["Timer", "Timers"],
+    "node": ["Node", "RaftNode"],
+    "raft": ["make_default_node", "parse_default_args"],
 }
+_HOMES = {name: home for home, names in _EXPORTS.items() for name in names}
 _NAMES = {"Node": "RaftNode"}  # aliases
 _MODULES = ("raft", "resp")
 

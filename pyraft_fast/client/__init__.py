@@ -4,8 +4,8 @@ with Client("127.0.0.1:5010,127.0.0.1:5020") as client:
     client.command("INCR", "n")
     client[Orders].add("a", "pen", 3)
 
-`rules` decides what to send where and what a reply means, without doing any I/O. `threads` and
-`coroutines` manage the connections.
+The modules inside are internal. `rules` decides what to send where and what a reply means, without
+doing any I/O. `threads` and `coroutines` manage the connections.
 """
 
 from __future__ import annotations

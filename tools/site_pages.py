@@ -1,25 +1,25 @@
-"""MkDocs hooks that let the site use pages which were written to be read in the repository.
+"""Copies the manual, which is written to be read in the repository, to where the site is built.
 
-MkDocs sees only docs/. These hooks add the pages at the top of the repository, make a page of each
-source file or folder that a page links to, and point the links at those pages.
+Zensical sees only one folder. This adds the pages at the top of the repository, makes a page of
+each source file or folder that a page links to, and points the links at those pages.
 """
 
 from __future__ import annotations
 
-import gc
 import posixpath
 import re
+import shutil
+import sys
 from pathlib import Path, PurePosixPath
 
-from mkdocs.config.defaults import MkDocsConfig
-from mkdocs.structure.files import File, Files, InclusionLevel
-
 ROOT = Path(__file__).resolve().parents[1]
+PAGES = ROOT / "build" / "pages"
 TOP_PAGES = {
     "README.md": "index.md",
     "ARCHITECTURE.md": "ARCHITECTURE.md",
     "CHANGELOG.md": "CHANGELOG.md",
     "CONTRIBUTING.md": "CONTRIBUTING.md",
+    "SECURITY.md": "security-policy.md",
 }
 SHOWN_SUFFIXES = {".conf", ".json", ".py", ".service", ".sh", ".yaml", ".yml"}  # never a secret
 LANGUAGES = {".py": "python", ".sh": "sh", ".yaml": "yaml", ".yml": "yaml"}
@@ -28,28 +28,22 @@ CODE_OR_LINK = re.compile(r"(?s)```.*?```|`[^`]+`|\]\((?![a-z]+:)([^)#\s]+)")
 NUMBERED_ITEM = re.compile(r"(?m)^\d\. .*\n(?:\n*   .*\n)*")
 
 
-def on_startup(command: str, dirty: bool) -> None:
-    """A single build is short, and keeps most of its objects to the end."""
-    if command == "build":
-        gc.disable()
-
-
-def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Replace every page by one whose links stay inside the site."""
-    waiting = [*TOP_PAGES]
-    for file in files.documentation_pages():
-        waiting.append(f"docs/{file.src_uri}")
-        files.remove(file)
+def main() -> str | None:
+    """Write every page with links that stay inside the site. Return what is wrong, if anything."""
+    shutil.rmtree(PAGES, ignore_errors=True)
+    shutil.copytree(ROOT / "docs", PAGES, ignore=shutil.ignore_patterns("*.md"))
+    waiting = [*TOP_PAGES, *(f"docs/{page.name}" for page in ROOT.glob("docs/*.md"))]
+    navigation = re.findall(r"(?m) (\S+\.md)$", (ROOT / "mkdocs.yml").read_text())
+    if differing := {*map(_address, waiting)} ^ {*navigation}:
+        return f"the pages and `nav` in mkdocs.yml differ in {', '.join(sorted(differing))}"
     while waiting:
         path = waiting.pop()
-        address = _address(path)
-        # A link to a missing file gets no page, so that MkDocs reports it.
-        if not files.get_file_from_path(address) and (ROOT / path).exists():
-            text = _relink(_markdown(path), path, waiting)
-            is_source = address.startswith("source/")
-            level = InclusionLevel.NOT_IN_NAV if is_source else InclusionLevel.INCLUDED
-            files.append(File.generated(config, address, content=text, inclusion=level))
-    return files
+        if not (ROOT / path).exists():  # Zensical checks only the links to pages
+            return f"a page links to {path}, which does not exist"
+        if not (page := PAGES / _address(path)).exists():
+            page.parent.mkdir(parents=True, exist_ok=True)
+            page.write_text(_relink(_markdown(path), path, waiting))
+    return None
 
 
 def _address(path: str) -> str:
@@ -65,7 +59,7 @@ def _relink(text: str, path: str, targets: list[str]) -> str:
     def replace(found: re.Match[str]) -> str:
         if found[0].startswith("```"):
             return found[0]
-        if found[1] is None:  # GitHub's tables need `a\|b`, but MkDocs would show the backslash
+        if found[1] is None:  # GitHub's tables need `a\|b`, but Zensical would show the backslash
             return found[0].replace("\\|", "|")
         target = posixpath.normpath(posixpath.join(posixpath.dirname(path), found[1]))
         targets.append(target)
@@ -78,7 +72,7 @@ def _markdown(path: str) -> str:
     """The text of a page. A folder or its README also shows the files in that folder."""
     file = ROOT / path
     if not _address(path).startswith("source/"):
-        # GitHub continues a numbered item after three spaces, but MkDocs needs four.
+        # GitHub continues a numbered item after three spaces, but Zensical needs four.
         text = file.read_text()
         return NUMBERED_ITEM.sub(lambda item: item[0].replace("\n   ", "\n    ") + "\n", text)
     hidden = "---\nsearch:\n  exclude: true\n---\n"
@@ -96,3 +90,7 @@ def _listings(folder: Path) -> str:
 
 def _listing(file: Path) -> str:
     return f"\n```{LANGUAGES.get(file.suffix, 'text')}\n{file.read_text()}```\n"
+
+
+if __name__ == "__main__":
+    sys.exit(main())
