@@ -22,7 +22,7 @@ BUGS = {
     ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "else self._culprit()", 'else ""'),
-    "lost data are waited for": (f"{_RELOAD}_choose", "= True, 0.0", "= False, 0.0"),
+    "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(error, Overruled)", "and 0"),
     "the advice names no command": (f"{_RELOAD}_choose", "if best.rank:", "if False:"),
 }  # fmt: skip
 
