@@ -83,8 +83,9 @@ def removals(function: str) -> list[Edit]:
 
 
 def test_no_sync_bypasses_the_disk_or_this_test() -> None:
-    direct = re.compile(r"\bos\.(fsync|fdatasync|sync)\b")
-    assert [path.name for path in PYTHON if direct.search(path.read_text())] == ["disk.py"]
+    direct = re.compile(r"\bos\.(fsync|fdatasync|sync)\b|\bsync_(data|file)\b")
+    found = {path.name for path in PYTHON if direct.search(path.read_text())}
+    assert found == {"_platform.py", "disk.py"}
     assert {*functions_that_sync()} == CAUGHT_BY.keys()
 
 
