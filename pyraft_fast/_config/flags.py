@@ -84,3 +84,15 @@ class FlagParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         """Print the message, and exit with status 2."""
         self.exit(2, f"{self.prog}: {message}" + ("\n" if "?" in message else " (see --help)\n"))
+
+
+def tool_parser(name: str, description: str, epilog: str, usage: str | None = None) -> FlagParser:
+    """The parser of `pyraft-fast NAME`. Its help keeps the line breaks of both texts."""
+    return FlagParser(
+        prog=f"pyraft-fast {name}",
+        usage=usage,
+        description=description,
+        epilog=epilog,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import Final, TextIO
 
 from pyraft_fast._config.address import check_nid, parse_address
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.rescue import Survivor
 from pyraft_fast._limits import GROUPS_MAX
@@ -114,13 +114,7 @@ def _recover(
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast recover",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("recover", DESCRIPTION, EPILOG)
     parser.add_argument("--dir", dest="folder", default=".", help="folder of the survivor's files")
     parser.add_argument(
         "-i", dest="nid", metavar="ID", help="node id (optional if the folder has only one)"

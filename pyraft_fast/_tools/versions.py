@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,
@@ -66,13 +66,7 @@ def _report(client: Client) -> Any:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast versions",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("versions", DESCRIPTION, EPILOG)
     parser.add_argument("address", metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
         "--program", metavar="FILE", help="a program that starts a node, with its flags in quotes"

@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._tools.bench import report
 from pyraft_fast._tools.bench.processes import STOP_SIGNALS
 from pyraft_fast._tools.bench.session import PEERS, Options, Session
@@ -131,13 +131,11 @@ def _build(text: str) -> Path:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast bench",
-        description="Compare pyraft-fast with Valkey or Redis, and with other installed servers.\n"
+    parser = tool_parser(
+        "bench",
+        "Compare pyraft-fast with Valkey or Redis, and with other installed servers.\n"
         "Keep the machine otherwise idle, and compare only figures from the same run.",
-        epilog=textwrap.fill(f"suites: {', '.join(SUITES)}", 78),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
+        textwrap.fill(f"suites: {', '.join(SUITES)}", 78),
     )
     length = parser.add_mutually_exclusive_group().add_argument
     length("--quick", action="store_true", help="a minute or two (default: about half an hour)")

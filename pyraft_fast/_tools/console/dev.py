@@ -13,7 +13,7 @@ import time
 from collections.abc import Sequence
 from typing import Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._ipc.spawn import is_open
 from pyraft_fast._tools.console.members import HOST, PORT_MAX, PORT_STEP, DevMember, free_port
 from pyraft_fast._tools.console.query import DEV_PORTS
@@ -56,13 +56,11 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 
 def _parser() -> FlagParser:
-    parser = FlagParser(
-        prog="pyraft-fast dev",
+    parser = tool_parser(
+        "dev",
+        "Run a cluster on this machine, in one terminal, for trying things out.",
+        EPILOG,
         usage="%(prog)s [--nodes N] [--port PORT] [--dir FOLDER] [PROGRAM [ARGUMENT ...]]",
-        description="Run a cluster on this machine, in one terminal, for trying things out.",
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
     )
     parser.add_argument("--nodes", type=int, default=3, metavar="N", help="how many (default: 3)")
     parser.add_argument(

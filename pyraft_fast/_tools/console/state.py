@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import FlagParser, tool_parser
 from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast.errors import RaftException
@@ -46,13 +45,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
 
 
 def _parser() -> FlagParser:
-    parser = FlagParser(
-        prog="pyraft-fast state",
-        description="Show the state of a typed machine in a running cluster.",
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("state", "Show the state of a typed machine in a running cluster.", EPILOG)
     parser.add_argument("machine", metavar="MACHINE", help="the machine's name")
     parser.add_argument("field", nargs="?", metavar="FIELD", help="one of its fields")
     parser.add_argument("key", nargs="?", metavar="KEY", help="a key, if the field is a dict")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import json
 from collections.abc import Iterator, Sequence
@@ -12,7 +11,7 @@ from typing import Any, Final, TextIO
 
 from pyraft_fast._commands.admin.info import DOWN_MS
 from pyraft_fast._config.address import Address, parse_address
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._tools.console.query import ask, ask_any, read_cluster
 from pyraft_fast._tools.data.connection_flags import ADDRESS_HELP, add_client_flags
 from pyraft_fast.client.addresses import ParsedAddresses
@@ -29,13 +28,7 @@ Info = dict[str, str]
 
 def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
-    parser = FlagParser(
-        prog="pyraft-fast status",
-        description="Show a cluster's members, leader, groups and machines.",
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("status", "Show a cluster's members, leader, groups and machines.", EPILOG)
     where = f"{ADDRESS_HELP} (default: the nodes of `pyraft-fast dev`)"
     parser.add_argument("address", nargs="?", metavar="ADDRESS", help=where)
     parser.add_argument("--json", action="store_true", help="print JSON")

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._limits import MIB
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._storage.snapshot import verify_snapshot
@@ -133,13 +133,7 @@ def _follow(args: argparse.Namespace, err: TextIO) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast backup",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("backup", DESCRIPTION, EPILOG)
     parser.add_argument("address", nargs="?", metavar="ADDRESS", help=ADDRESS_HELP)
     parser.add_argument(
         "file", nargs="?", metavar="FILE", help="where to write it; - is standard output"

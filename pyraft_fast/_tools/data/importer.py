@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from types import FrameType
 from typing import Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
     add_client_flags,
@@ -95,13 +95,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast import",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("import", DESCRIPTION, EPILOG)
     parser.add_argument(
         "source",
         metavar="SOURCE",

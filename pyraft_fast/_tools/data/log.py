@@ -13,7 +13,7 @@ from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
 from pyraft_fast._commands.state.computed import COMPUTED, PART
 from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
 from pyraft_fast._server.clients.redaction import REDACTED, quoted, without_secrets
 from pyraft_fast._server.replica.sessions import FRESH, Sessions
@@ -141,13 +141,7 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast log",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("log", DESCRIPTION, EPILOG)
     add = parser.add_argument
     add("folder", metavar="FOLDER", help="a node's folder or an archive")
     add("--grep", type=_pattern, metavar="REGEX", help="only commands that match, ignoring case")

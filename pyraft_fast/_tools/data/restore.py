@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, TextIO
 
 from pyraft_fast._config.address import check_nid
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._rdb.files import NAMES
 from pyraft_fast._server.process.restore import has_log, restore
 from pyraft_fast._server.process.startup import clean_folder, make_folder
@@ -114,13 +114,7 @@ def _empty_node(folder: str, nid: str) -> Iterator[None]:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast restore",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("restore", DESCRIPTION, EPILOG)
     add = parser.add_argument
     add("file", metavar="SOURCE", help="a backup (plain or gzipped), a node's folder or an archive")
     add("-i", dest="nid", metavar="ID", help="id of the node (default: one from the source folder)")

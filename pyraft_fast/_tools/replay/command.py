@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Callable, Sequence
 from typing import Final, TextIO
 
-from pyraft_fast._config.flags import FlagParser
+from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._tools.replay.comparison import with_program, with_snapshot
 from pyraft_fast._tools.replay.history import NodeHistory
 from pyraft_fast._tools.replay.report import lines
@@ -52,13 +52,7 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = FlagParser(
-        prog="pyraft-fast replay",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = tool_parser("replay", DESCRIPTION, EPILOG)
     parser.add_argument(
         "files", nargs="+", metavar="FILES", help="the node's folder, or logs and snapshots of it"
     )
