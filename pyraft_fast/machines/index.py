@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, islice
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines.entries import TOP, Entry, Layout, read_cursor, write_cursor
 from pyraft_fast.machines.forms import Form
-from pyraft_fast.machines.indexer import Indexer, Order
+from pyraft_fast.machines.indexer import Entries, Indexer
 from pyraft_fast.machines.state import StoredDict
 
 V = TypeVar("V")
+SHARDS: Final = 61  # has no effect, but earlier releases offered it
 
 
 @dataclass
@@ -39,7 +40,6 @@ class Index(Generic[V]):
     With `unique`, a write that leaves two items with the same fields raises `Duplicate`.
     """
 
-    _indexer: Indexer
     _order: Order
 
     def __init__(self, table: str, *fields: str, unique: bool = False) -> None:
@@ -54,26 +54,26 @@ class Index(Generic[V]):
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[V]:
         """The values from `low` to `high`. A write may change them in place."""
-        query = Query(self._indexer, self._order, low, high)
+        query = Query(self._order, low, high)
         return [query.fetch(one[-1]) for one in islice(query.entries(reverse), limit)]
 
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        query = Query(self._indexer, self._order, low, high)
-        return [query.table.key_of(one[-1]) for one in islice(query.entries(reverse), limit)]
+        names = self._order.names(low, high, limit, reverse)
+        return [*map(self._order.indexer.table.key_of, names)]
 
     def items(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
-        query = Query(self._indexer, self._order, low, high)
+        query = Query(self._order, low, high)
         return [query.item(one[-1]) for one in islice(query.entries(reverse), limit)]
 
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return Query(self._indexer, self._order, low, high).count()
+        return self._order.count(low, high)
 
     def get(self, value: Any) -> V | None:
         """The first item that has this value, or None."""
@@ -87,7 +87,7 @@ class Index(Generic[V]):
 
         An item whose fields stay the same is on exactly one page, whatever happens to the others.
         """
-        query = Query(self._indexer, self._order, low, high)
+        query = Query(self._order, low, high)
         return query.page(query.fetch, after, limit, reverse)
 
     def page_items(
@@ -95,7 +95,7 @@ class Index(Generic[V]):
         reverse: bool = False,
     ) -> Page[tuple[Any, V]]:  # fmt: skip
         """The same with pairs of key and value."""
-        query = Query(self._indexer, self._order, low, high)
+        query = Query(self._order, low, high)
         return query.page(query.item, after, limit, reverse)
 
     def check(self, where: str, tables: Mapping[str, tuple[Form, Form]]) -> None:
@@ -112,17 +112,45 @@ class Index(Generic[V]):
     def over(self, table: StoredDict) -> Index[V]:
         """This index for the table of one node."""
         bound: Index[V] = Index(self.table, *self.fields, unique=self.unique)
-        known = [one for one in table.views if isinstance(one, Indexer) and one.table is table]
-        bound._indexer = known[0] if known else Indexer(table)
-        bound._order = Order(Layout(table.form, self.fields), self.unique)
-        bound._indexer.orders.append(bound._order)
+        bound._order = Order(table, self.fields, self.unique)
         return bound
+
+
+class Order:
+    """One index over the table of one node. The indexes of a table share their `Indexer`."""
+
+    def __init__(self, table: StoredDict, fields: tuple[str, ...], unique: bool = False) -> None:
+        known = [one for one in table.views if isinstance(one, Indexer) and one.table is table]
+        self.indexer = known[0] if known else Indexer(table)
+        self.entries = Entries(Layout(table.form, fields), unique)
+        self.indexer.orders.append(self.entries)
+
+    def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
+        """The names of the items within the bounds, in order."""
+        return [one[-1] for one in islice(Query(self, low, high).entries(reverse), limit)]
+
+    def count(self, low: Any, high: Any) -> int:
+        """How many items lie within the bounds."""
+        return Query(self, low, high).count()
+
+    def start(self) -> None:
+        """See `View`."""
+        self.indexer.start()
+
+    def stop(self) -> None:
+        """See `View`."""
+        self.indexer.stop()
+
+    def update(self, names: Iterable[str]) -> None:
+        """See `View`."""
+        self.indexer.update(names)
 
 
 class Query:
     """The entries between two bounds. Those of the running command replace the stored ones."""
 
-    def __init__(self, indexer: Indexer, order: Order, low: Any, high: Any) -> None:
+    def __init__(self, index: Order, low: Any, high: Any) -> None:
+        indexer, order = index.indexer, index.entries
         table = self.table = indexer.table
         table.walk()
         indexer.prepare()

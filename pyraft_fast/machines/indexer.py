@@ -19,7 +19,7 @@ from pyraft_fast.machines.views import STEP_ITEMS, View
 SAMPLES: Final = 8  # per bucket, from which its bounds are chosen
 
 
-class Order:
+class Entries:
     """The sorted entries of one index."""
 
     def __init__(self, layout: Layout, is_unique: bool) -> None:
@@ -43,7 +43,7 @@ class Indexer(View):
 
     def __init__(self, table: StoredDict) -> None:
         super().__init__(table)
-        self.orders: list[Order] = []
+        self.orders: list[Entries] = []
         self._indexed: dict[str, Any] = {}  # the stored values that the entries were made from
         self._incomplete: set[str] = set()  # items that lack a generated default
 
@@ -61,11 +61,18 @@ class Indexer(View):
         decode = reader_of(
             self.table.form, [one for order in self.orders for one in order.layout.columns]
         )
+        table = self.table
+        is_plain = not (table.is_simple or table.conversion or table.work.overlays)
+        stored = [*dict.values(table.data)] if is_plain else []  # quicker than looking each up
         sample = self._read(names[:: STEP_ITEMS // SAMPLES])
         bounds = [sorted(self._entries(one, sample))[SAMPLES::SAMPLES] for one in self.orders]
         buckets: list[list[list[Entry]]] = [[[] for _ in range(len(one) + 1)] for one in bounds]
         for start in range(0, len(names), STEP_ITEMS):
-            items = self._read(names[start : start + STEP_ITEMS])
+            step = slice(start, start + STEP_ITEMS)
+            if is_plain:
+                items = dict(zip(names[step], stored[step], strict=True))
+            else:
+                items = self._read(names[step])
             self._remember(items)
             values = None
             with contextlib.suppress(Exception):  # then each index decodes for itself
@@ -92,7 +99,7 @@ class Indexer(View):
                     self._incomplete.update([name] * gaps.in_stored(stored))
 
     def _entries(
-        self, order: Order, items: dict[str, Any], values: list[Any] | None = None
+        self, order: Entries, items: dict[str, Any], values: list[Any] | None = None
     ) -> list[Entry]:
         """The entries for stored values by name, which may be decoded already."""
         layout = order.layout
@@ -112,7 +119,7 @@ class Indexer(View):
                     found += known
         return found
 
-    def entries_of(self, order: Order, names: Iterable[str]) -> list[Entry]:
+    def entries_of(self, order: Entries, names: Iterable[str]) -> list[Entry]:
         """The entries that an index has for some items."""
         indexed = self._indexed
         items = {name: indexed[name] for name in names if name in indexed}

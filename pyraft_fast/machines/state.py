@@ -733,7 +733,9 @@ class StoredDict(Part):
 
     def values(self) -> Any:
         """All values."""
-        return TableValues(self) if self.acts_like_dict() else [*map(self.fetch, self.in_order())]
+        if self.acts_like_dict():
+            return TableValues(self)
+        return [self.fetch(name) for name in self.in_order()]
 
     def items(self) -> Any:
         """All keys with their values."""

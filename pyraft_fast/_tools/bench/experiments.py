@@ -26,6 +26,7 @@ PINGS_PER_CHECK: Final = 20
 PAUSE_SECONDS_MAX: Final = 600.0
 LONG_RUN: Final = 4  # times the length of a run, or the number of rounds
 FILL_ITEMS: Final = 1000  # per write
+INFO_SECONDS: Final = 0.25  # between questions, whose CPU time counts too
 STATE_PAGE_ITEMS: Final = 100
 HANDOVERS: Final = 100
 BLOCKED_CLIENTS_MAX: Final = 9_900  # a little below a node's limit
@@ -82,7 +83,12 @@ def models(session: Session, server: Server) -> None:
     server.kill_node(0)
     server.start_nodes([0])
     with Client(server.port()) as client:
-        server.wait_until(lambda: client.info()["raft_ready"] == "1")
+
+        def is_ready() -> bool:
+            time.sleep(INFO_SECONDS)
+            return client.info()["raft_ready"] == "1"
+
+        server.wait_until(is_ready)
         client.ask("SHOP.LISTS")
 
         def record(row: str, unit: str, value: float) -> None:

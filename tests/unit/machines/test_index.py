@@ -108,8 +108,9 @@ def test_a_wrong_index_is_refused_at_the_start(index: Any, message: str) -> None
         Bench(machine({"t": dict[str, Offer]}, {"order": index}))
 
 
-def test_an_index_follows_writes_while_it_is_built(small_steps: None) -> None:
-    kind, rng = machine({"t": dict[int, int]}, {"order": Index("t")}), random.Random(3)
+@pytest.mark.parametrize("value", [int, int | None])  # stored as it is, and as msgpack
+def test_an_index_follows_writes_while_it_is_built(small_steps: None, value: Any) -> None:
+    kind, rng = machine({"t": dict[int, value]}, {"order": Index("t")}), random.Random(3)
     old = Bench(kind)
     old(lambda m: m.t.update({key: rng.randrange(50) for key in range(200)}))
     run = Bench(kind, before=old).migrate()
