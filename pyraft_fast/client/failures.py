@@ -5,8 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping
-from types import ModuleType
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from pyraft_fast import errors
@@ -19,7 +18,7 @@ from pyraft_fast.errors import (
     add_origin,
     blend,
 )
-from pyraft_fast.protocol.failures import Details, read_details
+from pyraft_fast.protocol.failures import Details, imported_class, read_details, subclasses_of
 from pyraft_fast.protocol.failures import RemoteTraceback as RemoteTraceback
 
 Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
@@ -123,24 +122,16 @@ def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> 
 
 
 def _lookup(module: str, name: str) -> type | None:
-    found: Any = sys.modules.get(module)
-    for part in name.split("."):  # without `getattr`, since a module's `__getattr__` may import
-        found = vars(found).get(part) if isinstance(found, (ModuleType, type)) else None
-    return found if isinstance(found, type) and issubclass(found, Exception) else None
+    found = imported_class(module, name)
+    return found if found is not None and issubclass(found, Exception) else None
 
 
 def _find_class(code: str, module: str) -> type[RaftException] | None:
     """The imported class that declares this code. If there are several, the one in `module`."""
-    found = {one for one in _subclasses(RaftException) if vars(one).get("code") == code}
+    found = {one for one in subclasses_of(RaftException) if vars(one).get("code") == code}
     if len(found) > 1:
         found -= {errors.Ask, errors.Moved}
     if len(found) > 1:
         home = sys.modules.get(module)
         found = {one for one in found if getattr(home, one.__name__, None) is one}
     return found.pop() if len(found) == 1 else None
-
-
-def _subclasses(kind: type[RaftException]) -> Iterator[type[RaftException]]:
-    for one in kind.__subclasses__():
-        yield one
-        yield from _subclasses(one)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any
 
@@ -22,7 +21,9 @@ from pyraft_fast.protocol.failures import (
     RemoteTraceback,
     describe,
     details_of,
+    imported_class,
     read_details,
+    subclasses_of,
 )
 
 
@@ -91,10 +92,8 @@ def _rebuild(text: str, sent: Raised) -> BaseException | None:
     attributes = details.attributes
     for name, (module, qualname, data) in sent.objects.items():
         with contextlib.suppress(Exception):  # this program lacks the class, or has another
-            found: Any = sys.modules[module]
-            for part in qualname.split("."):
-                found = vars(found)[part]
-            attributes[name] = _form_of(found).fetch(data)
+            if (found := imported_class(module, qualname)) is not None:
+                attributes[name] = _form_of(found).fetch(data)
     for name, value in attributes.items():
         with contextlib.suppress(AttributeError, TypeError):  # read-only here
             BaseException.__setattr__(raised, name, value)
@@ -140,14 +139,8 @@ def _find_exception(module: str, qualname: str) -> type[BaseException] | None:
     found = vars(sys.modules[module]).get(qualname) if module in sys.modules else None
     if isinstance(found, type) and issubclass(found, BaseException):
         return found
-    known = _subclasses(BaseException)  # also those in functions, or in a script by another name
+    known = subclasses_of(BaseException)  # also those in functions, or in a script by another name
     alike = [one for one in known if one.__qualname__ == qualname and "wire" not in vars(one)]
     same = [one for one in alike if one.__module__ == module]
     scripts = [one for one in alike if "__main__" in (module, one.__module__)]
     return (same or scripts or [None])[-1]  # type: ignore[list-item]
-
-
-def _subclasses(kind: type[BaseException]) -> Iterator[type[BaseException]]:
-    for one in type.__subclasses__(kind):
-        yield one
-        yield from _subclasses(one)

@@ -106,22 +106,22 @@ class Work:
 
     def settle(self) -> bool:
         """Encode the changes, and return whether there are any. Raises CommandError."""
-        has_news = False
+        has_changes = False
         for part in self.parts:
             if part.held:
                 part.settle()
             if part.changes or part.deadlines:
-                has_news = True
+                has_changes = True
         if self.assignments is not None:
             self.assignments.settle()
             for part in self.parts:
-                has_news = has_news or bool(part.changes)
+                has_changes = has_changes or bool(part.changes)
         for part in self.parts:
             if part.views and part.changes:
                 for view in part.views:
                     if view.table is part:
                         view.check()
-        return has_news
+        return has_changes
 
     def is_noop(self) -> bool:
         """Whether the command changed nothing. Raises CommandError."""

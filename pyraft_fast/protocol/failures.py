@@ -8,16 +8,20 @@ plain values, so reading them runs no code that the sender chooses.
 from __future__ import annotations
 
 import contextlib
+import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, Final
+from types import ModuleType
+from typing import Any, Final, TypeVar
 from uuid import UUID
 
 import msgspec
 
 from pyraft_fast.errors import HandlerError, RaftException, ReplyError, program_frames, text_of
+
+ErrorT = TypeVar("ErrorT", bound=BaseException)
 
 CODE: Final = "RAFT.RAISED"
 DETAILS_BYTES_MAX: Final = 16 * 1024  # beyond that, only the error line is sent
@@ -157,3 +161,18 @@ def read_details(reply: ReplyError) -> tuple[ReplyError, Details | None]:
     except (msgspec.DecodeError, LookupError, TypeError, ValueError, RecursionError):
         return reply, None
     return ReplyError(details.line), details
+
+
+def imported_class(module: str, qualname: str) -> type | None:
+    """The class of this name, if this process has imported it. Nothing is imported here."""
+    found: Any = sys.modules.get(module)
+    for part in qualname.split("."):  # without `getattr`, since a module's `__getattr__` may import
+        found = vars(found).get(part) if isinstance(found, (ModuleType, type)) else None
+    return found if isinstance(found, type) else None
+
+
+def subclasses_of(kind: type[ErrorT]) -> Iterator[type[ErrorT]]:
+    """All classes that extend an exception class, directly or not."""
+    for one in type.__subclasses__(kind):
+        yield one
+        yield from subclasses_of(one)

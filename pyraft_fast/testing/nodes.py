@@ -25,7 +25,7 @@ KEPT: Final = ("_machine_calls", "args", "logger")  # a replaced node keeps thes
 class SimulatedNode(RaftNode):
     """A node that serves for as long as its cluster exists, whatever starts or stops it."""
 
-    engine: Any  # a `replica.Seat`
+    engine: Any  # a `replica.SimulatedEngine`
     adds_machines = True  # to the cluster, on first use; a program's own node must list them
 
     def _find(self, machine: type[Machine]) -> Machine:

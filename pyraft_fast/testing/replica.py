@@ -147,7 +147,7 @@ class ReportingRows(Rows):
         return read
 
 
-class Seat(Engine):
+class SimulatedEngine(Engine):
     """Replaces a node's engine, and passes its commands to the replica."""
 
     def __init__(self, replica: InProcessReplica, program: ProgramCode) -> None:
@@ -362,7 +362,7 @@ class InProcessReplica:
             node, loop, versions.machines, lambda words, answer: self.call(Call(words, 0, answer)),
             self.log_time_ms,
         )  # fmt: skip
-        node.engine = Seat(self, program)
+        node.engine = SimulatedEngine(self, program)
         program.install(node)
         if start:
             node.machines.feed.make_future = partial(NextChange, log)

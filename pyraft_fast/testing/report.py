@@ -16,7 +16,6 @@ from pyraft_fast.testing.history import EVERYTHING, Difference, History
 
 SHOWN_MAX: Final = 8  # commands
 PARTS_MAX: Final = 4  # differences per command
-NOTHING: Final = (b"", None)
 ADVICE: Final = (
     "A plain handler may depend only on its arguments, the data, node.now() and node.random. Look "
     "for a use of the clock, random numbers, the environment, a variable of the program, or the "

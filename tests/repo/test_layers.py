@@ -16,7 +16,7 @@ from tests import ROOT
 from tests.support.sources import PACKAGE, PYTHON, imports, nodes_of
 
 BASE = {"errors", "future", "read_level", "_compiled", "_limits", "_native", "_version"}
-BASE |= {"_platform", "_serialization"}
+BASE |= {"_fork", "_platform", "_serialization"}
 SERVER = {"_commands", "_config", "_ipc", "_rdb", "_security", "_storage", "protocol"}
 
 # Each layer, and the other layers that it may import besides BASE. A module belongs to the layer
@@ -54,6 +54,7 @@ LAYERS: dict[str, set[str]] = {
     "log": {"_storage"},
     "resp": {"protocol"},
     "storage": {"_storage"},
+    "_legacy": set(),
     "_tools": set(),
     "_tools.bench": {"__init__", "_config", "raft"},  # drives programs from outside
     "_tools.console": {"_commands", "_config", "_ipc", "_server.sharding", "_tools.data", "client"},

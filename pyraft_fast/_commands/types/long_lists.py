@@ -43,7 +43,6 @@ _get = deque.__getitem__
 _insert = deque.insert
 _iter = deque.__iter__
 _pop = deque.pop
-_popleft = deque.popleft
 _reversed = deque.__reversed__
 _set = deque.__setitem__
 

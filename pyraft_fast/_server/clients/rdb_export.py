@@ -9,7 +9,6 @@ missing and the client reports an error. No stream of writes follows, so replica
 from __future__ import annotations
 
 import contextlib
-import gc
 import os
 import secrets
 import signal
@@ -20,12 +19,12 @@ from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words, option
+from pyraft_fast._fork import detach, fork
 from pyraft_fast._limits import BACKUPS_MAX, KIB
 from pyraft_fast._rdb.files import RdbLibrary, write_file
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
-from pyraft_fast._server.snapshots.snapshot import close_all_but, fork, give_way
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NO_REPLY, Status
@@ -129,10 +128,7 @@ def _reap(pid: int) -> None:
 def _write_and_exit(store: Store, form: str, file: Any) -> NoReturn:
     """The child. If the node dies, the next write fails and ends it."""
     try:
-        gc.disable()  # a collection would copy every page it marks
-        give_way()
-        signal.set_wakeup_fd(-1)
-        close_all_but(file.fileno())
+        detach(file.fileno())
         marker = secrets.token_hex(20).encode()
         entries = rdb_entries(store.dump_items(), store.shift_ms)
         supported = (one for one in entries if isinstance(one, RdbLibrary) or not one.trouble)

@@ -8,7 +8,6 @@ and fills in a plain object's attributes without calling its constructor.
 from __future__ import annotations
 
 import contextlib
-import sys
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -20,6 +19,7 @@ import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
 
 from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.failures import imported_class
 
 SCALARS: Final = (date, datetime, time, timedelta, Decimal, UUID)
 ANY_TEXT: Final = "surrogatepass"
@@ -85,10 +85,7 @@ def _lower(value: Any) -> list[Any]:
 
 def _kind_of(code: int, data: bytes) -> _Kind:
     module, name, base = data.decode().split(" ")
-    found: Any = sys.modules.get(module)
-    for part in name.split("."):  # without `getattr`, since a module's `__getattr__` may import
-        found = getattr(found, "__dict__", {}).get(part)
-    return _Kind(found if isinstance(found, type) else None, BASES_BY_NAME.get(base), name)
+    return _Kind(imported_class(module, name), BASES_BY_NAME.get(base), name)
 
 
 def _lift(items: list[Any]) -> Any:

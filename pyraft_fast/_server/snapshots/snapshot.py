@@ -14,18 +14,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import logging
 import os
 import signal
 import time
-import warnings
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NoReturn
 
 from pyraft_fast import common
+from pyraft_fast._fork import detach, fork
 from pyraft_fast._limits import MIB, SNAPSHOT_ENTRIES_MAX
-from pyraft_fast._platform import DESCRIPTORS, has_default_policy, set_batch
 from pyraft_fast._storage.disk import FULL, Disk, read_exactly, replace_file
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
@@ -39,7 +37,6 @@ RETRY_SECONDS: Final = 60.0  # before the next automatic attempt after a failure
 FULL_SECONDS: Final = 5.0  # retry sooner on a full disk, because a snapshot frees log space
 EXIT_FULL: Final = 2  # the child's exit status if the disk is full
 REAP_SECONDS: Final = 0.01
-NICENESS: Final = 5  # gives the child about a third of a contended CPU
 DONE: Final = b"ok"
 
 LOG_BYTES_MIN: Final = 256 * MIB  # log growth between snapshots; at least the last one's size
@@ -252,47 +249,15 @@ def copy_and_answer(disk: Disk, path: str, copy_to: str, future: Future) -> None
         future.set(copy_to)
 
 
-def fork() -> int:
-    """`os.fork` without the warning about threads: the child takes no lock of another thread."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        return os.fork()
-
-
-def give_way() -> None:
-    """Lower this process's priority, so that serving clients comes first."""
-    with contextlib.suppress(OSError):
-        os.nice(NICENESS)
-    if has_default_policy():
-        set_batch(True)
-
-
-def close_all_but(kept: int) -> None:
-    """Close every descriptor except `kept` and the three standard ones.
-
-    On some Python builds `os.closerange` tries each number in turn, and a container's limit can be
-    a billion. So the range ends at the highest open descriptor.
-    """
-    try:
-        end = max(map(int, os.listdir(DESCRIPTORS))) + 1
-    except OSError:  # /proc is not mounted, or every descriptor is in use
-        end = os.sysconf("SC_OPEN_MAX")
-    os.closerange(3, kept)
-    os.closerange(kept + 1, end)
-
-
 def write_and_exit(
     writer: int, path: str, meta: Meta, items: Callable[[], Iterable[Any]]
 ) -> NoReturn:
     """The child: write the snapshot, report through the pipe, leave without cleaning up."""
     status = 1
     try:
-        gc.disable()  # a collection would copy every page it marks
-        give_way()
-        signal.set_wakeup_fd(-1)
+        detach(writer)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        close_all_but(writer)
         os.set_blocking(writer, True)
         try:
             write_snapshot(path, meta, items(), check_abort=parent_watch())

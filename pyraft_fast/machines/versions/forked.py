@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import gc
 import logging
 import os
 import signal
 import tempfile
 import threading
 import time
-import warnings
 from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any, Final, NoReturn
 
+from pyraft_fast._fork import detach, fork
 from pyraft_fast._native._entry import packb, unpackb
-from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast.errors import CommandError, StorageError
 
 SECONDS_MAX: Final = 3600
-NICENESS: Final = 5
 LENGTH_BYTES: Final = 4
 
 
@@ -29,9 +26,7 @@ class ForkedJob:
     def __init__(self, function: Callable[[], Iterable[Any]], folder: str) -> None:
         self._file = tempfile.TemporaryFile(dir=folder or ".")  # noqa: SIM115 - see `close`
         parent = os.getpid()
-        with warnings.catch_warnings():  # about threads: the child takes none of their locks
-            warnings.simplefilter("ignore", DeprecationWarning)
-            self._pid = os.fork()
+        self._pid = fork()
         if not self._pid:
             _run(function, self._file, parent)
 
@@ -74,14 +69,8 @@ def _run(function: Callable[[], Iterable[Any]], file: IO[bytes], parent: int) ->
         file.write(len(data).to_bytes(LENGTH_BYTES, "big") + data)
 
     try:
-        gc.disable()  # a collection would copy every page that it marks
-        logging.disable()  # its files are closed below
-        os.nice(NICENESS)
-        signal.set_wakeup_fd(-1)
-        for number in map(int, os.listdir(DESCRIPTORS)):
-            if number > 2 and number != file.fileno():
-                with contextlib.suppress(OSError):
-                    os.close(number)
+        detach(file.fileno())
+        logging.disable()  # its files are closed now
         threading.Thread(target=_watch, args=(parent,), daemon=True).start()
         try:
             for value in function():

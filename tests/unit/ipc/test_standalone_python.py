@@ -13,7 +13,7 @@ MISSING = re.compile(
 )
 CLOSING = """
 import os
-from pyraft_fast._server.snapshots.snapshot import close_all_but
+from pyraft_fast._fork import close_all_but
 
 def closerange(low, high, real=os.closerange):
     assert high <= 41, "these builds try each number in turn"

@@ -14,8 +14,9 @@ from typing import Any
 import pytest
 
 from pyraft_fast import common
+from pyraft_fast._fork import NICENESS
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._server.process import engine, startup
+from pyraft_fast._server.process import engine
 from pyraft_fast._server.replica import turn
 from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta
@@ -25,7 +26,7 @@ from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, servi
 
 
 def test_a_folder_is_used_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(startup.lock_folder, "__defaults__", (0.0,))
+    monkeypatch.setattr(engine.lock_folder, "__defaults__", (0.0,))
     with (
         running(tmp_path),
         pytest.raises(StartError, match=f"{tmp_path}.*process {os.getpid()}"),
@@ -231,7 +232,7 @@ def test_the_writing_process_gives_way(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(snapshot, "write_snapshot", tell)
     with running(tmp_path, FakeLog()) as node, node.client() as client:
         client.ask("SET k v")
-        wanted = f"nice {min(os.nice(0) + snapshot.NICENESS, 19)}, policy {os.SCHED_BATCH}"
+        wanted = f"nice {min(os.nice(0) + NICENESS, 19)}, policy {os.SCHED_BATCH}"
         with pytest.raises(StorageError, match=wanted):
             node.engine.checkpoint().get(20)
         assert os.sched_getscheduler(0) == os.SCHED_OTHER
