@@ -76,9 +76,11 @@ cdef class Loop:
     def __next__(self):
         cdef Listing *listing = &self.recent[self.count % RECENT]
         cdef Py_ssize_t known
-        if self.table.resizes != self.resizes:
-            self.table.refuse_loop()
         name = next(self.names, None)
+        if self.table.resizes != self.resizes:
+            self.table.warn_loop()
+            while name is not None and not self.table.has(name):
+                name = next(self.names, None)
         if name is None:
             for at in range(RECENT):
                 self.give_back(&self.recent[at])

@@ -64,15 +64,15 @@ def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
 
 
 def guarded(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
-    """The same keys, with a RuntimeError once the table gains or loses one."""
+    """The same keys, without those that are removed meanwhile."""
     table.is_iterated = True
     return _guarded(table, keys, table.resizes)
 
 
 def _guarded(table: Any, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
-    if table.resizes != resizes:
-        table.refuse_loop()
     for key in keys:
-        yield key
         if table.resizes != resizes:
-            table.refuse_loop()
+            table.warn_loop()
+            if key not in table:
+                continue
+        yield key

@@ -123,6 +123,7 @@ cdef class StoredDict(Part):
     cdef public object kind
     cdef public object spellings
     cdef public bint is_iterated
+    cdef public bint has_warned
     cdef public Py_ssize_t resizes
 
     @cython.locals(names=Form)

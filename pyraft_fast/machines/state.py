@@ -15,6 +15,7 @@ log instead of stored; see `computer`.
 from __future__ import annotations
 
 import decimal
+import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from decimal import Decimal
@@ -38,6 +39,8 @@ from pyraft_fast.machines.views import Spellings, View
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
+
+logger = logging.getLogger(__name__)
 
 GONE: Final = object()  # in place of a value that was removed
 NONE: Final = object()  # in place of an argument that was not given
@@ -545,7 +548,8 @@ class StoredDict(Part):
         self.kind = None if form.has_rules else form.kind  # of values that need no check
         self.spellings = Spellings(self) if names.has_spellings else None
         self.is_iterated = False  # by the running command
-        self.resizes = 0  # changes whenever its iterators become invalid
+        self.resizes = 0  # changes when it gains or loses a key, or the command ends
+        self.has_warned = False
 
     def form_of(self, name: str) -> Form:
         """The same for all items."""
@@ -565,7 +569,7 @@ class StoredDict(Part):
                 ) from None
 
     def remove(self, name: str) -> None:
-        """Also end the loops over the table."""
+        """Also tell the loops over the table."""
         Part.remove(self, name)
         self.resizes += 1
 
@@ -698,10 +702,15 @@ class StoredDict(Part):
             return names
         return map(partial(self.names.key, is_exact=self.work.is_exact), names)
 
-    def refuse_loop(self) -> None:
-        """Raise the error for a loop that the table has changed under."""
+    def warn_loop(self) -> None:
+        """The table has changed under a loop. Python would raise, but earlier releases did not."""
         self.walk()  # raises if the command has ended
-        raise RuntimeError(f"{self.title} changed size during iteration: loop over a list() of it")
+        if not self.has_warned:
+            self.has_warned = True
+            logger.warning(
+                "%s adds or removes keys of %s during a loop, which Python's dict does not allow; "
+                "loop over a list() of it", self.work.command, self.title,
+            )  # fmt: skip
 
     @property
     def may_have_due(self) -> bool:

@@ -157,10 +157,9 @@ for line in kept: line.append(K)
 for one in D.values(): one.count += 1
 for one in reversed(D.values()): one.lines[0].append(K)
 for key, one in D.items(): E[key].count += one.count % 3
-for key in D: D[key] = V
-for key, one in D.items(): D[max(D, default=K)] = V; out = one
-for key in D: del E[key]
-for one in D.values(): E[K] = V
+for key in F: F[key] = V
+for key, one in F.items(): F[max(F)] = V; out = one
+for key in list(D): del E[key]
 out = sum(one.count for one in D.values()), next(iter(D.items()), None)
 m.n[K] += 1
 m.n += Counter([K, K])
@@ -243,6 +242,22 @@ def test_a_loop_holds_only_what_it_changes_or_keeps(make: Any) -> None:
 def test_a_loop_cannot_outlive_its_command() -> None:
     with pytest.raises(RuntimeError, match="while they run"):
         next(filled()(lambda m: iter(m.a.values())))
+
+
+@pytest.mark.parametrize("keys", [iter, lambda table: (key for key, _ in table.items())])
+def test_a_loop_that_removes_keys_goes_on_and_warns_once(
+    keys: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    def sweep(m: Any) -> list[str]:
+        m.a["z"], seen = 3, []
+        for key in keys(m.a):
+            seen.append(key)
+            m.a["new " + key] = m.a.pop(key)
+            m.a.pop("y", None)
+        return seen
+
+    assert filled()(sweep) == ["x", "z"]
+    assert caplog.text.count("m.a during a loop") == 1
 
 
 def test_a_loop_of_level_4_goes_through_a_copy() -> None:
