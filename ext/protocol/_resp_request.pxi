@@ -119,6 +119,7 @@ cdef class Parser(_Inbox):
         if found != 1:
             return found
         if size < 0 or size > self.bulk_bytes_max:
+            self.refused_bytes = max(size, 0)
             return self.fail("invalid bulk length")
         self.bulk = <Py_ssize_t> size
         return 1
@@ -149,6 +150,8 @@ cdef class Parser(_Inbox):
                     bulk = self.bulk
                 self.scanned = 0
                 if bulk > self.command_bytes_max - self.taken:
+                    self.refused_bytes = bulk
+                    self.start = p - self.data
                     return self.fail("too big command")
                 self.taken += bulk
             if end - p < bulk + 2:

@@ -54,6 +54,7 @@ PLAIN_LISTS: Final = 5  # a program's handlers see the lists of Redis' commands 
 SPLIT_SLOTS: Final = 5  # Schedule stores the many jobs of one instant in several items
 TIMERS: Final = 5  # a machine may have a field of type Timers
 PYTHON_DICTS: Final = 5  # a machine's dict is assigned, combined and walked like Python's
+LCS_ADVICE: Final = 5  # the error for long strings, which a script can store, says what to do
 CARRIED_RULES: Final = 5  # RAFT.AS can carry the rules of a user whom only one node knows
 ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap
 FIELD_EDITS: Final = 5  # a slot move sends single fields of a hash whose fields expire

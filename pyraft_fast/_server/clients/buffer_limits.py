@@ -23,6 +23,7 @@ class BufferLimits:
         self.output = DEFAULTS
         self.input_bytes_max = INPUT_BYTES_MAX
         self._bulk_bytes_max = BULK_BYTES_MAX
+        self._command_bytes_max = COMMAND_BYTES_MAX
         self._over_since: dict[int, float] = {}  # the clients above their soft limit, by id
 
     def choose(self, settings: Settings) -> None:
@@ -31,11 +32,20 @@ class BufferLimits:
         if settings.group_number is None:  # groups move large keys through the clients' port
             self.input_bytes_max = settings.input_bytes_max
             self._bulk_bytes_max = min(settings.bulk_bytes_max, BULK_BYTES_MAX)
+            self._command_bytes_max = min(settings.input_bytes_max, COMMAND_BYTES_MAX)
 
     def new_parser(self) -> Parser:
         """The parser for a new client."""
-        command_bytes_max = min(self.input_bytes_max, COMMAND_BYTES_MAX)
-        return Parser(bulk_bytes_max=self._bulk_bytes_max, command_bytes_max=command_bytes_max)
+        return Parser(
+            bulk_bytes_max=self._bulk_bytes_max, command_bytes_max=self._command_bytes_max
+        )
+
+    def size_advice(self) -> str:
+        """What to tell a client whose command is too large for its parser."""
+        text = f"a command may have {self._command_bytes_max:,} bytes with its name and keys"
+        if self._bulk_bytes_max < self._command_bytes_max:
+            text += f", and one argument {self._bulk_bytes_max:,} (proto-max-bulk-len)"
+        return f"{text}, so split the data"
 
     def is_exceeded(self, client: Any) -> bool:
         """Whether a client has too much unread output, or has had much for too long."""

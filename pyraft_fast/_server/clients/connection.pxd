@@ -41,6 +41,7 @@ cdef class Connection(Origin):
     cdef public object transaction
     cdef public bint has_input
     cdef public bint closing
+    cdef public Py_ssize_t discard_bytes
     cdef public bint reading
     cdef public bint is_held
     cdef public bint has_ended

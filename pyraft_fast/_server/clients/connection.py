@@ -82,6 +82,7 @@ class Connection(Origin):
         self.transaction: Transaction | SubscriberMode | None = None
         self.has_input = False  # the parser may hold more commands
         self.closing = False
+        self.discard_bytes = 0  # of a refused argument, to be received before closing
         self.reading = True
         self.is_held = False  # the gate told its next command to wait
         self.has_ended = False  # the client sends no more
@@ -165,6 +166,7 @@ class Connection(Origin):
         if not self.is_held:
             self.caller.deadline = 0.0
         if self.writing_paused or self.blocked or self.closing:
+            self.discard_bytes = max(self.discard_bytes - size, 0)
             self._limit_input()
         self.pump()
 
@@ -191,9 +193,23 @@ class Connection(Origin):
             try:
                 self._dispatch()
             except ProtocolError as error:
-                self.reply(error)
-                self.close()
+                self._refuse_input(error)
         self.flush()
+
+    def _refuse_input(self, error: ProtocolError) -> None:
+        """Answer invalid input, and close the connection.
+
+        Clients read only once they have sent the whole command. So an argument that is too large
+        is discarded first, or they would see a broken connection instead of the error.
+        """
+        size = self.parser.refused_bytes
+        if 0 < size <= bounds.input_bytes_max:
+            self.reply(ProtocolError(f"{error}; {self.front.limits.size_advice()}"))
+            self.closing, self.held, self.has_input = True, [], False
+            self.discard_bytes = size + len(b"\r\n") - self.parser.pending
+        else:
+            self.reply(error)
+            self.close()
 
     def _dispatch(self) -> None:
         was_held, self.is_held = self.is_held, False
@@ -542,7 +558,8 @@ class Connection(Origin):
 
     def _may_close(self) -> bool:
         """Whether all is answered. Input that is being discarded is read until the client reads."""
-        return not (self.waiting or self.unconfirmed or (self.reading and self.writing_paused))
+        is_discarding = self.reading and (self.writing_paused or self.discard_bytes > 0)
+        return not (self.waiting or self.unconfirmed or is_discarding)
 
     def _send(self, transport: Transport) -> bool:
         """Write `out`, or hold it back. Returns True if this ended the connection."""
@@ -648,6 +665,7 @@ class Connection(Origin):
 
     def close(self) -> None:
         """Take no more commands; the answers that are still due are written first."""
+        self.discard_bytes = 0
         if not self.closing:
             self.closing = True
             self.held = []

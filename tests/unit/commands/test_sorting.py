@@ -94,5 +94,5 @@ def test_strings_that_would_take_long_to_compare_are_refused(
     node.run("mset", "a", "x" * 999, "b", "x" * 999, "c", "x" * 1000, "d", "x", "e", "x" * 2000)
     assert node.run("lcs", "a", "b", "LEN") == 999
     for first, second in (("a", "c"), ("c", "a"), ("d", "e")):
-        with pytest.raises(CommandError, match="Insufficient memory"):
+        with pytest.raises(CommandError, match="compare shorter parts"):
             node.run("lcs", first, second)

@@ -107,7 +107,17 @@ def test_a_client_with_too_much_unread_output_is_closed(tmp_path: Path, limit: s
 )
 def test_a_command_past_the_limit_is_refused(tmp_path: Path, setting: str, reason: str) -> None:
     with configured(tmp_path, "", **{setting: "1mb"}) as (_, client):
-        assert reason in client.ask("*2\r\n$4\r\nECHO\r\n$1048577")
+        answer = client.ask("*2\r\n$4\r\nECHO\r\n$1048577")
+        assert reason in answer and "1,048,576" in answer
+
+
+@pytest.mark.parametrize("size", [64 * 2**20, 64 * 2**20 + 1])
+def test_a_client_can_finish_a_huge_command_and_read_the_error(tmp_path: Path, size: int) -> None:
+    with configured(tmp_path, "") as (node, admin), node.client() as client:
+        answer = client.ask(f"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n{'x' * size}")
+        assert "a command may have 67,108,864 bytes" in answer
+        eventually(lambda: len(service(node).front.clients) == 1)
+        assert admin.ask("EXISTS k") == 0
 
 
 def test_tls_offers_only_the_versions_and_ciphers_that_are_named(tmp_path: Path) -> None:
