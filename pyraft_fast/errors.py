@@ -53,11 +53,14 @@ def own(error: ErrorT, is_value: bool = False) -> ErrorT:
     In an outage many callers get the same error, and each of them may raise it. With `is_value`,
     the copy is falsy until it is raised.
     """
-    copy = type(error).__new__(type(error), *error.args)  # a subclass's __init__ may differ
-    copy.args = error.args
+    try:
+        copy = type(error).__new__(type(error), *error.args)  # a subclass's __init__ may differ
+    except TypeError:  # and so may its __new__
+        copy = Exception.__new__(type(error))
+    BaseException.__setattr__(copy, "args", error.args)  # it may be a frozen dataclass
     _copy_attributes(error, copy)
     copy.__dict__["_is_value"] = is_value
-    copy.__cause__ = error.__cause__
+    BaseException.__setattr__(copy, "__cause__", error.__cause__)
     return copy
 
 

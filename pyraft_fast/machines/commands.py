@@ -392,7 +392,7 @@ def _waiting(
         keys = {part.key for part in work.parts}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)
-    share = str(words) if nothing.line is None else (run.name, nothing.line)
+    share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
         keys, nothing.seconds, run.answer(nothing.otherwise, work.is_exact), takes=is_write,
         room=lambda key, value: int(_finds(run, is_write, words)), share=share,

@@ -92,7 +92,9 @@ class MachineComputer(Computer):
             changes, deltas, size, kind = work.captured, [], 0, SAME
             for change in changes:
                 overlay = work.overlay_of(change[0])
-                deltas.append(self._delta(overlay, change))
+                # A migration may rename tables, so its overlays do not show what it has changed.
+                is_short = find is not None
+                deltas.append(self._delta(overlay, change) if is_short else _in_full(*change))
                 size += len(change[1]) + len(change[2])
                 if kind == SAME and not self._is_same(overlay, change):
                     kind = ANSWER
@@ -108,7 +110,7 @@ class MachineComputer(Computer):
             return Result(data, changes, size, answer)
         finally:
             work.captured = None
-        return Result(packb([ERROR, pack_error(error), []]), [], 0, error)
+        return Result(_pack_any([ERROR, pack_error(error), []]), [], 0, error)
 
     def _is_same(self, overlay: Overlay, change: Any) -> bool:
         for name, stored in change[1].items():
@@ -206,6 +208,10 @@ def _room(find: Callable[[Any], Any], words: list[Any], key: Any, value: Any) ->
         return 1
 
 
+def _in_full(title: str, items: Any, deadlines: Any, removed: Any) -> list[Any]:
+    return [title, items, deadlines, [*removed]]
+
+
 def _without_removals(items: dict[str, Any]) -> dict[str, Any]:
     return {name: stored for name, stored in items.items() if stored is not None}
 
@@ -213,7 +219,7 @@ def _without_removals(items: dict[str, Any]) -> dict[str, Any]:
 def _pack_wait(wait: Wait) -> Any:
     line = wait.share if type(wait.share) is tuple else None
     seconds = None if wait.seconds is None else float(wait.seconds)
-    return _pack_answer([wait.keys, seconds, wait.otherwise, line and (line[0], repr(line[1]))])
+    return _pack_answer([wait.keys, seconds, wait.otherwise, line])
 
 
 def _pack_any(value: Any) -> bytes:

@@ -73,12 +73,13 @@ def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
         f"{CODE} {sent.details.decode()}",
     )
     error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
-    raised = _rebuild(details, sent) if is_awaited else None
-    if raised is not None and sent.is_wrapped:
-        error = HandlerError(message)
-        error.__cause__ = raised
-    elif isinstance(raised, RaftException):
-        error = raised if _reads_as(raised, line) else _with_text(raised, line, message)
+    with contextlib.suppress(Exception):  # a failure on one node only would make the nodes differ
+        raised = _rebuild(details, sent) if is_awaited else None
+        if raised is not None and sent.is_wrapped:
+            error = HandlerError(message)
+            error.__cause__ = raised
+        elif isinstance(raised, RaftException):
+            error = raised if _reads_as(raised, line) else _with_text(raised, line, message)
     vars(error)["_details"] = details if sent.is_shown else ""
     return error  # type: ignore[no-any-return]
 

@@ -83,11 +83,16 @@ class Work:
         self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
-        """Start a command."""
+        """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
+        level = self.store.level
+        is_in_write = self.is_open and self.is_write and level >= rules.COMPUTED_WRITES
+        if is_in_write and not self.in_direct_read():
+            raise CommandError(
+                f"{self.command} calls {command} through its node: use self or self.other(...)"
+            )
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
-        level = self.store.level
         self.is_exact = level >= self._exact_level
         self.is_complete = level >= self._complete_level
         if self.resets and self.is_complete:

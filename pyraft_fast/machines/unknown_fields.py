@@ -32,7 +32,7 @@ class UnknownFields:
     """What one write has fetched and does not know."""
 
     def __init__(self) -> None:
-        self._by_object: dict[int, tuple[Any, dict[str, Any]]] = {}
+        self._by_object: dict[int, tuple[Any, dict[Any, Any]]] = {}
         self._by_path: dict[Path, Any] = {}
 
     def __bool__(self) -> bool:
@@ -47,8 +47,11 @@ class UnknownFields:
         for path, codec, data, one in _records(
             form.codec, msgspec.msgpack.decode(stored), value, place
         ):
-            known = {TAG, *codec.tag, *(field.stored_name for field, _ in codec.fields)}
-            unknown = {name: item for name, item in data.items() if name not in known}
+            known = [*codec.tag, *(field.stored_name for field, _ in codec.fields)]
+            if codec.is_array:  # such as a NamedTuple
+                unknown = dict(enumerate(data[len(known) :], len(known)))
+            else:
+                unknown = {name: data[name] for name in data if name not in known and name != TAG}
             if unknown and getattr(one, "__pydantic_extra__", None) is None:
                 self._by_object[id(one)], self._by_path[path] = (one, unknown), one
 
@@ -61,8 +64,11 @@ class UnknownFields:
             before = self._by_path.get(path)
             is_copy = type(before) is type(one) and id(before) not in present
             found = self._by_object.get(id(one)) or (is_copy and self._by_object[id(before)])
-            if found:
-                data.update({name: item for name, item in found[1].items() if name not in data})
+            for name, item in found[1].items() if found else ():
+                if isinstance(data, dict):
+                    data.setdefault(name, item)
+                elif name == len(data):
+                    data.append(item)
                 has_grown = True
         return msgspec.msgpack.encode(tree) if has_grown else stored
 
@@ -101,14 +107,13 @@ def _known(codec: Codec, outer: tuple[Codec, ...]) -> Any:
 
 def _records(
     codec: Codec, data: Any, value: Any, path: Path
-) -> Iterator[tuple[Path, RecordCodec, dict[str, Any], Any]]:
-    """Walk decoded data and their value side by side, and yield each object with named fields."""
+) -> Iterator[tuple[Path, RecordCodec, Any, Any]]:
+    """Walk decoded data and their value side by side, and yield each object with fields."""
     inner: Any = ()
     if isinstance(codec, Choice):
         inner = [("", codec.member(data), data, value)]
     elif isinstance(codec, RecordCodec):
-        if isinstance(data, dict):
-            yield path, codec, data, value
+        yield path, codec, data, value
         fields, get = codec.by_name(data), dict.get if isinstance(value, dict) else getattr
         inner = [
             (field.name, one, fields[field.stored_name], get(value, field.name, None))

@@ -29,8 +29,9 @@ from pyraft_fast._commands.state.computed import PART, Heading, count_parts, sys
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
-from pyraft_fast._limits import MIB
+from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
+from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.apply import Applier
@@ -45,6 +46,7 @@ logger = logging.getLogger(__name__)
 SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
 IN_FLIGHT_ITEMS_MAX: Final = 256  # no batch starts behind more changes, since calls look at them
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
+ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
 RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
 
@@ -279,7 +281,7 @@ class Stage:
             self._seal(staged, None, 0)
         elif not is_own and batch.code != 1 + sum(call.code for call in calls.values()):
             self._return(staged)
-        elif calls:
+        elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             self._compute(staged, calls)
         else:
             self._seal(staged, None, 0)
@@ -329,6 +331,8 @@ class Stage:
         staged.took_ms = int((self._loop.time() - began) * 1000)
         data = msgpack.packb(results)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
+        if len(staged.batch.payload) + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
+            staged.parts.append(b"")
         last = next((one.heading for one in reversed(self._flight) if one.heading), None)
         heading = Heading(
             self._new_id(), self._results.state_id if last is None else last.id, self._applier.term,
@@ -344,11 +348,14 @@ class Stage:
         self, staged: Staged, calls: dict[int, MachineCall]
     ) -> tuple[dict[int, Any], dict[int, Any], int]:
         """Returns the results and the errors by position, and when a RAFT.ONCE is too late."""
-        results, errors, ends = {}, {}, []
+        results, errors, ends, stopwatch = {}, {}, [], self._reader.stopwatch
         for position, (_, _, words, once) in calls.items():
             if once is not None and not self._is_first(staged, once):
                 continue
+            began_ns = monotonic_ns()
             result = self._computer.run(words, self.failure)
+            if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
+                stopwatch.on_slow(took_ns, once or words, None)
             results[position] = len(staged.changes), result.data
             if result.changes:
                 staged.changes.append(result.changes)

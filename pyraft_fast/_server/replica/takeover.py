@@ -38,6 +38,7 @@ class TakeoverOwner(Protocol):
     role: RoleStatus
 
     def send_note(self, nid: str, note: bytes) -> None: ...
+    def may_compute(self) -> bool: ...
     def has_stage(self, nid: str) -> bool: ...
     def take_over(self) -> None: ...
 
@@ -85,7 +86,7 @@ class Takeover:
 
     def receive(self, nid: str, note: bytes) -> bool:
         """Handle a note from another node. Returns False if it is about something else."""
-        if note == PROBE:
+        if note == PROBE and self._owner.may_compute():  # it cannot while it loads a snapshot
             self._owner.send_note(nid, ALIVE)
         elif note == TAKEOVER:
             self._wary_until = self._loop.time() + WARY_SECONDS

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 import pytest
 
-from pyraft_fast import Index, Machine, Table, read, write
+from pyraft_fast import Index, Machine, Table, converts, read, write
+from pyraft_fast._limits import RECORD_BYTES_MAX
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.replica import stage
-from pyraft_fast.errors import HandlerError, RaftException, Uncertain
+from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncertain
 from pyraft_fast.protocol.failures import RemoteTraceback
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
@@ -123,6 +125,83 @@ class NotedShop(Shop, name="shop"):
         return [one.note for one in (*self.items.values(), *self.sold.get("all", ()))]
 
 
+@dataclasses.dataclass(frozen=True)
+class Frozen(RaftException):
+    left: int
+
+    def __new__(cls, *, left: int) -> Any:
+        return super().__new__(cls, left)
+
+
+class Coded(RaftException):
+    def __init_subclass__(cls, *, code: str) -> None:
+        cls.code = code
+
+    def __str__(self) -> str:
+        return self.describe()
+
+
+class Odd(Machine):
+    count: int = 0
+
+    @write
+    def freeze(self) -> None:
+        raise Frozen(left=3)
+
+    @write
+    def describe(self) -> None:
+        error = Coded()
+        error.describe = lambda: "described"  # no other node gets this attribute
+        raise error
+
+    @write
+    def shout(self, length: int) -> None:
+        raise CommandError("a" * length)
+
+    @write
+    def linger(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    @write
+    def add(self) -> int:
+        self.count += 1
+        return asyncio.get_running_loop().process.machine.host.sync[Odd].get()
+
+    @write(waits=True)
+    def take(self) -> None:
+        if self.count:
+            self.wait(line="all")
+        self.count = 1
+
+    @read
+    def get(self) -> int:
+        return self.count
+
+
+class RenamedShop(Machine, name="shop", version=2, earlier=[Shop]):
+    count: int = 0
+    notes: dict[str, str]
+
+    @converts("notes", source="texts")
+    @staticmethod
+    def keep(text: str) -> str:
+        return text
+
+    def migrate(self, version: int) -> None:
+        for number in range(40):
+            del self.notes[f"text {number}"]
+
+    @read
+    def size(self) -> int:
+        return len(self.notes)
+
+
+@pytest.fixture
+def odd() -> Iterator[Cluster]:
+    with Cluster(machines=[Odd]) as made:
+        yield made
+
+
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
     with Cluster(machines=[Shop]) as made:
@@ -179,6 +258,58 @@ def test_an_error_keeps_its_class_attributes_and_line_on_a_follower(cluster: Clu
         cluster.request(cluster.follower(), "shop.fail", "")
     assert type(refused.value) is Refused and refused.value.wire() == "REFUSED no name"
     assert state(cluster, cluster.leader())["count"] == 0
+
+
+def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
+    for node in (odd.leader(), odd.follower()):
+        with pytest.raises(Frozen) as frozen:
+            odd.request(node, "odd.freeze")
+        assert frozen.value.left == 3
+        assert odd.client(node).send("odd.describe").error == "ERR described"
+
+
+def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
+    stage = odd.leader().service.shard.stage
+    result = stage._computer.run(["odd.shout", RECORD_BYTES_MAX // 2], stage.failure)
+    assert len(result.data) > RECORD_BYTES_MAX
+
+
+def test_a_write_that_reads_through_its_node_is_refused_and_not_lost(odd: Cluster) -> None:
+    with pytest.raises(CommandError, match=r"odd.add calls odd.get through its node: use self"):
+        odd.request(odd.follower(), "odd.add")
+
+
+def test_callers_wait_in_one_line_whether_or_not_they_passed_the_log(odd: Cluster) -> None:
+    node = odd.follower()
+    for count in (2, 1):  # the second caller learns from the log that it has to wait
+        for _ in range(count):
+            send(node, "odd.take")
+        odd.run(0.1)
+    first, second = node.service.shard.rows.waits.waiters
+    assert first.wait.share == second.wait.share
+
+
+def test_the_slow_log_has_a_slow_write(odd: Cluster) -> None:
+    odd.request(odd.follower(), "odd.linger", 0.02)
+    assert "odd.linger" in str(odd.client(odd.leader()).call("slowlog", "get"))
+
+
+def test_a_migration_removes_only_some_items_of_a_table_that_it_renames(cluster: Cluster) -> None:
+    cluster.request(cluster.leader(), "shop.fill", 100)
+    for node in cluster.nodes:
+        cluster.restart(node, machines=[RenamedShop])
+        cluster.wait_ready()
+    cluster.run_until(lambda: "has version 2 now" in cluster.leader().log)
+    assert cluster.request(cluster.follower(), "shop.size") == 60
+
+
+def test_results_leave_room_for_long_arguments(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stage, "ENTRY_BYTES_MAX", 6000)
+    assert cluster.request(cluster.follower(), "shop.put", "a" * 5000, {"price": 1}) == 1
+    committed = cluster.simulation.checks.rules.committed
+    assert max(len(entry.record) for entry in committed.values()) < 6000
 
 
 def test_an_error_about_changes_in_flight_waits_for_them(cluster: Cluster) -> None:
@@ -297,6 +428,12 @@ def test_a_follower_takes_over_from_a_leader_whose_serving_process_hangs(cluster
     assert all(reply.seconds < 1.1 for reply in replies)
 
 
+def test_a_follower_takes_over_from_a_leader_that_is_loading(cluster: Cluster) -> None:
+    leader, client = cluster.leader(), cluster.client(cluster.follower())
+    leader.service.shard.turn.is_loading = True
+    assert client.call("shop.draw")[0] == 1
+
+
 def test_a_write_that_hangs_is_not_started_on_node_after_node() -> None:
     with Cluster(5, machines=[Shop]) as cluster:
         node = cluster.new_node(observer=True)
@@ -334,6 +471,41 @@ def test_a_new_field_survives_a_leader_that_does_not_know_it(cluster: Cluster) -
     for words in (("double", "a"), ("sell", "a"), ("double", "b"), ("sell", "b")):
         cluster.request(leader, f"shop.{words[0]}", words[1])
     assert cluster.request(node, "shop.notes") == ["B", "A"]
+
+
+class Point(NamedTuple):
+    x: int
+
+
+class LongerPoint(NamedTuple):
+    x: int
+    y: int = 0
+
+
+class Path(Machine):
+    points: list[Point]
+
+    @write
+    def add(self) -> list[int]:
+        self.points.append(Point(1))
+        return [*self.points[0]]
+
+
+class LongerPath(Machine, name="path"):
+    points: list[LongerPoint]
+
+    @write
+    def add(self) -> list[int]:
+        self.points.append(LongerPoint(1, 2))
+        return [*self.points[0]]
+
+
+def test_a_new_field_of_a_tuple_survives_too() -> None:
+    with Cluster(machines=[Path]) as cluster:
+        leader, node = cluster.leader(), cluster.restart(cluster.follower(), machines=[LongerPath])
+        cluster.wait_ready()
+        firsts = [cluster.request(one, "path.add") for one in (node, leader, node)]
+        assert firsts == [[1, 2], [1], [1, 2]]
 
 
 def test_a_program_goes_back_and_forth_over_an_added_field(cluster: Cluster) -> None:
