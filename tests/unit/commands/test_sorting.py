@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast._commands.data import sort, subsequence
 from pyraft_fast._commands.spec import declared
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.words import text
 from pyraft_fast.errors import CommandError
 from tests.unit.commands.fake_node import FakeNode
@@ -91,6 +92,7 @@ def test_strings_that_would_take_long_to_compare_are_refused(
     node: FakeNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(subsequence, "CELLS_MAX", 1_000_000)
+    node.store.agree(Agreement(level=LEVEL))
     node.run("mset", "a", "x" * 999, "b", "x" * 999, "c", "x" * 1000, "d", "x", "e", "x" * 2000)
     assert node.run("lcs", "a", "b", "LEN") == 999
     for first, second in (("a", "c"), ("c", "a"), ("d", "e")):
