@@ -33,7 +33,6 @@ POLL_SECONDS: Final = 0.1
 
 # A monotonic clock that keeps running during suspend, as leases do.
 steady_seconds: Final = partial(time.clock_gettime, STEADY_CLOCK)
-steady_ns: Final = partial(time.clock_gettime_ns, STEADY_CLOCK)
 
 if sys.platform == "darwin":
     TCP_KEEPIDLE = socket.TCP_KEEPALIVE

@@ -4,8 +4,8 @@ A message's layout is a type. `convert` checks received data against it with msg
 ignores fields that it does not know and has defaults for those that older releases do not send.
 
 The bytes are read by the msgpack package, because msgspec refuses text that is not UTF-8, and paths
-and keys may be any bytes. Code that runs per call, batch or key uses `_entry.packb` and
-`_entry.unpackb` instead, which take the same values and give the same bytes.
+and keys may be any bytes. Code that runs all the time uses `_entry.packb` and `_entry.unpackb`
+instead, which take the same values and give the same bytes.
 """
 
 from __future__ import annotations

@@ -63,6 +63,11 @@ def steady_ms():
     return clock_ns(steady_clock) // 1000000
 
 
+def steady_ns():
+    """The same clock in nanoseconds."""
+    return clock_ns(steady_clock)
+
+
 def monotonic():
     """A monotonic clock in seconds, for timers."""
     return clock_ns(TIMER_CLOCK) / 1e9

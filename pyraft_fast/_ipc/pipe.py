@@ -19,8 +19,8 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 from msgspec import Struct, structs
 
 from pyraft_fast._limits import KIB, PIPE_FRAME_BYTES_MAX
-from pyraft_fast._native import _entry
-from pyraft_fast._serialization import Unsigned, convert, one_of, packb, unpackb
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._serialization import Unsigned, convert, one_of
 from pyraft_fast.errors import ProtocolError, check
 
 PREFIX: Final = struct.Struct("<IB")
@@ -305,7 +305,6 @@ _TYPES: Final[dict[int, type[Message]]] = {
     39: DigestsFrom,
     40: SnapshotRequest,
 }
-_FREQUENT: Final = (ReadRequest, Uncomputed, Computed)  # they get the compiled codec
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
 READ_REQUEST: Final = _NUMBERS[ReadRequest]
 
@@ -320,7 +319,7 @@ def encode(message: Message) -> bytes:
         payload = message.payload
         return propose_head(message.start, message.batch, message.count, len(payload)) + payload
     fields = message if isinstance(message, RoleStatus) else structs.astuple(message)
-    payload = _entry.packb(fields) if type(message) in _FREQUENT else packb(fields)
+    payload = packb(fields)
     return _prefix(_NUMBERS[type(message)], len(payload)) + payload
 
 
@@ -411,5 +410,4 @@ def _decode(number: int, payload: memoryview) -> Message:
         start, batch, count = PROPOSE_HEAD.unpack_from(payload)
         return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
     kind = _TYPES[number]
-    fields = _entry.unpackb(payload) if kind in _FREQUENT else unpackb(payload)
-    return convert(fields, kind, kind.__name__)
+    return convert(unpackb(payload), kind, kind.__name__)

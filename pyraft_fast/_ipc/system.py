@@ -18,7 +18,6 @@ from typing import Final, NoReturn
 from pyraft_fast._ipc import spawn
 from pyraft_fast._ipc.os_threads import start_ticker
 from pyraft_fast._native import _system
-from pyraft_fast._platform import steady_ns
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
 BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
@@ -39,7 +38,7 @@ class System:
 
     monotonic: Callable[[], float] = _system.monotonic  # seconds, without time spent suspended
     steady_ms: Callable[[], int] = _system.steady_ms  # including that time
-    steady_ns: Callable[[], int] = steady_ns
+    steady_ns: Callable[[], int] = _system.steady_ns
     wall_ms: Callable[[], int] = _system.now_ms
     cpu_seconds: Callable[[], float] = time.thread_time  # of the calling thread
     boot_id: Callable[[], str] = read_boot_id

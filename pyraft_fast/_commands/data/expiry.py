@@ -6,7 +6,6 @@ deadline that is not in the future removes the key immediately, on every node.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
@@ -127,19 +126,21 @@ def do_pexpireat(context: Context, words: Words) -> int:
     return _expire(context, words, "PXAT", "pexpireat")
 
 
-def _end(store: Any, key: Any, shown: Callable[[int], int]) -> int:
-    """Return `shown(deadline)`, -1 if the key has no deadline, or -2 if it is missing."""
+def _end_ms(store: Store, key: Any, as_date: bool) -> int:
+    """The time left or the date of a key's deadline; -1 if it has none, and -2 if it is missing."""
     if not store.has(key):
         return -2
     deadline = store.deadlines.get(key)
-    return -1 if deadline is None else shown(deadline)
+    if deadline is None:
+        return -1
+    return store.date_ms(deadline) if as_date else store.left_ms(deadline)
 
 
 @COMMANDS.read(
     "TTL key", "1.0.0", "Returns a key's time to live in seconds.", fast=True, is_use=False
 )
 def do_ttl(context: Context, words: Words) -> int:
-    left = _end(context.store, words[1], context.store.left_ms)
+    left = _end_ms(context.store, words[1], as_date=False)
     return left if left < 0 else (left + 500) // 1000
 
 
@@ -147,14 +148,14 @@ def do_ttl(context: Context, words: Words) -> int:
     "PTTL key", "2.6.0", "Returns a key's time to live in milliseconds.", fast=True, is_use=False
 )
 def do_pttl(context: Context, words: Words) -> int:
-    return _end(context.store, words[1], context.store.left_ms)
+    return _end_ms(context.store, words[1], as_date=False)
 
 
 @COMMANDS.read(
     "EXPIRETIME key", "7.0.0", "Returns a key's expiry time in seconds.", fast=True, is_use=False
 )
 def do_expiretime(context: Context, words: Words) -> int:
-    date = _end(context.store, words[1], context.store.date_ms)
+    date = _end_ms(context.store, words[1], as_date=True)
     return date if date < 0 else (date + 500) // 1000
 
 
@@ -163,7 +164,7 @@ def do_expiretime(context: Context, words: Words) -> int:
     is_use=False,
 )  # fmt: skip
 def do_pexpiretime(context: Context, words: Words) -> int:
-    return _end(context.store, words[1], context.store.date_ms)
+    return _end_ms(context.store, words[1], as_date=True)
 
 
 @COMMANDS.write(

@@ -111,9 +111,14 @@ def do_get(context: Context, words: Words) -> Any:
     return None if value is None else shown(value)
 
 
+def _has_expiry_only(words: Words) -> bool:
+    """Whether a SET has the form that most clients send for a cache: `SET key value EX 60`."""
+    return len(words) == 5 and option(words[3]) in TIME_UNITS
+
+
 def _estimate_set(context: Context, words: Words) -> int:
     """Estimate the size of the reply, which is only OK unless GET is given."""
-    has_get = any(str(word).upper() == "GET" for word in words[3:])
+    has_get = not _has_expiry_only(words) and any(option(word) == "GET" for word in words[3:])
     return of_old_and_new(context, words) if has_get else 0
 
 
@@ -185,7 +190,12 @@ def do_set(context: Context, words: Words) -> Any:
         if key in store.deadlines:
             del store.deadlines[key]
         return True
-    return _set_with_options(store, key, words)
+    if not _has_expiry_only(words):
+        return _set_with_options(store, key, words)
+    deadline = deadline_of(store, words[4], option(words[3]), "set")
+    store.has_for_write(key)  # reports an old value that has expired
+    _assign(store, key, words[2], deadline, keeps_ttl=False)
+    return True
 
 
 def _set_with_options(store: Store, key: Key, words: Words) -> Any:

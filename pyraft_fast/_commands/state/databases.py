@@ -122,9 +122,9 @@ class Databases:
         "users",
     )
 
-    def __init__(self, main: Store, others: dict[Number, Store]) -> None:
+    def __init__(self, main: Store) -> None:
         self._main = main
-        self._others = others
+        self._others: dict[Number, Store] = {}
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # the entry being applied is digested
@@ -233,7 +233,8 @@ class Databases:
 
     def next_deadline_ms(self) -> int | None:
         """The earliest deadline of any key, by the log's clock, or None."""
-        found = [store.next_deadline_ms() for store in self.all()]
+        timed = [one for one in [*self._others.values()] if one.may_expire]
+        found = [self.enter(store.number).next_deadline_ms() for store in (self._main, *timed)]
         return min((at for at in found if at is not None), default=None)
 
     @property

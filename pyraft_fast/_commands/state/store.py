@@ -167,10 +167,11 @@ class Store:
         self.watches = Watches(self, self.watched)
         self.fields = FieldExpiry(self)
         self.has_expiring_fields = False  # until then, nothing needs to ask `fields`
-        self._others: dict[int | str, Store] = {}  # the other databases, by number or name
+        self._others: list[Store] = []  # the other databases, if this is database 0
         if main is None:
-            self.databases = Databases(self, self._others)
+            self.databases = Databases(self)
         else:
+            main._others.append(self)
             self.databases = main.databases
             self.tracker.digests_bytes = main.tracker.digests_bytes
             self.background_jobs, self.channels, self.scripts = (
@@ -190,7 +191,7 @@ class Store:
         self.shift_ms = agreement.shift_ms
         self.outcome.is_on = self.level >= rules.OUTCOMES
         self.tracker.has_plain_lists = self.level >= rules.PLAIN_LISTS
-        for store in [self, *self._others.values()]:
+        for store in [self, *self._others]:
             store.tracker.digests_bytes = self.level >= rules.BYTE_DIGESTS
         if self.agreed is not None:
             self.agreed()
@@ -208,7 +209,7 @@ class Store:
         self.now_ms = self.entry_ms = time_ms
         self.version += 1
         self.grow()
-        for other in self._others.values():
+        for other in self._others:
             other.grow()
         if self.may_have_due():
             count_max = DUE_MAX if self.level >= rules.GRADUAL_EXPIRY else sys.maxsize
@@ -225,7 +226,7 @@ class Store:
         time_ms, wall_ms = self.now_ms, self.now_ms + self.shift_ms
         if self._has_item(time_ms, wall_ms):
             return True
-        return any(other._has_item(time_ms, wall_ms) for other in self._others.values())
+        return any(other._has_item(time_ms, wall_ms) for other in self._others)
 
     def _has_item(self, time_ms: int, wall_ms: int) -> bool:
         if self._heap and self._heap[0][0] <= time_ms:
@@ -532,6 +533,11 @@ class Store:
         """Whether there may be an expired key that the log has not removed yet."""
         next_ms = self.next_deadline_ms()
         return next_ms is not None and next_ms <= self.now_ms
+
+    @property
+    def may_expire(self) -> bool:
+        """Whether any key or field may have a deadline."""
+        return len(self.deadlines) > 0 or self.has_expiring_fields
 
     def next_deadline_ms(self) -> int | None:
         """The earliest deadline of any key or field, by the log's clock, or None."""

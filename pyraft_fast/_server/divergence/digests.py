@@ -17,8 +17,9 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
+from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._quorum import commit_index
-from pyraft_fast._serialization import Unsigned, convert, packb, unpackb
+from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast._server.divergence.running_digest import (
     ALL,
     ENTRIES_MAX,

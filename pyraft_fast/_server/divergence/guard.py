@@ -100,10 +100,9 @@ class Guard:
 
     def turn(self) -> None:
         """Compare and report newly applied entries, before any reply is sent."""
-        track = self.track
+        track, judge = self.track, self.judge
         if track.every and track.index != self._judged and not self.halted:
             self._judged = track.index
-            judge = self.judge
             waited = judge.waits
             if waited:
                 judge.applied()
@@ -115,7 +114,7 @@ class Guard:
                 self._loop.call_later(max(wait, 0.0), self._send_late)
             if waited or self.holder is not None:
                 self._changed()
-            track.needs_guard = judge.waits or judge.is_asked_for_all
+        track.needs_guard = judge.waits or judge.is_asked_for_all
 
     def _is_due(self) -> bool:
         """Whether to report now. Reports are batched unless replies are waiting for them."""

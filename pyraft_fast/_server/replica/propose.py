@@ -360,9 +360,9 @@ class Proposer:
         return (
             count > 0
             and self._still <= STILL_TURNS_MAX
-            and self._loop.time() - batch.born < GROW_SECONDS_MAX
             and self._has_space(batch)
             and self._sink.is_behind()
+            and self._loop.time() - batch.born < GROW_SECONDS_MAX
         )
 
     def _has_space(self, batch: OpenBatch) -> bool:

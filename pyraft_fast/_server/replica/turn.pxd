@@ -11,6 +11,7 @@ cdef class Turn:
     cdef public bint is_loading, has_failed, is_role_pending, has_waiters
     cdef Applier _applier
     cdef object _monotonic, _taken, _shard, _store, _lock, _guard, _track, _stall, _next_deadline
+    cdef object _stage, _expiry, _saving, _changes, _channels, _outcomes, _rows
 
     cpdef bint is_sound(self) except -1
     cpdef bint is_whole(self) except -1

@@ -45,6 +45,9 @@ class Turn:
         self._shard, self._store, self._lock = shard, shard.host.store, shard.read_queue.lock
         self._applier: Applier = shard.applier
         self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
+        self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
+        self._changes, self._channels = self._store.changes, self._store.channels
+        self._outcomes, self._rows = shard.outcomes, shard.rows
         self._next_deadline = NextDeadline(self._store, self._lock)
 
     def forget(self) -> None:
@@ -88,7 +91,7 @@ class Turn:
         """Take and apply records for at most a time slice, then answer."""
         if not self._may_apply():
             return  # `drain` is called again after the load or apply stall
-        shard, applier = self._shard, self._applier
+        index = self._applier.index
         with self._lock:  # the program's threads see no entry before it is checked
             self._apply_slice()
             if self._track.needs_guard:  # before any answer leaves
@@ -96,19 +99,18 @@ class Turn:
         if self._guard.halted:
             return
         if self.is_role_pending:
-            shard.show_role()
+            self._shard.show_role()
         self.settle()
-        if shard.stage.is_busy:
-            shard.stage.run()
-        if self._store.removed != shard.expiry.removed:
-            shard.expiry.applied()
-        if applier.log_bytes >= shard.saving.check_at_bytes:
-            shard.saving.write_if_due()
+        if self._stage.is_busy:
+            self._stage.run()
+        if self._applier.index != index and self._store.removed != self._expiry.removed:
+            self._expiry.applied()
+        if self._applier.log_bytes >= self._saving.check_at_bytes:
+            self._saving.write_if_due()
 
     def _apply_slice(self) -> None:
         until = self._monotonic() + SLICE_SECONDS
-        changes = self._store.changes
-        deferred = changes.deferred = {}
+        deferred = self._changes.deferred = {}
         try:
             while self.consensus is not None and self._drain_some(self.consensus):
                 if self._monotonic() > until:
@@ -116,11 +118,11 @@ class Turn:
                     break
         except Exception as error:
             self._shard.apply_failed(error)
-        changes.deferred = None
+        self._changes.deferred = None
         for call in deferred:
             call()
-        if self._shard.outcomes.unwritten:
-            self._shard.outcomes.write()
+        if self._outcomes.unwritten:
+            self._outcomes.write()
 
     def drain_rest(self, consensus: Consensus) -> None:
         """Apply all records left in the ring. Any that we cannot run stay in the log."""
@@ -139,8 +141,8 @@ class Turn:
         if not taken:
             taken.extend(consensus.take(TAKE_BYTES))
         while taken and not self.is_loading:
-            if shard.rows.waits.waiters:
-                self._apply_watched(taken[0], shard.rows.waits)
+            if self._rows.waits.waiters:
+                self._apply_watched(taken[0], self._rows.waits)
             else:
                 self._apply(taken[0])
             taken.popleft()
@@ -186,9 +188,8 @@ class Turn:
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
         settle_all(self.dirty)
-        changes = self._store.changes
-        is_heard = changes.has_feed or self._store.channels.clients or changes.tracking.clients
-        has_waiters = bool(is_heard or self._shard.rows.waits.waiters)
+        is_heard = self._channels.clients or self._changes.tracking.clients
+        has_waiters = bool(is_heard or self._changes.has_feed or self._rows.waits.waiters)
         if has_waiters != self.has_waiters and self.consensus is not None:
             self.has_waiters = has_waiters
             self.consensus.set_has_waiters(has_waiters)

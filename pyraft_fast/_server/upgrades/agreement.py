@@ -19,7 +19,8 @@ from msgspec import Meta, Struct, field
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Lacking, Meaning
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
-from pyraft_fast._serialization import convert, packb, unpackb
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._serialization import convert
 from pyraft_fast._server.replica.memory_status import MemoryStatus
 
 # These notes share a channel with those of `digests`. Release 0.1 ignores version 2.
