@@ -9,6 +9,7 @@ fetches, and stores them with it wherever it goes. A copy that takes the object'
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from types import GenericAlias
 from typing import Any, TypeAlias
 
 import msgspec
@@ -94,7 +95,9 @@ def _known(codec: Codec, outer: tuple[Codec, ...]) -> Any:
         return kinds.pop() | None if len(kinds) == 1 else None
     if isinstance(codec, ItemsCodec | MapCodec):
         item = _known(codec.item, outer)
-        return list[item] if isinstance(codec, ItemsCodec) else dict[Any, item]  # type: ignore[valid-type]
+        if isinstance(codec, ItemsCodec):
+            return GenericAlias(list, item)
+        return GenericAlias(dict, (Any, item))
     if not isinstance(codec, RecordCodec) or codec.is_array or codec in outer:
         return None
     fields = {field.stored_name: _known(one, (*outer, codec)) for field, one in codec.fields}

@@ -16,6 +16,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import count, product
 from pathlib import Path
 from typing import Any
@@ -391,6 +392,9 @@ def test_three_releases_of_the_wallet_are_deployed_and_taken_back_under_load(ser
                     deposit(server, f"{server.nid}-{number}")
                 done[server] += 1
 
+    def has_passed(server: WebServer, goal: int) -> bool:
+        return done[server] > goal or any(one.done() for one in clients)
+
     with ThreadPoolExecutor(3) as pool:
         clients = [pool.submit(load, server) for server in servers]
         try:
@@ -400,8 +404,7 @@ def test_three_releases_of_the_wallet_are_deployed_and_taken_back_under_load(ser
                     ledger.write_text(releases[release])
                     server.start(members)
                     server.wait_for("/accounts/a", 404)
-                goal = done[server] + 20
-                eventually(lambda: done[server] > goal or any(one.done() for one in clients))  # noqa: B023
+                eventually(partial(has_passed, server, done[server] + 20))
         finally:
             is_over.set()
         for client in clients:

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Callable, Iterator
 from itertools import count
+
+import pytest
 
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._limits import MIB
@@ -21,7 +24,9 @@ from pyraft_fast._storage.spares import Spares
 from pyraft_fast.future import Future
 from tests.sim.disk import AFTER, FakeDisk, File, Trap
 from tests.sim.loop import PowerLoss
+from tests.support.sources import PYTHON
 from tests.unit.consensus.survivor import ME, NEW, NID, OLD, SEGMENT, write_log
+from tests.unit.storage import syncs
 from tests.unit.storage.model import meta, opened
 
 FOLDER = "/f"
@@ -205,3 +210,33 @@ def test_a_spare_segment_is_synced_as_it_is_filled() -> None:
     Spares(disk, FOLDER, NID, SEGMENT).prepare()
     (file,) = disk.files.values()
     assert len(file.durable) >= SEGMENT and not file.pending
+
+
+RECOVERY = [test_recovery_keeps_the_old_files_and_ends_with_the_new_ones]
+CAUGHT_BY = {
+    "_consensus.log.rescue:rescue": RECOVERY,
+    "_consensus.log.rescue:finish": RECOVERY,
+    "_storage.disk:replacing_file": [test_the_copy_of_a_snapshot_is_whole_and_stays],
+    "_storage.manifest:write_manifest": [test_a_manifest_names_no_segment_that_can_be_lost],
+    "_storage.old_files:OldFiles.delete_all": [test_old_segments_go_oldest_first],
+    "_storage.outcomes:OutcomeFiles.sync": [test_synced_outcomes_stay],
+    "_storage.snapshot:write_snapshot": [test_a_written_snapshot_is_whole_under_its_name_and_stays],
+    "_storage.snapshot:_write_records": [test_a_large_snapshot_is_synced_as_it_grows],
+    "_storage.snapshot:PartialSnapshot.finish": [
+        test_a_received_snapshot_is_whole_under_its_name_and_stays
+    ],
+    "_storage.spares:Spares._fill": [test_a_spare_segment_is_synced_as_it_is_filled],
+}
+
+
+@pytest.mark.parametrize("function", CAUGHT_BY)
+def test_no_sync_can_be_removed(function: str) -> None:
+    syncs.check_needed(function, CAUGHT_BY[function])
+
+
+def test_no_sync_bypasses_the_disk_or_these_tests() -> None:
+    direct = re.compile(r"\bos\.(fsync|fdatasync|sync)\b|\bsync_(data|file)\b")
+    found = {path.name for path in PYTHON if direct.search(path.read_text())}
+    assert found == {"_platform.py", "disk.py"}
+    elsewhere = syncs.syncing("_consensus.log.wal:", "_storage.segment_repair:")
+    assert {*syncs.functions_that_sync()} == {*CAUGHT_BY, *elsewhere}

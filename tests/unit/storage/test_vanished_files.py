@@ -11,6 +11,7 @@ from pyraft_fast._storage.small_files import write_small
 from pyraft_fast.errors import DamagedFile
 from tests.sim.disk import FakeDisk
 from tests.sim.loop import PowerLoss
+from tests.unit.storage import syncs
 
 from .model import FOLDER, NID, fill, opened
 
@@ -86,3 +87,13 @@ def test_compressed_segments_and_notes_of_a_cluster_are_remains() -> None:
     assert remains(FOLDER, "1", disk) == ["raft_1.clock", "raft_1_0000000001.log.gz"]
     forget_log(FOLDER, "1", disk)
     assert remains(FOLDER, "1", disk) == []
+
+
+CAUGHT_BY = {
+    "_storage.segment_repair:rewrite": [test_a_log_that_was_written_back_survives_a_power_loss],
+}
+
+
+@pytest.mark.parametrize("function", syncs.syncing("_storage.segment_repair:"))
+def test_no_sync_can_be_removed(function: str) -> None:
+    syncs.check_needed(function, CAUGHT_BY[function])

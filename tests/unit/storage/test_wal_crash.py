@@ -15,6 +15,7 @@ from pyraft_fast.errors import StorageError
 from tests.sim.disk import FakeDisk
 from tests.sim.loop import PowerLoss
 from tests.support.samples import sample
+from tests.unit.storage import syncs
 
 from .model import FOLDER, NID, SEGMENT_BYTES, Driver, fill, opened, read_all, record
 
@@ -329,3 +330,25 @@ def test_any_operation_may_fail(operation, calls):
     disk.lose_power()
     driver.open()
     fill(driver, 3, driver.log.state.term + 1)
+
+
+EVERY_STEP = syncs.seeds(test_the_log_survives_a_power_loss_at_every_step, 2)
+CAUGHT_BY = {
+    "_consensus.log.wal:Wal.sync": EVERY_STEP,
+    "_consensus.log.wal:Wal._rotate": EVERY_STEP,
+    "_consensus.log.wal:Wal._sync_file": EVERY_STEP,
+    "_consensus.log.wal:Wal._sync_folder": EVERY_STEP,
+    "_consensus.log.wal:Wal._write": syncs.seeds(
+        test_nothing_of_a_failed_write_mixes_with_the_next, 60
+    ),
+    "_consensus.log.wal:Wal._take_over": [
+        *syncs.seeds(test_a_segment_whose_name_was_not_durable_is_after_the_next_start, 20),
+        *syncs.seeds(test_entries_left_in_the_page_cache_by_a_failed_sync_are_written_again, 30),
+        *syncs.seeds(test_the_log_survives_a_power_loss_during_recovery, 12),
+    ],
+}
+
+
+@pytest.mark.parametrize("function", syncs.syncing("_consensus.log.wal:"))
+def test_no_sync_can_be_removed(function: str) -> None:
+    syncs.check_needed(function, CAUGHT_BY[function])
