@@ -2,9 +2,8 @@
 
 Codecs, shared memory and data structures are written in Cython (`ext`). The rest is Python. Modules
 that run for every command or batch are compiled unchanged, so tests and the simulator can run the
-same source. Cython compiles the serving classes, using the types in their .pxd files. mypyc
-compiles the per-batch consensus code, the Redis command handlers and the slot checks. Coroutines
-are not compiled, because they would miss some exceptions that asyncio throws into them.
+same source. Cython compiles the consensus process and the serving classes, using the types in their
+.pxd files. mypyc compiles the Redis command handlers and the slot checks.
 """
 
 import hashlib
@@ -15,7 +14,7 @@ import sys
 import sysconfig
 import time
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from glob import glob
 from importlib.metadata import version
 from multiprocessing import get_context, set_start_method
@@ -70,26 +69,7 @@ HEADERS = sorted(glob("ext/*/*.h"))
 SHARED = sorted(HEADERS + glob("ext/*/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
 # Each of these modules has a .pxd file that declares its C types.
 TYPED = sorted(path[:-4] for path in glob("pyraft_fast/**/[!_]*.pxd", recursive=True))
-CONSENSUS = [
-    *sorted(set(glob("pyraft_fast/_raft/*.py")) - {"pyraft_fast/_raft/__init__.py"}),
-    "pyraft_fast/_consensus/log/writer.py",
-    "pyraft_fast/_consensus/driver.py",
-    "pyraft_fast/_consensus/transport/proposals.py",
-    "pyraft_fast/_consensus/lease_notice.py",
-    "pyraft_fast/_consensus/transport/sender.py",
-    "pyraft_fast/_consensus/transport/peers.py",
-    "pyraft_fast/_consensus/publisher.py",
-    "pyraft_fast/_consensus/transport/receiver.py",
-    "pyraft_fast/_consensus/resend.py",
-    "pyraft_fast/_consensus/serving_side.py",
-    "pyraft_fast/_consensus/ticker.py",
-    "pyraft_fast/_consensus/transport/large_messages.py",
-    "pyraft_fast/_consensus/log/wal.py",
-    "pyraft_fast/_storage/write_groups.py",
-    "pyraft_fast/_storage/old_files.py",
-    "pyraft_fast/_storage/segments.py",
-    "pyraft_fast/_storage/spares.py",
-]
+CONSENSUS = {"_consensus", "_ipc", "_raft", "_storage"}
 HANDLERS = [
     "pyraft_fast/_rdb/packed.py",
     "pyraft_fast/_rdb/reader.py",
@@ -125,8 +105,7 @@ HANDLERS = [
 HOT = {
     "_ahead", "_borrow", "_lua", "_quorum", "_rdb", "_resp", "_routing", "_wire",
     "apply", "connection", "gate", "origin", "reader", "row",
-    "driver", "follower", "log", "progress", "publisher", "raft", "replication", "state", "wal",
-    "work", "write_groups",
+    "driver", "follower", "log", "raft", "reads", "replication",
     "engine", "runner", "scripts", "store", "strings", "words",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
@@ -149,13 +128,17 @@ def extension(name: str, source: str) -> Extension:
 
 
 def hot_path() -> list[Extension]:
-    """Codecs, shared memory and sockets, in Cython; the classes of serving, in Python."""
+    """Codecs, shared memory and sockets, in Cython; the classes of both processes, in Python."""
     extensions = [extension(f"pyraft_fast._native.{path.stem}", str(path)) for path in EXTENSIONS]
     directives = {"boundscheck": TRACE, "wraparound": False}
     made = translated(extensions, directives)
     extensions = [extension(path.replace("/", "."), f"{path}.py") for path in TYPED]
     directives = {"annotation_typing": False, "auto_pickle": False, "nonecheck": True}
-    return made + translated(extensions, directives)
+    # Nothing inspects the functions of the consensus process, so they can be plain built-in ones,
+    # which are quicker to compile and to call.
+    plain = [one for one in extensions if one.name.split(".")[1] in CONSENSUS]
+    made += translated(plain, {**directives, "binding": False})
+    return made + translated([one for one in extensions if one not in plain], directives)
 
 
 def translated(extensions: list[Extension], directives: dict[str, bool]) -> list[Extension]:
@@ -201,8 +184,8 @@ def all_extensions() -> list[Extension]:
         os.utime(MADE)
         return [Extension(name, []) for name in ZipFile(MADE).namelist()]
     report("translating Python and Cython to C")
-    groups = [beside(compiled, "_consensus", CONSENSUS), beside(compiled, "_handlers", HANDLERS)]
-    made = [*hot_path(), *(one for wait in groups for one in wait())]
+    handlers = beside(compiled, "_handlers", HANDLERS)
+    made = [*hot_path(), *handlers()]
     # Largest first, so that the build does not end with one CPU on a long job.
     return sorted(made, key=lambda one: sum(map(os.path.getsize, one.sources)), reverse=True)
 
@@ -240,6 +223,16 @@ class BuildSideBySide(build_ext):
     each object file by its inputs. The finished extensions are cached too, because translating to C
     is also slow.
     """
+
+    def run(self) -> None:
+        """Build, and delete what only an earlier version compiled: it would hide the source."""
+        super().run()
+        suffix = sysconfig.get_config_var("EXT_SUFFIX")
+        built = {Path(self.get_ext_filename(made.name)) for made in self.extensions}
+        for root in (self.build_lib, ".") if self.inplace else (self.build_lib,):
+            for path in Path(root, "pyraft_fast").rglob(f"*{suffix}"):
+                if path.relative_to(root) not in built:
+                    path.unlink()
 
     def build_extensions(self) -> None:
         if MADE.exists():
@@ -283,15 +276,9 @@ class BuildSideBySide(build_ext):
             progress.advance(source)
             return made
 
-        # Both mypyc groups list its run-time library. Each file must be written only once, or
-        # one group could link it while the other overwrites it.
-        jobs: dict[str, Future[str]] = {}
-        lock = Lock()
-
         def compile_all(sources: list[str], **options: Any) -> list[str]:
-            with lock:
-                for source in sorted({*sources} - {*jobs}, key=os.path.getsize, reverse=True):
-                    jobs[source] = pool.submit(compile_one, source, **options)
+            ordered = sorted(sources, key=os.path.getsize, reverse=True)
+            jobs = {source: pool.submit(compile_one, source, **options) for source in ordered}
             return [jobs[source].result() for source in sources]
 
         self.compiler.compile = compile_all

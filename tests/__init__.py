@@ -21,7 +21,6 @@ SHIPPED_SIZES: Final = "PYRAFT_FAST_TEST_SHIPPED_SIZES"  # set: the simulator do
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 BY_MYPYC: Final = {
-    *(ROOT / "pyraft_fast" / "_raft").glob("[!_]*.py"),
     *map(ROOT.joinpath, re.findall(r'"(pyraft_fast/.*\.py)",', (ROOT / "setup.py").read_text())),
 }
 

@@ -55,7 +55,6 @@ from libc.string cimport memcmp, memcpy, memmove, memset
 
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError, SnapshotError, check
 
-ctypedef unsigned long long u64
 
 cdef extern from *:
     const Py_ssize_t PY_SSIZE_T_MAX

@@ -25,7 +25,7 @@ cdef inline Py_ssize_t padded(Py_ssize_t length) noexcept:
     return (length + ALIGN_BYTES - 1) & ~<Py_ssize_t> (ALIGN_BYTES - 1)
 
 
-def check_records(records, u64 last, u64 commit):
+cpdef tuple check_records(records, u64 last, u64 commit):
     """Check that replay will accept this group, given the `last` and `commit` indexes.
 
     Returns its first index and the term of its last record, or (last + 1, 0) if it is empty. Raises
@@ -56,15 +56,17 @@ def check_records(records, u64 last, u64 commit):
     return first, get_le(at + 16, 8)
 
 
-def seal_group(
+cpdef tuple seal_group(
     records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
-    u64 term, str vote not None, u64 commit,
+    u64 term, str vote, u64 commit,
 ):
     """Encode sealed `records` as the group at `offset` of segment `sequence`.
 
     Returns its bytes and each record's offset in the segment. Raises OverflowError for a number
     that does not fit its field, and CommandError or InvariantError for a `vote` that does not fit.
     """
+    if vote is None:
+        raise TypeError("a vote is a string")
     cdef tuple items = tuple(records)
     cdef State state = State(term, commit, durable_offset, start)
     cdef list blanks = []

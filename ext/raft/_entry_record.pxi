@@ -50,17 +50,6 @@ def _crc32c_by(str way, data, uint32_t seed=0):
 cdef class Header:
     """The fields of a record's header, unverified."""
 
-    cdef readonly uint32_t length
-    cdef readonly uint32_t crc
-    cdef readonly u64 index
-    cdef readonly u64 term
-    cdef readonly u64 time_ms
-    cdef readonly u64 incarnation
-    cdef readonly u64 start
-    cdef readonly u64 batch
-    cdef readonly uint32_t count
-    cdef readonly uint8_t kind
-
     def __init__(self):
         raise TypeError("a Header comes from header()")
 
@@ -99,7 +88,7 @@ cdef Header read_header(const unsigned char* at):
     return head
 
 
-def header(buffer, Py_ssize_t offset=0):
+cpdef Header header(buffer, Py_ssize_t offset=0):
     """Read the Header at `offset`, without verifying the checksum.
 
     Raises ProtocolError if there are fewer than HEADER_SIZE bytes.
@@ -145,7 +134,7 @@ cdef void seal_at(
     put_le(at + 4, checksum(0, at + 8, length - 8), 4)
 
 
-def seal(
+cpdef bytes seal(
     uint8_t kind, u64 index, u64 term, u64 time_ms, u64 incarnation, u64 start, u64 batch,
     uint32_t count, payload,
 ):

@@ -24,6 +24,8 @@ cdef extern from "wal_thread.h" nogil:
         WRITER_DONE
         WRITER_ENDED
     ctypedef struct wal_writer:
+        int is_same_file
+        int is_quiet
         int error
         uint64_t took_ns
     wal_writer* writer_start(int wakeup, int may_pass)
@@ -33,6 +35,7 @@ cdef extern from "wal_thread.h" nogil:
     void writer_do(
         wal_writer* p, int fd, const char* data, size_t length, off_t offset, int is_synced
     )
+    int writer_listen(wal_writer* p)
     int writer_state(wal_writer* p)
     void writer_settle(wal_writer* p)
     int writer_wait(wal_writer* p, double seconds, int ended)
@@ -71,22 +74,33 @@ cdef class WalWriter:
     # No __dealloc__: a thread that hangs in the disk would write into freed memory. There is one
     # WAL writer in a process.
 
-    def write(self, int fd, bytes data not None, off_t offset, bint synced):
+    def write(
+        self, int fd, bytes data not None, off_t offset, bint synced, bint is_same_file=False,
+        bint is_quiet=False,
+    ):
         """Start writing `data` at `offset`, durably if `synced`.
 
-        Only these bytes are synced, not earlier writes to the file. Raises InvariantError if the
-        previous write is still running or its result has not been taken.
+        Only these bytes are synced, not earlier writes to the file. `is_same_file` promises that
+        `fd` is still the file of the previous write, which saves a system call. With `is_quiet`,
+        the wakeup is not signalled unless `listen` is called.
+
+        Raises InvariantError if the previous write is running or its result has not been taken.
         """
         if self._alive() != WRITER_IDLE:
             raise InvariantError("one write at a time")
         self._data = data
-        writer_begin(
-            self._writer, fd, PyBytes_AS_STRING(data), <size_t> PyBytes_GET_SIZE(
-                data
-            ), offset, synced
-        )
+        cdef size_t length = <size_t> PyBytes_GET_SIZE(data)
+        self._writer.is_same_file, self._writer.is_quiet = is_same_file, is_quiet
+        writer_begin(self._writer, fd, PyBytes_AS_STRING(data), length, offset, synced)
 
-    def write_here(self, int fd, bytes data not None, off_t offset, bint synced):
+    def listen(self):
+        """Return whether a quiet write is done. If not, it will signal the wakeup after all."""
+        self._alive()
+        return bool(writer_listen(self._writer))
+
+    def write_here(
+        self, int fd, bytes data not None, off_t offset, bint synced, bint is_same_file=False
+    ):
         """Like `write`, but on the calling thread and without a wakeup."""
         if self._alive() != WRITER_IDLE:
             raise InvariantError("one write at a time")
@@ -94,6 +108,7 @@ cdef class WalWriter:
         cdef const char* start = PyBytes_AS_STRING(data)
         cdef size_t length = <size_t> PyBytes_GET_SIZE(data)
         self._data = data
+        p.is_same_file = is_same_file
         with nogil:
             writer_do(p, fd, start, length, offset, synced)
 

@@ -49,15 +49,6 @@ def encode_frame(uint8_t kind, header, Py_ssize_t body_bytes=0):
 cdef class Frame:
     """A received frame. `body` points into the reader's buffer; copy it to keep it."""
 
-    cdef readonly int type
-    cdef object known  # the header, if it is decoded already
-    cdef bint is_decoded
-    cdef object view  # what `body` shows, if it was given
-    cdef bytearray buffer  # where the frame lies, if it was received ...
-    cdef Py_ssize_t at  # ... and where in it the header begins
-    cdef Py_ssize_t head_bytes
-    cdef Py_ssize_t end
-
     def __init__(self, int type, header, body):
         self.type = type
         self.known = header
@@ -81,14 +72,8 @@ cdef class Frame:
         return self.view
 
 
-@cython.final
 cdef class FrameReader:
     """Turns received bytes into frames, with the interface of asyncio.BufferedProtocol."""
-
-    cdef public Py_ssize_t frame_bytes_max
-    cdef bytearray buffer
-    cdef Py_ssize_t start  # first byte not yet handed out
-    cdef Py_ssize_t end  # first free byte
 
     def __init__(self, Py_ssize_t frame_bytes_max=FIRST_FRAME_BYTES_MAX):
         self.frame_bytes_max = frame_bytes_max
@@ -97,6 +82,11 @@ cdef class FrameReader:
 
     def get_buffer(self, sizehint=-1):
         """Room for the next read; call buffer_updated with how much of it was filled."""
+        cdef Py_ssize_t room
+        self.space(&room)
+        return memoryview(self.buffer)[self.end :]
+
+    cdef char* space(self, Py_ssize_t* room) except NULL:
         cdef Py_ssize_t size = PyByteArray_GET_SIZE(self.buffer)
         if self.start == self.end:
             self.start = self.end = 0
@@ -104,7 +94,8 @@ cdef class FrameReader:
                 self.buffer = bytearray(READ_BYTES)
         elif self.end == size or self.end - self.start < self.start:
             self.ensure_space()
-        return memoryview(self.buffer)[self.end :]
+        room[0] = PyByteArray_GET_SIZE(self.buffer) - self.end
+        return PyByteArray_AS_STRING(self.buffer) + self.end
 
     cdef int ensure_space(self) except -1:
         cdef Py_ssize_t used = self.end - self.start
@@ -119,7 +110,7 @@ cdef class FrameReader:
         self.end = used
         return 0
 
-    def buffer_updated(self, Py_ssize_t count):
+    cpdef buffer_updated(self, Py_ssize_t count):
         """`count` bytes arrived in the view that get_buffer gave."""
         if count < 0 or count > PyByteArray_GET_SIZE(self.buffer) - self.end:
             check(False, "read past the frame buffer", count)
@@ -143,12 +134,12 @@ cdef class FrameReader:
         return self
 
     def __next__(self):
-        cdef Frame frame = self.following()
+        cdef Frame frame = self.next_frame()
         if frame is None:
             raise StopIteration
         return frame
 
-    cdef Frame following(self):
+    cpdef Frame next_frame(self):
         """The next frame, None while it is not complete."""
         cdef Py_ssize_t have = self.end - self.start
         cdef Py_ssize_t length, head_bytes

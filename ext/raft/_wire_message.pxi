@@ -5,11 +5,12 @@ cdef enum:
     FIELD_BYTES_MAX = 9
     APPEND = 1
 
+cdef Py_ssize_t ENTRIES_MAX = APPEND_BYTES_MAX // HEADER_BYTES + 1  # in one message
 cdef dict kinds_on_wire = {}  # by their numbers
 
 
 def know(kinds):
-    """Register the message kinds that may appear on the wire. Called by core.messages."""
+    """Register the message kinds that may appear on the wire. Called by _raft.messages."""
     global kinds_on_wire
     kinds_on_wire = {int(kind): kind for kind in kinds}
 
@@ -22,13 +23,6 @@ cdef class Entry:
     `record` holds header and payload with their checksum, `size` its length in bytes, `kind` one of
     `_entry.KIND_*`, `time_ms` the cluster time it was stamped with.
     """
-
-    cdef readonly u64 index
-    cdef readonly u64 term
-    cdef readonly u64 time_ms
-    cdef readonly Py_ssize_t size
-    cdef readonly bytes record
-    cdef readonly uint8_t kind
 
     def __init__(self, u64 index, u64 term, uint8_t kind, bytes record not None, u64 time_ms=0):
         self.index = index
@@ -75,24 +69,7 @@ cdef Entry entry_of(bytes record):
 @cython.final
 @cython.freelist(32)
 cdef class Message:
-    """A Raft message. core.messages describes the fields."""
-
-    cdef readonly object kind
-    cdef uint8_t number  # of the kind
-    cdef readonly bint flag
-    cdef readonly u64 term
-    cdef readonly u64 index
-    cdef readonly u64 log_term
-    cdef readonly u64 commit
-    cdef readonly u64 hint
-    cdef readonly u64 context
-    cdef readonly u64 clock_ms
-    cdef readonly u64 incarnation
-    cdef readonly u64 to_incarnation
-    cdef readonly str sender
-    cdef readonly str to
-    cdef readonly object entries
-    cdef readonly object membership
+    """A Raft message. _raft.messages describes the fields, which its sender fills in."""
 
     def __init__(
         self, kind, str sender not None, str to not None, u64 term, u64 index=0,
@@ -100,7 +77,6 @@ cdef class Message:
         entries=(), u64 incarnation=0, u64 to_incarnation=0, membership=None,
     ):
         self.kind = kind
-        self.number = kind
         self.sender = sender
         self.to = to
         self.term = term
@@ -120,17 +96,33 @@ cdef class Message:
     def borrower_id(self):
         return self.log_term
 
+    @borrower_id.setter
+    def borrower_id(self, long long value):
+        self.log_term = value
+
     @property
     def asked_ms(self):
         return self.commit
+
+    @asked_ms.setter
+    def asked_ms(self, long long value):
+        self.commit = value
 
     @property
     def length_ms(self):
         return self.hint
 
+    @length_ms.setter
+    def length_ms(self, long long value):
+        self.hint = value
+
     @property
     def horizon_ms(self):
         return self.context
+
+    @horizon_ms.setter
+    def horizon_ms(self, long long value):
+        self.context = value
 
     def __repr__(self):
         parts = [f"{self.kind.name} {self.sender}->{self.to} t{self.term}"]
@@ -184,7 +176,7 @@ cdef int take_numbers(const unsigned char* at, Py_ssize_t size, u64* numbers) no
     return count == FIELDS and at == end
 
 
-def encode_message(Message message not None):
+cpdef list encode_message(Message message):
     """A message as the pieces of one frame: its start, then the entries' records as they are.
 
     Raises ProtocolError when that is too long for a frame.
@@ -194,11 +186,13 @@ def encode_message(Message message not None):
     cdef Py_ssize_t body_bytes = 0
     cdef list pieces = [None]
     cdef Entry entry
+    if message is None:
+        raise TypeError("a message is required")
     for entry in message.entries:
         pieces.append(entry.record)
         body_bytes += entry.size
     at[0] = 0x90 | FIELDS
-    at = put_number(at + 1, message.number)
+    at = put_number(at + 1, message.kind)
     at = put_number(at, message.term)
     at = put_number(at, message.index)
     at = put_number(at, message.log_term)
@@ -212,7 +206,7 @@ def encode_message(Message message not None):
     return pieces
 
 
-def decode_message(str sender not None, u64 incarnation, str to not None, Frame frame not None):
+cpdef Message decode_message(str sender, long long incarnation, str to, Frame frame):
     """The message in a frame that came from `sender` (as the link knows it) for `to`.
 
     Raises ProtocolError for fields of the wrong type or range, for records that are not whole, and
@@ -220,17 +214,24 @@ def decode_message(str sender not None, u64 incarnation, str to not None, Frame 
     """
     cdef u64 numbers[FIELDS]
     cdef Message message
+    cdef int position
+    cdef Py_ssize_t body
+    cdef const unsigned char* at
+    if frame is None:
+        raise TypeError("a frame is required")
     if frame.is_decoded or not take_numbers(
         <const unsigned char*> PyByteArray_AS_STRING(frame.buffer) + frame.at, frame.head_bytes,
         numbers,
     ):
         take_fields(frame.header, numbers)
+    for position in range(FIELDS):
+        if numbers[position] >> 63:  # the core computes with signed numbers
+            raise ProtocolError(f"a message from a peer has a bad field: {numbers[position]}")
     kind = kinds_on_wire.get(numbers[0])
     if kind is None:
         raise ProtocolError(f"a message from a peer has the unknown kind {numbers[0]}")
     message = Message.__new__(Message)
     message.kind = kind
-    message.number = <uint8_t> numbers[0]
     message.term = numbers[1]
     message.index = numbers[2]
     message.log_term = numbers[3]
@@ -244,8 +245,12 @@ def decode_message(str sender not None, u64 incarnation, str to not None, Frame 
     message.incarnation = incarnation
     message.to = to
     message.entries = ()
-    if frame.is_decoded or frame.at + frame.head_bytes < frame.end:
-        take_entries(message, frame.body)
+    if frame.is_decoded:
+        take_entries(message, read_entries(frame.body, ENTRIES_MAX))
+    elif frame.at + frame.head_bytes < frame.end:
+        body = frame.at + frame.head_bytes
+        at = <const unsigned char*> PyByteArray_AS_STRING(frame.buffer) + body
+        take_entries(message, copy_entries(at, frame.end - body, ENTRIES_MAX))
     return message
 
 
@@ -262,16 +267,15 @@ cdef int take_fields(object fields, u64* numbers) except -1:
     return 0
 
 
-cdef int take_entries(Message message, body) except -1:
-    """Read the entries in a frame's body, and check their order."""
-    cdef u64 place = message.index, newest = message.log_term
+cdef int take_entries(Message message, list entries) except -1:
+    """Give the message its entries, and check their order."""
+    cdef long long place = message.index, newest = message.log_term
     cdef Entry entry
-    cdef list entries = read_entries(body, APPEND_BYTES_MAX // HEADER_BYTES + 1)
-    if entries and message.number != APPEND:
-        raise ProtocolError(f"a message of kind {message.number} from a peer carries entries")
+    if entries and message.kind != APPEND:
+        raise ProtocolError(f"a message of kind {message.kind:d} from a peer carries entries")
     for entry in entries:
         if (
-            entry.index == 0 or entry.index - 1 != place
+            entry.index <= 0 or entry.index - 1 != place
             or entry.term < newest or entry.term > message.term
         ):
             raise ProtocolError(f"entry {entry.index} from a peer stands in the wrong place")
@@ -281,28 +285,29 @@ cdef int take_entries(Message message, body) except -1:
     return 0
 
 
-cpdef list read_entries(body, Py_ssize_t count_max):
+def read_entries(body, Py_ssize_t count_max):
     """Verify and copy the consecutive records in `body`.
 
     Raises ProtocolError if one is truncated or corrupt, or if there are more than `count_max`.
     """
     cdef Py_buffer view
-    cdef const unsigned char* at
-    cdef Py_ssize_t left, length
-    cdef list entries = []
     PyObject_GetBuffer(body, &view, PyBUF_SIMPLE)
     try:
-        at = <const unsigned char*> view.buf
-        left = view.len
-        while left > 0:
-            if not is_whole(at, left):
-                raise ProtocolError("a log record from a peer does not match its checksum")
-            if len(entries) >= count_max:
-                raise ProtocolError("too many log records from a peer in one frame")
-            length = <Py_ssize_t> get_le(at, 4)
-            entries.append(entry_of(PyBytes_FromStringAndSize(<const char*> at, length)))
-            at += length
-            left -= length
-        return entries
+        return copy_entries(<const unsigned char*> view.buf, view.len, count_max)
     finally:
         PyBuffer_Release(&view)
+
+
+cdef list copy_entries(const unsigned char* at, Py_ssize_t left, Py_ssize_t count_max):
+    cdef Py_ssize_t length
+    cdef list entries = []
+    while left > 0:
+        if not is_whole(at, left):
+            raise ProtocolError("a log record from a peer does not match its checksum")
+        if len(entries) >= count_max:
+            raise ProtocolError("too many log records from a peer in one frame")
+        length = <Py_ssize_t> get_le(at, 4)
+        entries.append(entry_of(PyBytes_FromStringAndSize(<const char*> at, length)))
+        at += length
+        left -= length
+    return entries

@@ -32,6 +32,7 @@ typedef struct {
     int has_file;  /* `device` and `inode` are valid */
     uint64_t device;
     uint64_t inode;
+    off_t size;    /* of that file */
     int fd;        /* that file with O_DIRECT, or -1 if unsupported */
     off_t known_to; /* the offset up to which `last` is valid, or -1 */
     char last[DIRECT_BLOCK];
@@ -136,17 +137,22 @@ static int direct_read_before(direct *d, int fd, off_t start, size_t before) {
 }
 
 /* Prepare the blocks for a write to `fd`. Returns 0 if it must go through the cache. */
-static int direct_stage(direct *d, int fd, const char *data, size_t length, off_t offset) {
+static int direct_stage(direct *d, int fd, int is_same_file, const char *data, size_t length, off_t offset) {
     const off_t start = offset - offset % DIRECT_BLOCK;
     const size_t before = (size_t)(offset - start);
     const size_t blocks = (before + length + DIRECT_BLOCK - 1) / DIRECT_BLOCK;
     const size_t total = blocks * DIRECT_BLOCK;
     info found;
-    if (length == 0 || !direct_identify(fd, &found))
+    if (length == 0)
         return 0;
-    if (start + (off_t)total > (off_t)found.size) /* it would grow by more than is written */
+    if (!is_same_file || d->known_to != offset) { /* else this continues the last direct write */
+        if (!direct_identify(fd, &found) || !direct_open(d, fd, &found))
+            return 0;
+        d->size = (off_t)found.size;
+    }
+    if (start + (off_t)total > d->size) /* it would grow by more than is written */
         return 0;
-    if (!direct_open(d, fd, &found) || !direct_has_space(d, total))
+    if (!direct_has_space(d, total))
         return 0;
     if (!direct_read_before(d, fd, start, before))
         return 0;

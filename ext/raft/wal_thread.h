@@ -1,9 +1,9 @@
 /* A thread that writes: one job at a time, without the interpreter.
  *
  * The owner puts a job into `wal_writer` and wakes the thread; the thread carries it out, notes how
- * it went and writes to the eventfd `wakeup`. `mutex` guards `state`; every other field belongs to
- * the owner while the state is WRITER_IDLE or WRITER_DONE, and to the thread while it is
- * WRITER_JOB.
+ * it went and writes to the eventfd `wakeup`. `mutex` guards `state` and, during a job,
+ * `is_quiet`. Every other field belongs to the owner while the state is WRITER_IDLE or WRITER_DONE, and
+ * to the thread while it is WRITER_JOB.
  */
 #ifndef PYRAFT_FAST_PEN_THREAD_H
 #define PYRAFT_FAST_PEN_THREAD_H
@@ -27,6 +27,8 @@ typedef struct {
     size_t length;
     off_t offset;
     int is_synced;
+    int is_same_file;
+    int is_quiet;
     int error; /* ... and its result: 0 or an errno */
     uint64_t took_ns;
     int may_pass; /* synced writes may use direct I/O, because only zeros follow them */
@@ -59,7 +61,7 @@ static ssize_t writer_write_once(wal_writer *p, const char *data, size_t length,
 /* Prepare a direct write. Returns 0 if that is not possible. */
 static int writer_stage(wal_writer *p) {
     return p->may_pass && p->is_synced && writer_fuses(p, p->fd) &&
-           direct_stage(&p->direct, p->fd, p->data, p->length, p->offset);
+           direct_stage(&p->direct, p->fd, p->is_same_file, p->data, p->length, p->offset);
 }
 
 static int writer_write_all(wal_writer *p) {
@@ -103,6 +105,8 @@ static void *writer_run(void *argument) {
         pthread_mutex_lock(&p->mutex);
         p->state = WRITER_DONE;
         pthread_cond_broadcast(&p->changed);
+        if (p->is_quiet)
+            continue;
         pthread_mutex_unlock(&p->mutex);
         while (write(p->wakeup, &one, sizeof one) < 0 && errno == EINTR)
             ;
@@ -152,8 +156,17 @@ static void writer_begin(wal_writer *p, int fd, const char *data, size_t length,
     p->offset = offset;
     p->is_synced = is_synced;
     p->state = WRITER_JOB;
-    pthread_cond_broadcast(&p->changed);
     pthread_mutex_unlock(&p->mutex);
+    pthread_cond_broadcast(&p->changed); /* after unlocking, or the thread would wake up to wait */
+}
+
+/* Whether the job is done. If it is not, it will signal `wakeup`. */
+static int writer_listen(wal_writer *p) {
+    pthread_mutex_lock(&p->mutex);
+    int is_done = p->state == WRITER_DONE;
+    p->is_quiet = 0;
+    pthread_mutex_unlock(&p->mutex);
+    return is_done;
 }
 
 /* Run a job on the calling thread, and leave the state WRITER_DONE. */

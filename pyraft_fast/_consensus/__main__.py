@@ -20,10 +20,10 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.event_loop import ConsensusLoop
 from pyraft_fast._consensus.node import ConsensusNode
 from pyraft_fast._consensus.parent import ParentPipe, watch_parent
 from pyraft_fast._consensus.system import OS, ConsensusSystem
-from pyraft_fast._ipc.loop import new_loop
 from pyraft_fast._ipc.spawn import Ends, take_ends
 from pyraft_fast._platform import has_default_policy, set_batch
 from pyraft_fast._storage.lock import HeldLock
@@ -46,14 +46,16 @@ class ConsensusProcess:
 
     async def run(self) -> None:
         """Run until the serving process asks us to stop, or dies."""
-        loop = asyncio.get_running_loop()
-        loop.set_exception_handler(self._unhandled)
-        await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
-        loop.add_reader(self._ends.to_consensus, self._on_wakeup)
+        await self._connect()
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         await watch_parent(self._parent_pid)
+
+    async def _connect(self) -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(self._unhandled)
+        await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
 
     def _start(self, settings: dict[str, object]) -> ConsensusNode:
         given = Settings.from_serving(settings)
@@ -64,6 +66,7 @@ class ConsensusProcess:
             self._ends.mailbox,
             partial(self._system.wake, self._ends.to_serving),
             self._system,
+            self._ends.to_consensus,
             self._lock(given),
         )
         self._node = node
@@ -76,11 +79,6 @@ class ConsensusProcess:
     async def _serve(self, node: ConsensusNode) -> None:
         await node.server.start(self._ends.listener)
         node.begin()
-
-    def _on_wakeup(self) -> None:
-        self._system.clear(self._ends.to_consensus)
-        if self._node is not None:
-            self._node.on_wakeup()
 
     def _shut_down(self) -> None:
         self._spawn(self._end())
@@ -119,7 +117,7 @@ def main() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     process = ConsensusProcess(take_ends(sys.argv[1:]), parent_pid, system)
-    loop = new_loop()
+    loop = ConsensusLoop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(process.run())
 

@@ -14,12 +14,13 @@ import logging
 from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final, NamedTuple
 
-from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._consensus.distance_watch import DistanceWatch
+from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, WriteJob
@@ -53,12 +54,18 @@ from pyraft_fast._consensus.transport.snapshots import (
     SnapshotSender,
 )
 from pyraft_fast._ipc.system import System
-from pyraft_fast._native import _entry
+from pyraft_fast._native._entry import KIND_COMMANDS
 from pyraft_fast._native._system import give_back_memory
-from pyraft_fast._native._wire import Frame, decode_message, encode_frame, encode_message
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import (
+    Entry,
+    Frame,
+    Message,
+    decode_message,
+    encode_frame,
+    encode_message,
+)
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._raft.messages import Message, MessageKind, merge_acks
+from pyraft_fast._raft.messages import MessageKind, merge_acks
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import HardState, PeerSettings, RaftWork, Role, SnapshotState, SoftState
 from pyraft_fast.errors import ProtocolError, StorageError
@@ -69,6 +76,7 @@ TAIL_ENTRIES_MAX: Final = 20_000  # the same, if live peers need them
 SNAPSHOT_AGAIN_SECONDS: Final = 2.0  # after a transfer that failed
 SLOW_TICKS: Final = 100  # between rounds of housekeeping
 AGED_TICKS: Final = 3  # rounds of housekeeping before entries may leave memory
+_MESSAGE: Final = FrameType.MESSAGE
 
 
 class DriverParts(NamedTuple):
@@ -89,7 +97,6 @@ class DriverParts(NamedTuple):
     system: System
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class Driver:
     """A running member: connects the core with the log writer, the links and the ring."""
 
@@ -102,7 +109,6 @@ class Driver:
         self.publisher = parts.publisher
         self.clock = parts.clock
         self.system = parts.system
-        self._steady_ms = parts.system.steady_ms
         self.snapshot = parts.snapshot
         self._damaged = ""  # the snapshot's path, if it turned out to be damaged
         self._wal = parts.wal
@@ -110,12 +116,13 @@ class Driver:
         self._links = parts.links
         self._server = parts.server
         self._loop = asyncio.get_running_loop()
+        self._poller = poller_of(parts.system)
         self.sender = SnapshotSender(
-            host, self._links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged,
+            host, parts.links.send, parts.pool, self._snapshot_ended, self.snapshot_damaged,
             parts.system.disk,
         )  # fmt: skip
         self.receiver = SnapshotReceiver(
-            host, self._links.send, parts.pool, parts.folder, self._snapshot_received,
+            host, parts.links.send, parts.pool, parts.folder, self._snapshot_received,
             lambda: self.snapshot_fetcher.has, parts.system.disk,
         )  # fmt: skip
         self.snapshot_fetcher = SnapshotFetcher(self)
@@ -124,6 +131,7 @@ class Driver:
         self.readiness = PeerReadiness(self.raft.ready)
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
         self._turn_due = False
+        self._turn_callback = self._turn
         self._followed: tuple[Membership, Membership] | None = None
         self._soft: SoftState | None = None
         self._reported: tuple[str, int, str, str, bool] | None = None
@@ -132,7 +140,7 @@ class Driver:
         self._is_refused = False  # our own core has refused one of our batches
         self._durable: list[Message] = []  # messages whose writes are now on disk
         self._waiters: list[asyncio.Future[None]] = []
-        self._ticks = TickCounter(TICK_SECONDS, self._loop.time())
+        self._ticks = TickCounter(TICK_SECONDS, self._poller.time())
         self._ticks_to_slow = SLOW_TICKS
         self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
         self._has_released = False  # freed memory could be returned to the system
@@ -144,7 +152,7 @@ class Driver:
         self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
         self.disk.on_full = self.disk_space.full
         self.disk.on_reported = self._send_durable
-        self._timer = self._loop.call_at(self._ticks.sleep(1), self._tick)
+        self._timer = self._poller.call_at(self._ticks.sleep(1), self._tick)
         self._update_links()
         self.disk_space.check()
         self.wake()
@@ -160,11 +168,12 @@ class Driver:
         """Schedule a turn after all events that are ready now."""
         if not self._turn_due:
             self._turn_due = True
-            self._loop.call_soon(self._turn)
+            self._poller.call_soon(self._turn_callback)
 
     def rest(self) -> None:
         """Stop ticking, so that this node does not campaign after closing its links."""
         self._timer.cancel()
+        self._ticks.sleep(1)  # or an event would catch up on ticks, and set the timer again
         self.wake()
 
     def return_loan(self) -> None:
@@ -183,15 +192,14 @@ class Driver:
 
     def _tick(self) -> None:
         self._pass_time(self._due())
-        self._timer = self._loop.call_at(self._ticks.sleep(self._rest_ticks()), self._tick)
 
     def _rest_ticks(self) -> int:
         return 1 if self._notice.is_wanted else self.raft.rest_ticks()
 
     def _due(self) -> int:
         """Read the clocks, and return the number of ticks since the last call."""
-        self.raft.steady_ms = self._steady_ms()
-        return self._ticks.due(self._loop.time())
+        self.raft.steady_ms = self._poller.steady_ms()
+        return self._ticks.due(self._poller.time())
 
     def _pass_time(self, count: int) -> None:
         self.transfers.tick()
@@ -204,20 +212,23 @@ class Driver:
             self._ticks_to_slow = SLOW_TICKS
             self.sender.tick()
             self.rollback_detector.record_progress()
-            self.readiness.expire(self._loop.time())
+            self.readiness.expire(self._poller.time())
             self.disk_space.check()
             self._distances.check()
             self._release_old()
         self._notice.tick(count)
         self._scheduler.tick(count)
+        self._timer = self._poller.call_at(self._ticks.sleep(self._rest_ticks()), self._tick)
 
     def _catch_up_ticks(self) -> None:
         """Read the clock before an event, and deliver the ticks that the timer slept through."""
-        self.raft.steady_ms = self._steady_ms()
-        if self._ticks.is_asleep:
-            count = self._due()
-            if count:
-                self._pass_time(count)
+        if not self._ticks.slept:
+            self.raft.steady_ms = self._poller.steady_ms()
+            return
+        count = self._due()
+        if count:
+            self._timer.cancel()  # so a follower's timer never fires while heartbeats arrive
+            self._pass_time(count)
 
     def _release_old(self) -> None:
         """Evict entries that are a few seconds old. They can still be read from disk."""
@@ -236,7 +247,7 @@ class Driver:
         If no node accepts it, the batch is dropped. RESEND follows when one can.
         """
         leader = self.raft.leader
-        if leader == self._me.nid:
+        if self.raft.is_leader:
             self._is_refused = not self._propose(proposal) or self._is_refused
         elif leader:
             self._links.send(leader, encode_forward(proposal))
@@ -246,7 +257,7 @@ class Driver:
             self._serving.compute(proposal)
             return True
         took = self.raft.propose(
-            _entry.KIND_COMMANDS,
+            KIND_COMMANDS,
             proposal.payload,
             proposal.count,
             proposal.incarnation,
@@ -312,7 +323,7 @@ class Driver:
     def judge(self, hello: Hello) -> Refusal | None:
         """Check a member's greeting against its history, and adopt its settings if it may link."""
         nid = hello.caller.nid
-        silence = self._loop.time() - self.last_contact.get(nid, 0.0)
+        silence = self._poller.time() - self.last_contact.get(nid, 0.0)
         refusal = self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
         if refusal is None:
             said = hello.start_info
@@ -323,7 +334,7 @@ class Driver:
 
     def caller_up(self, caller: Identity) -> None:
         """Note that a node has connected, and dial it at the address it gave."""
-        self.last_contact[caller.nid] = self._loop.time()
+        self.last_contact[caller.nid] = self._poller.time()
         self._update_links()
         self.readiness.forget(caller.nid)
         self._links.hint(caller.nid, caller.addr)
@@ -331,14 +342,13 @@ class Driver:
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
         self._catch_up_ticks()
-        self.last_contact[caller.nid] = self._loop.time()
-        if frame.type == FrameType.MESSAGE:
-            me = self._me
-            self.raft.step(decode_message(caller.nid, caller.incarnation, me.nid, frame))
+        self.last_contact[caller.nid] = self._poller.time()
+        if frame.type == _MESSAGE:
+            self.raft.step(decode_message(caller.nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
         elif frame.type == FrameType.DIGESTS:
             note = read_note(frame)
-            if not self.readiness.received(caller.nid, note, self._loop.time()):
+            if not self.readiness.received(caller.nid, note, self._poller.time()):
                 self._serving.digests(caller.nid, note)
         elif frame.type == FrameType.FORWARD:
             self._forwarded(caller.nid, decode_forward(frame))
@@ -362,9 +372,10 @@ class Driver:
     # Effects
 
     def _turn(self) -> None:
+        self.disk.listen()
         self.intake.take()
         self._turn_due = False
-        self.raft.steady_ms = self._steady_ms()  # after the inputs, so the lease covers those reads
+        self.raft.steady_ms = self._poller.steady_ms()  # after the inputs, so the lease covers them
         work = self.raft.take()
         self._notice.show()  # before we send anything that invalidates the published lease
         self._send(work.send_now)
@@ -386,11 +397,11 @@ class Driver:
         if self._is_refused and self.raft.accepts:
             self._is_refused = False
             self._serving.resend()
-        if work.needs_disk:  # last, because writing on the loop itself blocks it
+        if work.needs_disk():  # last, because writing on the loop itself blocks it
             self._write(work)
         for nid in work.wants_snapshot:
             self._send_snapshot(nid)
-        if self._ticks.is_asleep and self._rest_ticks() == 1:  # the next tick has something to do
+        if self._ticks.slept and self._rest_ticks() == 1:  # the next tick has something to do
             self._timer.cancel()
             self._tick()
         self._wake_waiters()
@@ -411,28 +422,32 @@ class Driver:
             if self.disk.is_idle:
                 self._send(waiting)
             elif waiting:
-                self.disk.submit(AfterJob(lambda: self._durable.extend(waiting)))
+                self.disk.submit(AfterJob(partial(self._written, work)))
             return
-
-        def done() -> None:
-            self._durable.extend(waiting)
-            if entries:
-                self.raft.persisted(entries[-1].index, entries[-1].term)
-                if self.raft.log.commit > self.publisher.published:
-                    self.pump()  # publish now, ahead of the rest of this turn's input
-                self.wake()
-
         records = [entry.record for entry in entries]
         first_index = entries[0].index if entries else 0
         # Only a leader with peers must not block: it has heartbeats and replies to handle.
-        may_wait = not self.raft.is_leader or len(self.raft.membership.members) == 1
-        self.disk.submit(WriteJob(self._hard, records, first_index, done, may_wait))
+        may_wait = not self.raft.is_leader or not self.raft.progress
+        job = WriteJob(self._hard, records, first_index, partial(self._written, work), may_wait)
+        job.is_quiet = not waiting and self.raft.awaits_replies()
+        self.disk.submit(job)
+
+    def _written(self, work: RaftWork) -> None:
+        """Continue with a Work that is on disk, like all earlier ones."""
+        self._durable.extend(work.send_after_sync)
+        if work.entries:
+            entry = work.entries[-1]
+            self.raft.persisted(entry.index, entry.term)
+            if self.raft.log.commit > self.publisher.published:
+                self.pump()  # publish now, ahead of the rest of this turn's input
+            if self.raft.is_leader or self.raft.log.commit > work.commit:
+                self.wake()
 
     def _send_durable(self) -> None:
         """Send the messages that were waiting for the disk, merging acknowledgements."""
         if self._durable:
             durable, self._durable = self._durable, []
-            self._send(merge_acks(durable))
+            self._send(durable if len(durable) == 1 else merge_acks(durable))
 
     def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
         self.disk.submit(
@@ -462,8 +477,8 @@ class Driver:
         followed = self._followed
         return (
             followed is None
-            or followed[0] is not self.raft.membership
-            or followed[1] is not self.raft.committed_membership
+            or followed[0] is not self.raft.log.membership
+            or followed[1] is not self.raft.log.committed_membership()
         )
 
     def _report_role(self, soft: SoftState | None) -> None:
@@ -580,7 +595,8 @@ class Driver:
         for nid, progress in self.raft.progress.items():
             if self._links.is_up(nid):
                 lowest = min(lowest, progress.match + 1)
-        lowest = min([lowest, *(at + 1 for at in self.sender.indexes())])
+        for sent in self.sender.indexes():
+            lowest = min(lowest, sent + 1)
         stable = self.raft.log.stable + 1
         return max(1, min(stable, max(self.log_export.keep_from(lowest), floor)))
 

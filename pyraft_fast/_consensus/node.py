@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.driver import Driver, DriverParts
+from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
 from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
@@ -105,6 +106,7 @@ class ConsensusNode:
         mailbox: MailboxReader,
         wake_serving: Callable[[], None],
         system: ConsensusSystem,
+        wakeup: int,
         lock: HeldLock | None = None,
     ) -> None:
         self._settings = settings
@@ -115,9 +117,10 @@ class ConsensusNode:
         self._rng = system.new_rng()
         self._mailbox = mailbox
         self._identity = Identity(0, settings.nid, settings.addr, 0)
-        loop = asyncio.get_running_loop()
+        self._wakeup = wakeup  # signalled when the mailbox has a batch or the ring has room
+        self._poller = poller_of(system)
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
-        later = None if settings.commit_at_once else partial(loop.call_later, LAZY_SECONDS)
+        later = None if settings.commit_at_once else self._call_lazily
         self._publisher = Publisher(ring, wake_serving, later)
         self._applied: int | None = None
         self._driver: Driver | None = None
@@ -133,6 +136,9 @@ class ConsensusNode:
         self.links = PeerLinks(self, self._rng)
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_ending = False
+
+    def _call_lazily(self, callback: Callable[[], None]) -> None:
+        self._poller.call_at(self._poller.time() + LAZY_SECONDS, callback)
 
     # Start
 
@@ -261,10 +267,11 @@ class ConsensusNode:
             self._publisher.begin(self._applied, identity.incarnation)
 
     def _drive(self, driver: Driver) -> None:
-        """Route frames and batches straight to `driver` from now on."""
+        """Route frames, reads and batches straight to `driver` from now on."""
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
-        self.on_wakeup = driver.wake  # type: ignore[method-assign]
+        self.read = driver.read  # type: ignore[method-assign]
+        self._poller.add_wakeup(self._wakeup, driver.wake)
 
     def _report_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
         file = snapshot if isinstance(snapshot, SnapshotFile) else None
@@ -293,12 +300,11 @@ class ConsensusNode:
             self._driver.intake.pass_on(proposal)
 
     def on_wakeup(self) -> None:
-        """Handle the wakeup: the mailbox has a batch or the ring has room. Replaced in `_drive`."""
+        """Look at the mailbox and the ring, as after a wakeup."""
+        self._wake()
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Request a read index."""
-        if self._driver is not None:
-            self._driver.read(context, by_lease)
+        """Drop a request for a read index, since there is no cluster yet. Replaced in `_drive`."""
 
     def applied(self, index: int) -> None:
         """Note that the serving process has applied everything up to `index`."""

@@ -17,7 +17,7 @@ from pyraft_fast._ipc import pipe
 from pyraft_fast._limits import MIB, PENDING_BYTES_MAX
 from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartError
 
-ORPHAN_SECONDS: Final = 0.25  # between checks of the parent's pid
+ORPHAN_SECONDS: Final = 0.5  # between checks of the parent's pid
 LAST_WORDS_SECONDS: Final = 0.1  # for a FATAL message to leave
 UNREAD_BYTES_MAX: Final = 1 * MIB  # beyond this backlog in the pipe, notes are dropped
 EXIT_ORPHAN: Final = 3

@@ -24,7 +24,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from pyraft_fast._native import _entry
+from pyraft_fast._native._entry import (
+    KIND_COMMANDS,
+    KIND_READ,
+    KIND_READ_FAILED,
+    KIND_SNAPSHOT,
+    Header,
+    header,
+    seal,
+)
 from pyraft_fast._serialization import packb
 from pyraft_fast.errors import broken, check
 
@@ -100,7 +108,8 @@ class Publisher:
         self._wake = wake
         self._later = later
         self._incarnation = 0  # identifies entries from this node's clients
-        self._published: int | None = None  # None until the first APPLIED
+        self._has_begun = False  # the first APPLIED has come
+        self.published = 0  # the last index given to the ring
         self.named = ""  # path of a snapshot that was announced and is not loaded yet
         self._again: SnapshotPlace | None = None  # a snapshot to resume from; see `go_back`
         self._blocked: bytes | None = None  # the record that found no room
@@ -113,11 +122,6 @@ class Publisher:
         self.post = ring.post
 
     @property
-    def published(self) -> int:
-        """The last index given to the ring, or 0 before the serving process is ready."""
-        return self._published or 0
-
-    @property
     def is_blocked(self) -> bool:
         """True while the ring is full."""
         return self._blocked is not None
@@ -128,11 +132,12 @@ class Publisher:
 
         Called again whenever that process has loaded the `named` snapshot.
         """
-        check(self._published is None or self.named, "the serving side says twice", applied)
+        check(not self._has_begun or self.named, "the serving side says twice", applied)
         self.named = ""
-        if self._published is None:
+        if not self._has_begun:
+            self._has_begun = True
             self._incarnation = incarnation
-            self._published = applied
+            self.published = applied
 
     def go_back(self, place: SnapshotPlace) -> None:
         """Resume from this snapshot, because the serving process cannot apply an entry."""
@@ -145,17 +150,15 @@ class Publisher:
     def add_read(self, context: int, index: int, clock_ms: int) -> None:
         """Queue the answer that a read may run once `index` is applied."""
         self.expect(index)
-        self._answers.append(
-            _entry.seal(_entry.KIND_READ, index, 0, clock_ms, 0, 0, context, 0, b"")
-        )
+        self._answers.append(seal(KIND_READ, index, 0, clock_ms, 0, 0, context, 0, b""))
 
     def add_failed_read(self, context: int) -> None:
         """Queue the answer that a read found no leader."""
-        self._answers.append(_entry.seal(_entry.KIND_READ_FAILED, 0, 0, 0, 0, 0, context, 0, b""))
+        self._answers.append(seal(KIND_READ_FAILED, 0, 0, 0, 0, 0, context, 0, b""))
 
     def pump(self, commit: int, source: EntrySource) -> None:
         """Publish as much as fits, and wake the reader at most once."""
-        if self._published is None:
+        if not self._has_begun:
             return
         if self._blocked is None or self._put(self._blocked):
             self._publish(commit, source)
@@ -185,12 +188,10 @@ class Publisher:
                 self._schedule_wake()
 
     def _publish(self, commit: int, source: EntrySource) -> None:
-        published = self._published
-        if published is None:
-            raise broken("publishing before the start")
+        published = self.published
         if self._again is not None and not self.named:
             place, self._again = self._again, None
-            self._published = published = place.index
+            self.published = published = place.index
             self.named = place.path
             if not self._put(_seal_snapshot(place)):
                 return
@@ -200,7 +201,7 @@ class Publisher:
                     return  # wait until the previous snapshot is loaded
                 place = source.snapshot_place()
                 check(published < place.index <= commit, "no snapshot fills the gap", published)
-                self._published = published = place.index
+                self.published = published = place.index
                 self.named = place.path
                 if not self._put(_seal_snapshot(place)):
                     return
@@ -211,7 +212,7 @@ class Publisher:
             for entry in entries:
                 if entry.index != published + 1:
                     raise broken("gap in what is published", entry.index)
-                self._published = published = entry.index
+                self.published = published = entry.index
                 if not self._put(entry.record):
                     return
         while self._answers:
@@ -223,18 +224,18 @@ class Publisher:
         took = self._ring.publish(record)
         self._blocked = None if took else record
         if not self._is_urgent:
-            head = _entry.header(record)
+            head = header(record)
             if self._is_waited_for(head):
                 self._is_urgent = True
             else:
                 self._lazy_bytes += head.length
         return took
 
-    def _is_waited_for(self, head: _entry.Header) -> bool:
+    def _is_waited_for(self, head: Header) -> bool:
         return (
             self._later is None
             or (self.has_waiters and head.count < CROWD_MIN)
-            or head.kind != _entry.KIND_COMMANDS
+            or head.kind != KIND_COMMANDS
             or head.incarnation == self._incarnation
             or head.index <= self._awaited
         )
@@ -242,4 +243,4 @@ class Publisher:
 
 def _seal_snapshot(place: SnapshotPlace) -> bytes:
     payload = packb([place.path, place.index, place.term])
-    return _entry.seal(_entry.KIND_SNAPSHOT, place.index, place.term, 0, 0, 0, 0, 0, payload)
+    return seal(KIND_SNAPSHOT, place.index, place.term, 0, 0, 0, 0, 0, payload)

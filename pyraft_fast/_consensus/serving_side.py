@@ -59,7 +59,8 @@ class BatchIntake:
     def take(self) -> None:
         """Propose batches until the mailbox is empty."""
         while (batch := self._mailbox.take()) is not None:
-            self._offer(*batch)
+            start, number, count, payload = batch
+            self._offer(start, number, count, payload)
 
     def propose(self, start: int, number: int, count: int, payload: bytes) -> None:
         """Propose a batch from the pipe, after any older ones in the mailbox."""

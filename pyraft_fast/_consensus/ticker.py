@@ -25,25 +25,20 @@ class TickCounter:
         self._tick_seconds = tick_seconds
         self._counted_to = now
         self._was_stalled = False
-        self._slept = 0  # ticks that may have passed in sleep
-
-    @property
-    def is_asleep(self) -> bool:
-        """Whether the timer is skipping ticks, so that some may be uncounted."""
-        return self._slept > 0
+        self.slept = 0  # ticks that the timer skips, and that may have passed uncounted
 
     def sleep(self, ticks: int) -> float:
         """Return when the timer should fire for the last of `ticks` ticks."""
-        self._slept = ticks - 1
+        self.slept = ticks - 1
         return self._counted_to + ticks * self._tick_seconds
 
     def due(self, now: float) -> int:
         """How many ticks to count at `now`, when the timer fires or another event arrives."""
         elapsed = int((now - self._counted_to) / self._tick_seconds + ROUNDING)
-        if elapsed < STALL_TICKS + self._slept:
+        if elapsed < STALL_TICKS + self.slept:
             self._counted_to += elapsed * self._tick_seconds
             self._was_stalled = False
-            return min(elapsed, TICKS_AT_ONCE_MAX + self._slept)
+            return min(elapsed, TICKS_AT_ONCE_MAX + self.slept)
         self._counted_to = now
         self._was_stalled = not self._was_stalled
         return 0 if self._was_stalled else 1

@@ -1,3 +1,27 @@
 """The C interface of _entry for other compiled modules."""
 
+cimport cython
+from libc.stdint cimport uint8_t, uint32_t
+
+ctypedef unsigned long long u64
+
+
+@cython.final
+cdef class Header:
+    cdef readonly uint32_t length, crc
+    cdef readonly u64 index, term, time_ms, incarnation, start, batch
+    cdef readonly uint32_t count
+    cdef readonly uint8_t kind
+
+
+cpdef Header header(buffer, Py_ssize_t offset=*)
+cpdef bytes seal(
+    uint8_t kind, u64 index, u64 term, u64 time_ms, u64 incarnation, u64 start, u64 batch,
+    uint32_t count, payload,
+)
+cpdef tuple check_records(records, u64 last, u64 commit)
+cpdef tuple seal_group(
+    records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
+    u64 term, str vote, u64 commit,
+)
 cpdef Py_ssize_t add_command(batch, words, long long offset) except -1

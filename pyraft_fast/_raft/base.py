@@ -5,25 +5,15 @@ Leases and reads are parts of `State` that need to see these fields, so they are
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from pyraft_fast._compiled import mypyc_attr
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.log import EntryLog
-from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import Progress
 from pyraft_fast._raft.work import UNKNOWN_SETTINGS, PeerSettings, RaftConfig, Role
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class BaseState:
     """A node's identity, log, clocks and peers. It starts as a follower without a leader."""
-
-    __slots__ = (
-        "clock_ms", "config", "delegated", "incarnation", "is_voter", "known", "leader", "log",
-        "nid", "peer_settings", "progress", "role", "send_now", "steady_ms", "term", "term_start",
-        "ticks", "transferee", "voting_peers",
-    )  # fmt: skip
 
     def __init__(self, config: RaftConfig, log: EntryLog, term: int, clock_ms: int) -> None:
         self.config = config
@@ -32,6 +22,8 @@ class BaseState:
         self.log = log
         self.term = term
         self.role = Role.FOLLOWER
+        self.is_follower = True  # these three follow `role`, and are faster to test
+        self.is_leader = self.is_removed = False
         self.leader = ""
         self.clock_ms = max(clock_ms, log.newest_time_ms())
         self.ticks = 0
@@ -51,30 +43,15 @@ class BaseState:
         return self.peer_settings.get(nid, UNKNOWN_SETTINGS)
 
 
-def compose(
-    raft: BaseState,
-    kind: MessageKind,
-    to: str,
-    to_incarnation: int,
-    *,
-    index: int = 0,
-    log_term: int = 0,
-    commit: int = 0,
-    flag: bool = False,
-    hint: int = 0,
-    context: int = 0,
-    entries: Sequence[Entry] = (),
-    term: int | None = None,
-    clock_ms: int | None = None,
-) -> Message:
-    """A message from this node, by default with its own term and cluster time.
-
-    mypyc resolves these keywords when it compiles. Passing them on to `Message`, which is an
-    extension type, would build a dict for every message.
-    """
-    term = raft.term if term is None else term
-    clock_ms = raft.clock_ms if clock_ms is None else clock_ms
-    return Message(
-        kind, raft.nid, to, term, index, log_term, commit, flag, hint, context, clock_ms, entries,
-        raft.incarnation, to_incarnation,
-    )  # fmt: skip
+def compose(raft: BaseState, kind: MessageKind, to: str, to_incarnation: int) -> Message:
+    """A message from this node, with its term and cluster time. The caller fills in the rest."""
+    message = Message.__new__(Message)  # its `__init__` would take every number as an object
+    message.kind = kind
+    message.sender = raft.nid
+    message.incarnation = raft.incarnation
+    message.to = to
+    message.to_incarnation = to_incarnation
+    message.term = raft.term
+    message.clock_ms = raft.clock_ms
+    message.entries = ()
+    return message

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 from pyraft_fast._native._entry import KIND_NOOP
 from pyraft_fast._native._quorum import vote_result
+from pyraft_fast._native._wire import Entry, Message
 from pyraft_fast._raft import replication
 from pyraft_fast._raft.base import compose
-from pyraft_fast._raft.entry import Entry
-from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.state import RaftState
 from pyraft_fast._raft.work import Role
 from pyraft_fast.errors import check
@@ -47,7 +47,7 @@ def rest_ticks(raft: RaftState) -> int:
     coincide with another node's.
     """
     rest = 2 * raft.config.heartbeat_ticks
-    is_led = raft.role is Role.FOLLOWER and raft.leader and raft.election_elapsed < rest
+    is_led = raft.is_follower and raft.leader and raft.election_elapsed < rest
     return min(rest, raft.config.election_ticks_min - rest) if is_led else 1
 
 
@@ -56,7 +56,7 @@ def _is_alone(raft: RaftState) -> bool:
 
     Until that is committed, the other voter may hold a loan from before this node's restart.
     """
-    if not raft.is_voter or raft.leader or raft.role is not Role.FOLLOWER:
+    if not raft.is_voter or raft.leader or not raft.is_follower:
         return False
     return len(raft.membership.voters) == 1 and len(raft.committed_membership.voters) <= 1
 
@@ -96,7 +96,7 @@ def start_prevote(raft: RaftState) -> None:
     if raft.role is Role.CANDIDATE:
         raft.move(Role.FOLLOWER)
     raft.set_leader("")
-    if raft.role is Role.FOLLOWER:
+    if raft.is_follower:
         raft.move(Role.PRE_CANDIDATE)
     raft.restart_election_timer()
     raft.votes = {raft.nid: True}
@@ -127,21 +127,14 @@ def campaign(raft: RaftState, is_transfer: bool, given_up: int = 0) -> None:
 def _vote_requests(
     raft: RaftState, kind: MessageKind, term: int, flag: bool, context: int
 ) -> list[Message]:
-    return [
-        compose(
-            raft,
-            kind,
-            member.nid,
-            member.incarnation,
-            term=term,
-            index=raft.log.last,
-            log_term=raft.log.last_term,
-            flag=flag,
-            context=context,
-        )
-        for member in raft.log.membership.voters
-        if member.nid != raft.nid
-    ]
+    requests = []
+    for member in raft.log.membership.voters:
+        if member.nid != raft.nid:
+            request = compose(raft, kind, member.nid, member.incarnation)
+            request.term, request.flag, request.context = term, flag, context
+            request.index, request.log_term = raft.log.last, raft.log.last_term
+            requests.append(request)
+    return requests
 
 
 def _count_votes(raft: RaftState) -> int:
@@ -174,7 +167,9 @@ def _become_leader(raft: RaftState) -> None:
 
 
 def _answer(raft: RaftState, message: Message, kind: MessageKind, term: int, flag: bool) -> Message:
-    return compose(raft, kind, message.sender, message.incarnation, term=term, flag=flag)
+    answer = compose(raft, kind, message.sender, message.incarnation)
+    answer.term, answer.flag = term, flag
+    return answer
 
 
 def on_prevote(raft: RaftState, message: Message) -> None:
@@ -193,7 +188,7 @@ def on_vote(raft: RaftState, message: Message) -> None:
         if raft.role is Role.PRE_CANDIDATE:
             raft.become_follower(raft.term, "")
         if not raft.vote:
-            check(raft.role is Role.FOLLOWER, "followers vote", raft.nid, raft.role)
+            check(raft.is_follower, "followers vote", raft.nid, raft.role)
             raft.set_vote(raft.term, message.sender)
         raft.restart_election_timer()
         answer = _answer(raft, message, MessageKind.VOTE_REPLY, raft.term, True)

@@ -7,17 +7,18 @@ leaders in one term stops.
 
 from __future__ import annotations
 
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft import commit_check, removal
 from pyraft_fast._raft.base import compose
-from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.messages import APPEND_REPLY, HEARTBEAT_REPLY
 from pyraft_fast._raft.state import RaftState
-from pyraft_fast._raft.work import Role, SnapshotState
+from pyraft_fast._raft.work import SnapshotState
 from pyraft_fast.errors import LostVote, check
 
 
 def follow_leader(raft: RaftState, message: Message) -> None:
     """Follow the sender as this term's leader, and reset the election timer."""
-    if raft.leader != message.sender or raft.role is not Role.FOLLOWER:
+    if raft.leader != message.sender or not raft.is_follower:
         if raft.leader not in ("", message.sender):
             raise _two_leaders(raft, message.sender)
         raft.become_follower(raft.term, message.sender)
@@ -71,34 +72,20 @@ def _merge_entries(raft: RaftState, message: Message) -> None:
 
 
 def _accept_append(raft: RaftState, nid: str, incarnation: int, index: int) -> None:
-    has_waiters = raft.has_waiters or raft.borrower.is_holding(raft)
-    raft.send_after_sync.append(
-        compose(
-            raft,
-            MessageKind.APPEND_REPLY,
-            nid,
-            incarnation,
-            index=index,
-            flag=True,
-            hint=int(has_waiters),
-        )
-    )
+    reply = compose(raft, APPEND_REPLY, nid, incarnation)
+    reply.flag = True
+    reply.index = index
+    reply.hint = raft.has_waiters or raft.borrower.is_holding(raft)
+    raft.send_after_sync.append(reply)
 
 
 def _reject_append(raft: RaftState, message: Message) -> None:
     log = raft.log
-    hint = log.find_agreement(message.index - 1, message.log_term, log.commit)
-    raft.send_now.append(
-        compose(
-            raft,
-            MessageKind.APPEND_REPLY,
-            message.sender,
-            message.incarnation,
-            index=message.index,
-            log_term=max(log.term(hint), 0),
-            hint=hint,
-        )
-    )
+    reply = compose(raft, APPEND_REPLY, message.sender, message.incarnation)
+    reply.index = message.index
+    reply.hint = log.find_agreement(message.index - 1, message.log_term, log.commit)
+    reply.log_term = max(log.term(reply.hint), 0)
+    raft.send_now.append(reply)
 
 
 def on_heartbeat(raft: RaftState, message: Message) -> None:
@@ -112,20 +99,13 @@ def on_heartbeat(raft: RaftState, message: Message) -> None:
         raft.delegated = message.log_term
         commit_delegated(raft)
     if message.flag:
+        reply = compose(raft, HEARTBEAT_REPLY, message.sender, message.incarnation)
+        reply.index = raft.log.last
+        reply.hint, reply.context = message.hint, message.context
         borrower_id = raft.borrower.request_id(raft)
-        raft.send_now.append(
-            compose(
-                raft,
-                MessageKind.HEARTBEAT_REPLY,
-                message.sender,
-                message.incarnation,
-                index=raft.log.last,
-                log_term=borrower_id,
-                commit=raft.steady_ms if borrower_id else 0,
-                hint=message.hint,
-                context=message.context,
-            )
-        )
+        if borrower_id:
+            reply.borrower_id, reply.asked_ms = borrower_id, raft.steady_ms
+        raft.send_now.append(reply)
 
 
 def commit_delegated(raft: RaftState) -> None:
@@ -170,10 +150,10 @@ def install_snapshot(raft: RaftState, message: Message) -> None:
     log = raft.log
     index = message.index
     membership = message.membership
-    if raft.role is not Role.LEADER and index > log.commit:
+    if not raft.is_leader and index > log.commit:
         check(membership is not None, "a snapshot holds the membership", message)
         raft.clock_ms = max(raft.clock_ms, message.clock_ms)
-        if message.log_term > raft.term or raft.role is not Role.FOLLOWER:
+        if message.log_term > raft.term or not raft.is_follower:
             raft.become_follower(max(raft.term, message.log_term), "")
         if log.term(index) == message.log_term:
             raft.commit_to(index)  # we have the entries, and the snapshot proves them committed

@@ -45,10 +45,10 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._native._quorum import commit_index
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.base import BaseState
-from pyraft_fast._raft.messages import Message
 from pyraft_fast._raft.progress import Progress
-from pyraft_fast._raft.work import RaftConfig, Role
+from pyraft_fast._raft.work import RaftConfig
 
 TICK_LATE_MS: Final = 2  # timers have a resolution of a millisecond
 
@@ -62,23 +62,13 @@ class LeaderLease:
     - `ticked_ms`: the steady clock at its last tick as a leader.
     """
 
-    __slots__ = (
-        "_lease_ms",
-        "_promised",
-        "_valid_after_ms",
-        "contact_tick",
-        "given_up",
-        "ticked_ms",
-        "vote_hold",
-    )  # fmt: skip
-
     def __init__(self, config: RaftConfig) -> None:
         self._lease_ms = config.lease_ms
         self.contact_tick = -config.election_ticks_min
         self.vote_hold = max(config.election_ticks_min, config.former_promise_ticks)
         self.given_up = 0
         self.ticked_ms = 0
-        self._promised = (0, 0)  # (term, aborted transfers) of the newest heartbeat
+        self._term = self._given_up = 0  # as the newest heartbeat gave them
         self._valid_after_ms = 0
 
     # Leading
@@ -132,12 +122,12 @@ class LeaderLease:
 
     def promise(self, term: int, given_up: int) -> None:
         """Record a heartbeat from the leader of `term`, which has aborted `given_up` transfers."""
-        if (term, given_up) > self._promised:
-            self._promised = (term, given_up)
+        if term > self._term or (term == self._term and given_up > self._given_up):
+            self._term, self._given_up = term, given_up
 
     def hold_ms(self, raft: BaseState) -> int:
         """How much longer a node that has just started or lent refuses to vote or to campaign."""
-        if raft.role is Role.LEADER:
+        if raft.is_leader:
             return 0
         return max(0, self.vote_hold - raft.ticks) * raft.config.tick_ms
 
@@ -145,22 +135,25 @@ class LeaderLease:
         """Whether a promise keeps this node from granting this PREVOTE or VOTE."""
         if raft.ticks < self.vote_hold:
             return True
-        if raft.role is not Role.LEADER:
+        if not raft.is_leader:
             if raft.ticks - self.contact_tick >= raft.config.election_ticks_min:
                 return False
             if _is_own_leader(raft, message):
                 return False
         # In a transfer, the leader that chose the candidate led the previous term.
-        return not message.flag or (message.term - 1, message.context) < self._promised
+        return not message.flag or self._is_aborted(message.term - 1, message.context)
 
     def forbids_campaign(self, raft: BaseState, message: Message) -> bool:
         """Whether to ignore this TIMEOUT_NOW, because voting for ourselves breaks a promise."""
-        is_stale = (message.term, message.context) < self._promised
-        return is_stale or raft.ticks < self.vote_hold
+        return self._is_aborted(message.term, message.context) or raft.ticks < self.vote_hold
+
+    def _is_aborted(self, term: int, given_up: int) -> bool:
+        """Whether a later heartbeat has overtaken the transfer that began with these numbers."""
+        return (term, given_up) < (self._term, self._given_up)
 
     def release(self, raft: BaseState, message: Message) -> None:
         """Drop the promise if the leader it was made to asks for a vote in a newer term."""
-        if raft.role is not Role.LEADER and _is_own_leader(raft, message):
+        if not raft.is_leader and _is_own_leader(raft, message):
             self.contact_tick = raft.ticks - raft.config.election_ticks_min
 
 

@@ -41,8 +41,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.base import BaseState, compose
-from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import REPLICATE, Progress
 
 WANTED_TICKS: Final = 200  # how long a follower asks for loans after a read reached the core
@@ -61,8 +62,6 @@ class Loan(NamedTuple):
 
 class Lender:
     """The leader's side. It lends to a peer at most twice per heartbeat, which bounds `loans`."""
-
-    __slots__ = ("_due", "_due_next", "_recalled_tick", "loans", "requests")
 
     def __init__(self) -> None:
         self.loans: list[Loan] = []  # renewals too, since the holder may not have received them
@@ -101,20 +100,14 @@ class Lender:
                 continue  # it would be over when it arrives, and only hold up writes
             peer.next_loan_tick = raft.ticks + (raft.config.heartbeat_ticks + 1) // 2
             self.loans.append(Loan(peer, request.borrower_id, until_ms, horizon_ms))
-            raft.send_now.append(
-                compose(
-                    raft,
-                    MessageKind.LOAN,
-                    nid,
-                    peer.incarnation,
-                    index=raft.log.last,
-                    log_term=request.borrower_id,
-                    commit=request.asked_ms,
-                    hint=length_ms,
-                    context=horizon_ms,
-                    clock_ms=clock_ms,
-                )
-            )
+            loan = compose(raft, MessageKind.LOAN, nid, peer.incarnation)
+            loan.borrower_id = request.borrower_id
+            loan.asked_ms = request.asked_ms
+            loan.length_ms = length_ms
+            loan.index = raft.log.last
+            loan.horizon_ms = horizon_ms
+            loan.clock_ms = clock_ms
+            raft.send_now.append(loan)
 
     def _is_eligible(self, raft: BaseState, peer: Progress) -> bool:
         keeps_up = peer.state == REPLICATE and peer.match >= self._due
@@ -141,11 +134,9 @@ class Lender:
         self._recalled_tick = raft.ticks
         holders = {loan.borrower_id: loan.peer for loan in self.loans}
         for borrower_id, peer in holders.items():
-            raft.send_now.append(
-                compose(
-                    raft, MessageKind.LOAN_RECALL, peer.nid, peer.incarnation, log_term=borrower_id
-                )
-            )
+            recall = compose(raft, MessageKind.LOAN_RECALL, peer.nid, peer.incarnation)
+            recall.borrower_id = borrower_id
+            raft.send_now.append(recall)
 
     def expire(self, raft: BaseState) -> bool:
         """Forget the loans that have ended. Returns whether there were any."""
@@ -179,8 +170,6 @@ class Borrower:
 
     `until_ms` is on this node's steady clock. `clock_ms` and `horizon_ms` are cluster times.
     """
-
-    __slots__ = ("_floor", "_id", "_wanted_until_tick", "clock_ms", "horizon_ms", "until_ms")
 
     def __init__(self, first_id: int) -> None:
         self._id = first_id  # not 0, and must not repeat across restarts
@@ -227,11 +216,9 @@ class Borrower:
             self.until_ms = 0
         if raft.leader:
             incarnation = raft.known.get(raft.leader, 0)
-            raft.send_now.append(
-                compose(
-                    raft, MessageKind.LOAN_RETURN, raft.leader, incarnation, log_term=borrower_id
-                )
-            )
+            message = compose(raft, MessageKind.LOAN_RETURN, raft.leader, incarnation)
+            message.borrower_id = borrower_id
+            raft.send_now.append(message)
 
     def leave(self, raft: BaseState) -> None:
         """Return a running loan and ask for no more."""

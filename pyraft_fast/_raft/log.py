@@ -13,7 +13,6 @@ and reports when they have reached the disk. The invariants are:
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Final, Protocol
 
@@ -23,7 +22,7 @@ from pyraft_fast._limits import (
     LOG_RELEASED_BYTES_MIN,
 )
 from pyraft_fast._native._entry import KIND_CONFIG
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast.errors import broken, check
 
@@ -44,8 +43,6 @@ class Storage(Protocol):
 class _Job:
     """A pending disk write. Once it completes, the log is on disk up to index `proves`."""
 
-    __slots__ = ("index", "proves", "term")
-
     def __init__(self, index: int, term: int) -> None:
         self.index = index
         self.term = term
@@ -59,28 +56,6 @@ class EntryLog:
     term of entry `last`, even if the log is empty. `snapshot` is the (index, term) of the newest
     snapshot on disk, or (0, 0). `configs` are the stored membership entries.
     """
-
-    __slots__ = (
-        "_bytes_max",
-        "_dropped_bytes",
-        "_ends",
-        "_handed",
-        "_jobs",
-        "_run_starts",
-        "_run_terms",
-        "_storage",
-        "_window",
-        "_window_first",
-        "base_term",
-        "commit",
-        "config_index",
-        "configs",
-        "first",
-        "last",
-        "last_term",
-        "membership",
-        "stable",
-    )
 
     def __init__(
         self,
@@ -113,7 +88,7 @@ class EntryLog:
         self._ends: list[int] = []  # running total of bytes at each entry of the window
         self._dropped_bytes = 0  # that total just before the window
         self._handed = last  # the last index handed to the disk
-        self._jobs: deque[_Job] = deque()
+        self._jobs: list[_Job] = []
         self.configs: list[tuple[int, Membership]] = [
             (entry.index, Membership.decode(entry.payload))
             for entry in configs
@@ -131,6 +106,8 @@ class EntryLog:
 
     def committed_membership(self) -> Membership:
         """The newest membership whose entry is committed."""
+        if self.config_index <= self.commit:
+            return self.membership
         return self.membership_at(self.commit)
 
     def membership_at(self, index: int) -> Membership:
@@ -203,6 +180,8 @@ class EntryLog:
             return self._storage.read(lo, min(hi, self._window_first), bytes_max)
         ends = self._ends
         before = ends[place - 1] if place else self._dropped_bytes
+        if place == len(ends) - 1:
+            return self._window[place:]
         upto = bisect_right(ends, before + bytes_max, place)
         return self._window[place : max(place + 1, min(upto, hi - self._window_first))]
 
@@ -345,13 +324,12 @@ class EntryLog:
         whether `stable` advanced.
         """
         jobs = self._jobs
-        if not any(job.index == index and job.term == term for job in jobs):
-            return False
-        before = self.stable
-        while True:
-            job = jobs.popleft()
-            self.stable = max(self.stable, job.proves)
+        before = stable = self.stable
+        for count, job in enumerate(jobs, 1):
+            stable = max(stable, job.proves)
             if job.index == index and job.term == term:
+                del jobs[:count]
+                self.stable = stable
                 break
         if self._ends and (
             self._ends[-1] - self._dropped_bytes > self._bytes_max

@@ -17,13 +17,12 @@ from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.membership import LEARNER, OBSERVER, VOTER, Member, Membership
 from pyraft_fast._raft.progress import REPLICATE, Progress
 from pyraft_fast._raft.state import RaftState
-from pyraft_fast._raft.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
 
 
 def propose(raft: RaftState, op: str, nid: str, addr: str, incarnation: int) -> int:
     """Implement `Raft.propose_change`."""
-    if raft.role is not Role.LEADER:
+    if not raft.is_leader:
         raise TryAgain("this node is not the leader; nothing was changed")
     if raft.transferee:
         raise TryAgain("the leadership is being transferred; nothing was changed")
@@ -129,8 +128,8 @@ def _append(raft: RaftState, membership: Membership) -> int:
 
 
 def tick(raft: RaftState) -> None:
-    """Promote a learner that has caught up, unless another change is in progress."""
-    if raft.role is not Role.LEADER or raft.heartbeat_elapsed or raft.transferee:
+    """Promote a learner that has caught up, unless a change is in progress. Once per heartbeat."""
+    if raft.transferee:
         return
     log = raft.log
     for member in log.membership.learners:
@@ -162,7 +161,7 @@ def _has_caught_up(raft: RaftState, peer: Progress) -> bool:
 
 def on_committed(raft: RaftState) -> None:
     """A membership was committed: notify the nodes it removes, which may include this one."""
-    if raft.role is Role.LEADER and raft.log.config_index <= raft.log.commit:
+    if raft.is_leader and raft.log.config_index <= raft.log.commit:
         _notify_removed(raft, raft.log.membership)
         raft.update_peers()
         if not raft.is_voter:

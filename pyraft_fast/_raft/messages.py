@@ -71,6 +71,16 @@ class MessageKind(IntEnum):
     LOAN_RETURN = 16
 
 
+# The kinds that compiled code needs in every turn. An enum's members are slow to look up.
+APPEND: Final = MessageKind.APPEND
+APPEND_REPLY: Final = MessageKind.APPEND_REPLY
+HEARTBEAT: Final = MessageKind.HEARTBEAT
+HEARTBEAT_REPLY: Final = MessageKind.HEARTBEAT_REPLY
+READ: Final = MessageKind.READ
+READ_REPLY: Final = MessageKind.READ_REPLY
+REMOVED: Final = MessageKind.REMOVED
+SNAPSHOT_STORED: Final = MessageKind.SNAPSHOT
+
 REPLIES: Final = frozenset(
     {
         MessageKind.APPEND_REPLY,
@@ -90,8 +100,6 @@ def merge_acks(messages: Sequence[Message]) -> Sequence[Message]:
     If a follower stores entries 5, 6 and 7 in one write, it only needs to acknowledge 7. The leader
     then recomputes its commit index once instead of three times.
     """
-    if len(messages) == 1:
-        return messages
     kept: list[Message] = []
     for message in messages:
         if kept and _supersedes(message, kept[-1]):

@@ -9,7 +9,6 @@ A dead peer costs one message plus heartbeats. Nothing is queued for it.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Final
 
 from pyraft_fast.errors import check
@@ -36,7 +35,7 @@ class Progress:
     - `next`: the next index to send.
     - `contact_tick`: when it last showed a sign of life, such as progress on a large message.
     - `answered_tick`: when it last sent a complete reply.
-    - `read_round`: the newest read round that it confirmed.
+    - `asked_round`, `read_round`: the newest read round that it was sent, and that it confirmed.
     - `answered_ms`: when we sent the newest heartbeat that it answered, on our steady clock.
     - `lease_ms`: how long a lease may rest on that answer.
     - `clock_ms`: the cluster time it had seen at that point.
@@ -50,35 +49,6 @@ class Progress:
     - `round_end`, `round_tick`: a learner's catch-up round (thesis section 4.2.1).
     """
 
-    __slots__ = (
-        "_inflight",
-        "answered_ms",
-        "answered_tick",
-        "awaits",
-        "clock_ms",
-        "commit_sent",
-        "contact_tick",
-        "delegated",
-        "has_waiters",
-        "incarnation",
-        "inflight_bytes",
-        "is_paused",
-        "is_voter",
-        "lacks_loan",
-        "lease_ms",
-        "match",
-        "must_check",
-        "next",
-        "next_loan_tick",
-        "nid",
-        "read_round",
-        "round_end",
-        "round_tick",
-        "round_trip_ms",
-        "stalled_at",
-        "state",
-    )
-
     def __init__(self, nid: str, incarnation: int, next_index: int, tick: int) -> None:
         self.nid = nid
         self.incarnation = incarnation
@@ -90,7 +60,7 @@ class Progress:
         self.must_check = False  # in REPLICATE: a message may have been lost
         self.stalled_at = -1  # `match` at the last heartbeat it answered
         self.contact_tick = self.answered_tick = tick
-        self.read_round = 0
+        self.asked_round = self.read_round = 0
         self.answered_ms = 0
         self.lease_ms = 0
         self.clock_ms = 0
@@ -103,13 +73,8 @@ class Progress:
         self.lacks_loan = False
         self.round_end = next_index - 1
         self.round_tick = tick
-        self._inflight: deque[tuple[int, int]] = deque()  # (last index, bytes) of each message
-        self.inflight_bytes = 0
-
-    @property
-    def inflight(self) -> int:
-        """The number of unacknowledged messages that carry entries."""
-        return len(self._inflight)
+        self._inflight: list[tuple[int, int]] = []  # (last index, bytes) of each message
+        self.inflight = self.inflight_bytes = 0  # their number, and their size
 
     def move(self, state: str) -> None:
         """Enter `state`, with nothing in flight."""
@@ -118,7 +83,7 @@ class Progress:
         self.is_paused = False
         self.must_check = False
         self._inflight.clear()
-        self.inflight_bytes = 0
+        self.inflight = self.inflight_bytes = 0
         if state == PROBE:
             self.next = self.match + 1
         elif state == REPLICATE:
@@ -134,6 +99,7 @@ class Progress:
     def sent(self, last: int, size: int) -> None:
         """Record that `size` bytes of entries were sent, ending at index `last`."""
         self._inflight.append((last, size))
+        self.inflight += 1
         self.inflight_bytes += size
         self.next = last + 1
 
@@ -144,4 +110,5 @@ class Progress:
             self.next = index + 1
         inflight = self._inflight
         while inflight and inflight[0][0] <= index:
-            self.inflight_bytes -= inflight.popleft()[1]
+            self.inflight -= 1
+            self.inflight_bytes -= inflight.pop(0)[1]

@@ -5,7 +5,7 @@ This is Raft as in Ongaro's thesis ("Consensus: Bridging Theory and Practice", 2
 ReadIndex and lease reads (6.4). It decides who leads and what is committed.
 
 The core does no I/O. Time is counted in ticks, the random generator is passed in, and `take()`
-returns everything that needs doing. A table maps (role, message kind) to a small handler.
+returns everything that needs doing. `dispatch` maps role and message kind to a rule.
 
 These invariants are checked here and at every boundary. A violation raises, and the process must
 stop:
@@ -18,17 +18,15 @@ stop:
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from random import Random
-from typing import Final
 
-from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._native._entry import seal
+from pyraft_fast._native._wire import Entry, Message
 from pyraft_fast._raft import election, follower, membership_change, removal, replication, transfer
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._raft.dispatch import TABLE
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._raft.messages import REPLIES, Message, MessageKind
+from pyraft_fast._raft.messages import REMOVED, REPLIES, SNAPSHOT_STORED
 from pyraft_fast._raft.placement import Placement
 from pyraft_fast._raft.progress import SNAPSHOT
 from pyraft_fast._raft.state import RaftState, is_full
@@ -36,52 +34,7 @@ from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SoftSt
 
 __all__ = ["HardState", "Raft", "RaftConfig", "RaftWork", "Role", "SoftState"]
 
-Handler = Callable[[RaftState, Message], None]
 
-
-def _ignore(raft: RaftState, message: Message) -> None:
-    """Drop a late reply to a request that no longer matters."""
-
-
-_ALWAYS: Final[dict[MessageKind, Handler]] = {
-    MessageKind.PREVOTE: election.on_prevote,
-    MessageKind.VOTE: election.on_vote,
-}
-_FOLLOWING: Final[dict[MessageKind, Handler]] = {
-    **_ALWAYS,
-    MessageKind.APPEND: follower.on_append,
-    MessageKind.HEARTBEAT: follower.on_heartbeat,
-    MessageKind.LOAN: follower.on_loan,
-    MessageKind.LOAN_RECALL: follower.on_loan_recall,
-    MessageKind.READ: follower.refuse_read,
-    MessageKind.READ_REPLY: follower.on_read_reply,
-    MessageKind.TIMEOUT_NOW: election.on_timeout_now,
-}
-_HANDLERS: Final[dict[Role, dict[MessageKind, Handler]]] = {
-    Role.FOLLOWER: _FOLLOWING,
-    Role.PRE_CANDIDATE: {**_FOLLOWING, MessageKind.PREVOTE_REPLY: election.on_prevote_reply},
-    Role.CANDIDATE: {**_FOLLOWING, MessageKind.VOTE_REPLY: election.on_vote_reply},
-    Role.LEADER: {
-        **_ALWAYS,
-        MessageKind.APPEND: follower.on_second_leader,
-        MessageKind.HEARTBEAT: follower.on_second_leader,
-        MessageKind.APPEND_REPLY: replication.on_append_reply,
-        MessageKind.HEARTBEAT_REPLY: replication.on_heartbeat_reply,
-        MessageKind.LOAN_RETURN: replication.on_loan_return,
-        MessageKind.READ: replication.on_read,
-    },
-    Role.REMOVED: {},
-}
-_KINDS_MAX: Final = max(MessageKind) + 1
-TABLE: Final[dict[Role, list[Handler]]] = {
-    role: [
-        handlers.get(MessageKind(kind), _ignore) if kind else _ignore for kind in range(_KINDS_MAX)
-    ]
-    for role, handlers in _HANDLERS.items()
-}
-
-
-@mypyc_attr(allow_interpreted_subclasses=True)
 class Raft(RaftState):
     """One node's consensus state machine.
 
@@ -96,8 +49,6 @@ class Raft(RaftState):
     It sets a node's `peer_settings` before it passes in any message from that run of the node.
     """
 
-    __slots__ = ("_membership_reported", "_placement", "_soft", "table")
-
     def __init__(
         self,
         config: RaftConfig,
@@ -107,7 +58,7 @@ class Raft(RaftState):
         rng: Random,
         clock_ms: int = 0,
     ) -> None:
-        super().__init__(config, log, hard, membership, rng, clock_ms)
+        RaftState.__init__(self, config, log, hard, membership, rng, clock_ms)
         self.table = TABLE[Role.FOLLOWER]
         self._placement = Placement()
         self._soft: SoftState | None = None
@@ -124,20 +75,21 @@ class Raft(RaftState):
         After a stall, do not replay the missed ticks: waiting messages must be read first.
         """
         self.ticks += 1
-        if self.role is Role.LEADER:
+        if self.is_leader:
             if now_ms > self.clock_ms:
                 self.clock_ms = now_ms
             elif now_ms < self.clock_ms:  # run at half speed until the local clock catches up
                 self.clock_ms += self.config.tick_ms // 2
             self.lease.ticked_ms = self.steady_ms
             replication.tick(self)
-            transfer.tick(self)
-            membership_change.tick(self)
+            if self.transferee:
+                transfer.tick(self)
             if self.is_leader and not self.heartbeat_elapsed:
+                membership_change.tick(self)
                 self._placement.on_heartbeat_due(self)
             if self.lender.loans:
                 replication.expire_loans(self)
-        elif self.role is not Role.REMOVED:
+        elif not self.is_removed:
             election.tick(self)
 
     def rest_ticks(self) -> int:
@@ -146,9 +98,18 @@ class Raft(RaftState):
         For example, once all members have all entries and know that they are committed, the leader
         has nothing to do until its next heartbeat.
         """
-        if self.role is Role.LEADER:
+        if self.is_leader:
             return replication.rest_ticks(self)
         return election.rest_ticks(self)
+
+    def awaits_replies(self) -> bool:
+        """Whether `persisted` can have no effect before the next reply from a follower."""
+        if not self.voting_peers or not self.is_term_durable:
+            return False
+        for peer in self.voting_peers:
+            if peer.awaits > self.log.stable or peer.match > self.log.stable:
+                return False
+        return True
 
     def observe_time(self, now_ms: int) -> None:
         """Advance the cluster time to at least `now_ms`."""
@@ -158,9 +119,9 @@ class Raft(RaftState):
     def step(self, message: Message) -> None:
         """Process a message from another node, or a SNAPSHOT from this node's driver."""
         kind, term = message.kind, message.term
-        if self.role is Role.REMOVED:
+        if self.is_removed:
             return
-        if kind == MessageKind.SNAPSHOT:
+        if kind is SNAPSHOT_STORED:
             follower.install_snapshot(self, message)
             return
         if message.to_incarnation not in (0, self.incarnation):
@@ -169,7 +130,7 @@ class Raft(RaftState):
             return
         if message.clock_ms > self.clock_ms:
             self.clock_ms = message.clock_ms
-        if kind == MessageKind.REMOVED:
+        if kind is REMOVED:
             removal.on_removed(self, message)
         elif term == self.term:
             self.table[kind](self, message)
@@ -187,7 +148,7 @@ class Raft(RaftState):
         told so and ignored.
         """
         if message.incarnation in self.log.committed_membership().removed:
-            if message.kind != MessageKind.REMOVED:
+            if message.kind is not REMOVED:
                 removal.notify_removed(self, message.sender, message.incarnation)
             return False
         peer = self.progress.get(message.sender)
@@ -209,7 +170,7 @@ class Raft(RaftState):
         Returns False, and appends nothing, if this node is not accepting proposals. `accepts` tells
         when to try again.
         """
-        if self.role is not Role.LEADER or self.transferee or self._is_full:
+        if not self.is_leader or self.transferee or self._is_full:
             return False
         log = self.log
         if is_full(log, self.config.uncommitted_bytes_max):
@@ -244,7 +205,7 @@ class Raft(RaftState):
         safe while clock drift stays within bounds; see `leases`. A follower also begins to ask for
         loans.
         """
-        if by_lease and self.role is not Role.LEADER:
+        if by_lease and not self.is_leader:
             self.borrower.want(self)
         (self.reads.by_lease if by_lease else self.reads.waiting).append(("", 0, context))
 
@@ -260,7 +221,7 @@ class Raft(RaftState):
         """Report that the Work ending at (index, term) and all earlier ones are on disk."""
         if not self.log.persisted(index, term):
             return
-        if self.role is Role.LEADER:
+        if self.is_leader:
             replication.on_own_disk(self)
         else:
             follower.commit_delegated(self)
@@ -291,7 +252,7 @@ class Raft(RaftState):
 
     def take(self) -> RaftWork:
         """Return the work accumulated since the last call. See `work` for the driver's duties."""
-        if self.role is Role.LEADER:
+        if self.is_leader:
             replication.replicate(self)
         elif self.reads.waiting or self.reads.by_lease:
             self.reads.ask_leader(self)
@@ -299,7 +260,8 @@ class Raft(RaftState):
         work = RaftWork(log.commit)
         entries = log.hand_out()
         if entries or not self._is_saved or self._snapshot is not None:
-            work.state = HardState(self.term, self.vote, log.commit)
+            # A named tuple's own constructor would be the only interpreted code of this turn.
+            work.state = tuple.__new__(HardState, (self.term, self.vote, log.commit))
             work.entries = entries
             work.snapshot, self._snapshot = self._snapshot, None
             self._is_saved = True
@@ -332,7 +294,7 @@ class Raft(RaftState):
     def _shown_role(self) -> Role:
         if self.role is Role.PRE_CANDIDATE:
             return Role.CANDIDATE
-        if self.role is not Role.FOLLOWER or self.is_voter:
+        if not self.is_follower or self.is_voter:
             return self.role
         log = self.log  # a leaving node keeps its role until the removal is committed
         me = log.membership.get(self.nid) or log.committed_membership().get(self.nid)
@@ -343,7 +305,7 @@ class Raft(RaftState):
     # Overrides of State
 
     def move(self, role: Role) -> None:
-        super().move(role)
+        RaftState.move(self, role)
         self.table = TABLE[role]
 
     def on_membership_committed(self) -> None:

@@ -19,15 +19,15 @@ perhaps because a key is about to expire, and goes to the leader.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._quorum import commit_index
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.base import BaseState, compose
 from pyraft_fast._raft.leases import LeaderLease
 from pyraft_fast._raft.loans import Borrower, Lender
-from pyraft_fast._raft.messages import Message, MessageKind
-from pyraft_fast._raft.work import ReadState, Role
+from pyraft_fast._raft.messages import READ, READ_REPLY
+from pyraft_fast._raft.work import ReadState
 
 ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
 LEASE_WANTED_TICKS: Final = 1000  # how long a lease stays published after a read asked for it
@@ -51,42 +51,28 @@ class PublishedLease(NamedTuple):
 NO_LEASE: Final = PublishedLease(0, 0, 0, False)
 
 
-class _Round(NamedTuple):
+class _Round:
     """Reads that share a confirmation. Each is (nid or "" if local, incarnation, context)."""
 
-    number: int
-    commit: int
-    clock_ms: int
-    asks: list[tuple[str, int, int]]
+    def __init__(
+        self, number: int, commit: int, clock_ms: int, asks: list[tuple[str, int, int]]
+    ) -> None:
+        self.number = number
+        self.commit = commit
+        self.clock_ms = clock_ms
+        self.asks = asks
 
 
-class _Bundle(NamedTuple):
+class _Bundle:
     """Local reads that were sent to the leader together."""
 
-    tick: int
-    contexts: list[int]
+    def __init__(self, tick: int, contexts: list[int]) -> None:
+        self.tick = tick
+        self.contexts = contexts
 
 
 class Reads:
     """A node's own pending reads and, while it leads, those of its followers."""
-
-    __slots__ = (
-        "_borrower",
-        "_bundle_number",
-        "_bundles",
-        "_lease",
-        "_lender",
-        "_rounds",
-        "_unconfirmed_ms",
-        "by_lease",
-        "clock_ms",
-        "done",
-        "failed",
-        "lease_wanted_until_tick",
-        "number",
-        "postponed",
-        "waiting",
-    )
 
     def __init__(
         self, lease: LeaderLease, lender: Lender, borrower: Borrower, first_bundle: int
@@ -103,7 +89,7 @@ class Reads:
         self.number = 0  # of the newest round
         self.clock_ms = 0  # the latest cluster time handed out that a majority has seen
         self._unconfirmed_ms = 0  # the latest one handed out before a majority was known to have it
-        self._rounds: deque[_Round] = deque()
+        self.rounds: list[_Round] = []
         self._bundles: dict[int, _Bundle] = {}
         self._bundle_number = first_bundle  # must not repeat across restarts
 
@@ -121,7 +107,7 @@ class Reads:
             newest = log.read(log.commit, log.commit + 1, 1)
             clock_ms = max(allowed_ms, newest[0].time_ms) if newest else allowed_ms
         index = _read_index(raft)
-        following = log.read(index + 1, index + 2, 1)
+        following = log.read(index + 1, index + 2, 1) if index < log.last else ()
         return min(clock_ms, following[0].time_ms) if following else clock_ms
 
     def lend(self, raft: BaseState) -> None:
@@ -143,7 +129,7 @@ class Reads:
 
     def by_lease_now(self, raft: BaseState) -> PublishedLease:
         """The current lease or loan, which allows reads at the commit index until it expires."""
-        if raft.role is not Role.LEADER:
+        if not raft.is_leader:
             return self._borrowed(raft)
         until_ms = self._lease.until_ms(raft)
         commit = raft.log.commit
@@ -179,12 +165,12 @@ class Reads:
 
     def begin_round(self, raft: BaseState) -> bool:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""
-        if raft.log.commit < raft.term_start or len(self._rounds) >= ROUNDS_MAX:
+        if raft.log.commit < raft.term_start or len(self.rounds) >= ROUNDS_MAX:
             return False
         self.number += 1
         asks, self.waiting = self.waiting, []
         clock_ms = self._cap(raft, raft.clock_ms)
-        self._rounds.append(_Round(self.number, _read_index(raft), clock_ms, asks))
+        self.rounds.append(_Round(self.number, _read_index(raft), clock_ms, asks))
         if raft.voting_peers:
             return True
         self.confirm(raft)
@@ -192,17 +178,17 @@ class Reads:
 
     def confirm(self, raft: BaseState) -> None:
         """Answer the rounds that a majority has confirmed."""
-        if not self._rounds:
+        if not self.rounds:
             return
         confirmed = [peer.read_round for peer in raft.voting_peers]
         if raft.is_voter:
             confirmed.append(self.number)
         upto = commit_index(confirmed)
-        while self._rounds:
-            oldest = self._rounds[0]
+        while self.rounds:
+            oldest = self.rounds[0]
             if oldest.number > upto or oldest.commit > raft.log.commit:
                 return
-            self._finish(raft, self._rounds.popleft())
+            self._finish(raft, self.rounds.pop(0))
 
     def _finish(self, raft: BaseState, done: _Round) -> None:
         self.clock_ms = max(self.clock_ms, done.clock_ms)
@@ -215,22 +201,16 @@ class Reads:
     def _answer(
         self, raft: BaseState, nid: str, incarnation: int, context: int, done: _Round | None
     ) -> None:
-        peer = raft.progress.get(nid)
-        if done and peer is not None:
-            peer.awaits = max(peer.awaits, done.commit)
-        raft.send_now.append(
-            compose(
-                raft,
-                MessageKind.READ_REPLY,
-                nid,
-                incarnation,
-                index=done.commit if done else 0,
-                flag=done is not None,
-                hint=done is not None and done.commit > raft.log.commit,
-                context=context,
-                clock_ms=done.clock_ms if done else raft.clock_ms,
-            )
-        )
+        reply = compose(raft, READ_REPLY, nid, incarnation)
+        reply.context = context
+        if done is not None:
+            reply.flag = True
+            reply.index, reply.clock_ms = done.commit, done.clock_ms
+            reply.hint = done.commit > raft.log.commit
+            peer = raft.progress.get(nid)
+            if peer is not None:
+                peer.awaits = max(peer.awaits, done.commit)
+        raft.send_now.append(reply)
 
     # Following
 
@@ -256,16 +236,9 @@ class Reads:
             return
         self._bundle_number += 1
         self._bundles[self._bundle_number] = _Bundle(raft.ticks, contexts)
-        raft.send_now.append(
-            compose(
-                raft,
-                MessageKind.READ,
-                raft.leader,
-                raft.known.get(raft.leader, 0),
-                flag=by_lease,
-                context=self._bundle_number,
-            )
-        )
+        request = compose(raft, READ, raft.leader, raft.known.get(raft.leader, 0))
+        request.flag, request.context = by_lease, self._bundle_number
+        raft.send_now.append(request)
 
     def on_reply(self, message: Message) -> None:
         """Complete or fail the bundle that the leader has answered."""
@@ -303,9 +276,9 @@ class Reads:
 
     def fail_all(self, raft: BaseState) -> None:
         """Fail all reads after a change of leader, except local ones that have not started."""
-        asks = [ask for done in self._rounds for ask in done.asks]
+        asks = [ask for done in self.rounds for ask in done.asks]
         asks += [ask for ask in self.waiting + self.by_lease if ask[0]]
-        self._rounds.clear()
+        self.rounds.clear()
         self.waiting = [ask for ask in self.waiting if not ask[0]]
         self.by_lease = [ask for ask in self.by_lease if not ask[0]]
         for nid, incarnation, context in asks:

@@ -25,7 +25,7 @@ def on_removed(raft: RaftState, message: Message) -> None:
 
 
 def _leave(raft: RaftState) -> None:
-    if raft.role is not Role.REMOVED:
+    if not raft.is_removed:
         raft.become_follower(raft.term, "")
         raft.move(Role.REMOVED)
 

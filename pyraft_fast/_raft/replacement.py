@@ -15,7 +15,6 @@ from typing import Final
 
 from pyraft_fast._raft.membership import Member
 from pyraft_fast._raft.state import RaftState
-from pyraft_fast._raft.work import Role
 
 VOTERS_MIN: Final = 3  # after the removal
 
@@ -26,7 +25,7 @@ def due(raft: RaftState, silent_ticks: int) -> Member | None:
     Silence is counted only from when this node became the leader.
     """
     log = raft.log
-    if raft.role is not Role.LEADER or raft.transferee or log.commit < raft.term_start:
+    if not raft.is_leader or raft.transferee or log.commit < raft.term_start:
         return None
     membership = log.membership
     if log.config_index > log.commit or membership.bootstrap:

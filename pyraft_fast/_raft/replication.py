@@ -13,11 +13,12 @@ from __future__ import annotations
 
 from pyraft_fast._limits import APPEND_ENTRIES_MAX, PROBE_BYTES_MAX
 from pyraft_fast._native._quorum import commit_index
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft import transfer
 from pyraft_fast._raft.base import compose
 from pyraft_fast._raft.log import UNKNOWN
 from pyraft_fast._raft.membership import OBSERVER
-from pyraft_fast._raft.messages import Message, MessageKind
+from pyraft_fast._raft.messages import APPEND, HEARTBEAT
 from pyraft_fast._raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from pyraft_fast._raft.state import RaftState
 
@@ -66,8 +67,7 @@ def replicate(raft: RaftState) -> None:
     if reads.waiting:
         reads.answer_voters(raft)
     if reads.waiting and reads.begin_round(raft):
-        for peer in raft.voting_peers:
-            send_heartbeat(raft, peer, True)
+        _ask_majority(raft)
     commit = log.commit
     notifies_all = raft.sends_commit or raft.config.commit_at_once
     raft.sends_commit = False
@@ -84,6 +84,30 @@ def replicate(raft: RaftState) -> None:
                 send_heartbeat(raft, peer, False)
         elif state == PROBE and not peer.is_paused:
             _probe(raft, peer)
+
+
+def _ask_majority(raft: RaftState) -> None:
+    """Send a new read round to just enough voters: the ones that are likely to answer first.
+
+    Among three, that saves half of the messages. If one fails, the next tick asks the others.
+    """
+    needed = (len(raft.voting_peers) + raft.is_voter) // 2 + 1 - raft.is_voter
+    for peer in raft.voting_peers:
+        better = 0
+        for other in raft.voting_peers:
+            better += _answers_sooner(other, peer)
+        if better < needed:
+            send_heartbeat(raft, peer, True)
+
+
+def _answers_sooner(peer: Progress, other: Progress) -> bool:
+    if (peer.state == REPLICATE) != (other.state == REPLICATE):
+        return peer.state == REPLICATE
+    if peer.read_round != other.read_round:
+        return peer.read_round > other.read_round
+    if peer.round_trip_ms != other.round_trip_ms:
+        return peer.round_trip_ms < other.round_trip_ms
+    return peer.incarnation < other.incarnation
 
 
 def _delegate(raft: RaftState, peer: Progress) -> None:
@@ -170,27 +194,20 @@ def _send_append(raft: RaftState, peer: Progress, bytes_max: int) -> bool:
         peer.move(SNAPSHOT)
         raft.wants_snapshot.append(peer.nid)
         return False
-    if entries and peer.state == PROBE and entries[0].size > PROBE_BYTES_MAX:
-        entries = ()  # hold back a large entry until we know where the logs match
-    last = previous
-    if entries:
-        last = entries[-1].index
-        size = entries[0].size if len(entries) == 1 else sum([entry.size for entry in entries])
-        if peer.state == REPLICATE:
-            peer.sent(last, size)
-    peer.commit_sent = log.commit if log.commit < last else last
-    raft.send_now.append(
-        compose(
-            raft,
-            MessageKind.APPEND,
-            peer.nid,
-            peer.incarnation,
-            index=previous,
-            log_term=term,
-            commit=log.commit,
-            entries=entries,
-        )
-    )
+    last, size = previous, 0
+    for entry in entries:
+        if not size and entry.size > PROBE_BYTES_MAX and peer.state == PROBE:
+            entries = ()  # hold back a large entry until we know where the logs match
+            break
+        last, size = entry.index, size + entry.size
+    if entries and peer.state == REPLICATE:
+        peer.sent(last, size)
+    peer.commit_sent = min(log.commit, last)
+    message = compose(raft, APPEND, peer.nid, peer.incarnation)
+    message.index, message.log_term = previous, term
+    message.commit = log.commit
+    message.entries = entries
+    raft.send_now.append(message)
     return True
 
 
@@ -202,20 +219,16 @@ def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
     """
     commit = min(peer.match, raft.log.commit) if peer.state == REPLICATE else 0
     peer.commit_sent = commit
-    raft.send_now.append(
-        compose(
-            raft,
-            MessageKind.HEARTBEAT,
-            peer.nid,
-            peer.incarnation,
-            index=raft.lease.given_up,
-            log_term=peer.delegated,
-            commit=commit,
-            flag=must_answer,
-            hint=raft.steady_ms,
-            context=raft.reads.number,
-        )
-    )
+    if must_answer:
+        peer.asked_round = raft.reads.number
+    message = compose(raft, HEARTBEAT, peer.nid, peer.incarnation)
+    message.index = raft.lease.given_up
+    message.log_term = peer.delegated
+    message.commit = commit
+    message.flag = must_answer
+    message.hint = raft.steady_ms
+    message.context = raft.reads.number
+    raft.send_now.append(message)
 
 
 def tick(raft: RaftState) -> None:
@@ -223,6 +236,9 @@ def tick(raft: RaftState) -> None:
     raft.sends_commit = True
     raft.heartbeat_elapsed += 1
     if raft.heartbeat_elapsed < raft.config.heartbeat_ticks:
+        for peer in raft.voting_peers:
+            if raft.reads.rounds and peer.asked_round < raft.reads.number:
+                send_heartbeat(raft, peer, True)
         return
     raft.heartbeat_elapsed = 0
     if raft.ticks - _majority_contact_tick(raft) >= raft.config.election_ticks_max:
@@ -238,7 +254,7 @@ def tick(raft: RaftState) -> None:
 def rest_ticks(raft: RaftState) -> int:
     """See `Raft.rest_ticks`."""
     log = raft.log
-    if log.commit < log.last or raft.transferee:
+    if log.commit < log.last or raft.transferee or raft.reads.rounds:
         return 1
     for peer in raft.progress.values():
         is_even = peer.state == REPLICATE and peer.match == log.last == peer.commit_sent

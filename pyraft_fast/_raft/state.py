@@ -10,14 +10,13 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._limits import UNCOMMITTED_ENTRIES_MAX
+from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.base import BaseState
 from pyraft_fast._raft.leases import LeaderLease
 from pyraft_fast._raft.loans import Borrower, Lender
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._raft.messages import Message
 from pyraft_fast._raft.reads import Reads
 from pyraft_fast._raft.work import HardState, RaftConfig, Role, SnapshotState
 from pyraft_fast.errors import broken, check
@@ -36,33 +35,8 @@ LEGAL: Final = frozenset(
 )
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class RaftState(BaseState):
     """The fields that the rules work on. See `Raft` for the arguments."""
-
-    __slots__ = (
-        "_is_full",
-        "_is_reported",
-        "_is_saved",
-        "_snapshot",
-        "borrower",
-        "election_elapsed",
-        "election_timeout",
-        "has_waiters",
-        "heartbeat_elapsed",
-        "is_term_durable",
-        "lease",
-        "lender",
-        "reads",
-        "ready",
-        "rng",
-        "send_after_sync",
-        "sends_commit",
-        "transfer_elapsed",
-        "vote",
-        "votes",
-        "wants_snapshot",
-    )
 
     def __init__(
         self,
@@ -121,14 +95,9 @@ class RaftState(BaseState):
         return HardState(self.term, self.vote, self.log.commit)
 
     @property
-    def is_leader(self) -> bool:
-        """Whether this node leads the current term."""
-        return self.role is Role.LEADER
-
-    @property
     def accepts(self) -> bool:
         """Whether this node accepts proposals."""
-        return self.role is Role.LEADER and not self.transferee and not self._is_full
+        return self.is_leader and not self.transferee and not self._is_full
 
     # Transitions
 
@@ -140,6 +109,9 @@ class RaftState(BaseState):
         """Change the role. The transition must be in LEGAL."""
         check((self.role, role) in LEGAL, "a legal change of role", self.nid, self.role, role)
         self.role = role
+        self.is_follower = role is Role.FOLLOWER
+        self.is_leader = role is Role.LEADER
+        self.is_removed = role is Role.REMOVED
         self._is_reported = False
 
     def set_vote(self, term: int, vote: str) -> None:
@@ -167,10 +139,10 @@ class RaftState(BaseState):
 
     def become_follower(self, term: int, leader: str) -> None:
         """Follow `leader` ("" for nobody yet) in `term`."""
-        was_waiting = self.role is Role.FOLLOWER and not self.leader
+        was_waiting = self.is_follower and not self.leader
         if term != self.term:
             self.set_vote(term, "")
-        if self.role is Role.LEADER:
+        if self.is_leader:
             if self.lender.loans:  # they rest on this node's vote too
                 self.lease.hold_vote(self)
                 self.lender.loans = []
@@ -180,7 +152,7 @@ class RaftState(BaseState):
             self.voting_peers = []
             self.wants_snapshot = []
             self._is_full = False
-        if self.role is not Role.FOLLOWER:
+        if not self.is_follower:
             self.move(Role.FOLLOWER)
         self.set_leader(leader)
         if leader or not was_waiting:  # a newer term alone does not postpone an election
@@ -215,7 +187,7 @@ class RaftState(BaseState):
         me = membership.get(self.nid)
         self.is_voter = me is not None and me.incarnation == self.incarnation and me.is_voter
         self._is_reported = False
-        if self.role is Role.LEADER:
+        if self.is_leader:
             self.update_peers()
 
     # Hooks for `Raft`

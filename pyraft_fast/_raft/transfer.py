@@ -14,7 +14,6 @@ from pyraft_fast._raft.base import compose
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import REPLICATE, Progress
 from pyraft_fast._raft.state import RaftState
-from pyraft_fast._raft.work import Role
 from pyraft_fast.errors import MembershipError, TryAgain
 
 SAME_DISTANCE_MS: Final = 5  # round trips that differ by no more than this count as equal
@@ -22,7 +21,7 @@ SAME_DISTANCE_MS: Final = 5  # round trips that differ by no more than this coun
 
 def start(raft: RaftState, nid: str) -> None:
     """Implement `Raft.transfer`."""
-    if raft.role is not Role.LEADER:
+    if not raft.is_leader:
         raise TryAgain("this node is not the leader, so it cannot transfer leadership")
     if raft.transferee:
         if raft.transferee == nid:
@@ -118,17 +117,13 @@ def prompt_successor(raft: RaftState) -> None:
 
 def send_timeout_now(raft: RaftState, peer: Progress) -> None:
     """Tell `peer` to begin an election at once."""
-    raft.send_now.append(
-        compose(
-            raft, MessageKind.TIMEOUT_NOW, peer.nid, peer.incarnation, context=raft.lease.given_up
-        )
-    )
+    message = compose(raft, MessageKind.TIMEOUT_NOW, peer.nid, peer.incarnation)
+    message.context = raft.lease.given_up
+    raft.send_now.append(message)
 
 
 def tick(raft: RaftState) -> None:
     """Tell the successor again, or give up after an election timeout."""
-    if not raft.transferee:
-        return
     raft.transfer_elapsed += 1
     peer = raft.progress.get(raft.transferee)
     is_late = raft.transfer_elapsed >= raft.config.election_ticks_max

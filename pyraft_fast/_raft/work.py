@@ -25,9 +25,8 @@ from pyraft_fast._limits import (
     INFLIGHT_MESSAGES_MAX,
     UNCOMMITTED_BYTES_MAX,
 )
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, Message
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._raft.messages import Message
 
 DEFAULT_PRIORITY: Final = 1
 
@@ -157,20 +156,6 @@ class RaftWork:
     need a snapshot; report each outcome with `Raft.snapshot_sent`.
     """
 
-    __slots__ = (
-        "commit",
-        "entries",
-        "failed_reads",
-        "membership",
-        "reads",
-        "role_change",
-        "send_after_sync",
-        "send_now",
-        "snapshot",
-        "state",
-        "wants_snapshot",
-    )
-
     def __init__(self, commit: int) -> None:
         self.state: HardState | None = None
         self.entries: Sequence[Entry] = NOTHING
@@ -184,7 +169,6 @@ class RaftWork:
         self.membership: Membership | None = None
         self.wants_snapshot: Sequence[str] = NOTHING
 
-    @property
     def needs_disk(self) -> bool:
         """Whether there is anything to write, or to send after pending writes."""
         return bool(self.entries or self.state or self.snapshot or self.send_after_sync)

@@ -23,7 +23,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from pyraft_fast._native._entry import KIND_CONFIG, KIND_RESET, Header
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk, failed, read_exactly, too_new
 from pyraft_fast._storage.write_groups import (

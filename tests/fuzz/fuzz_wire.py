@@ -27,7 +27,7 @@ from tests.fuzz.command import Difference, run
 from tests.support.twins import wire_twin
 
 FRAME_BYTES_MAX = 4096
-EDGES = (0, 1, 127, 128, 255, 256, 65535, 65536, 2**32 - 1, 2**32, 2**63, 2**64 - 1)
+EDGES = (0, 1, 127, 128, 255, 256, 65535, 65536, 2**32 - 1, 2**32, 2**62, 2**63 - 1)
 OTHERS = (1, 5, 7, 10, 255)  # frame types other than messages
 HEADERS = ({}, {"nid": "n1", "raw": b"\xff"}, [1, "2"], None, [3] * 10)
 
@@ -48,7 +48,7 @@ def random_entries(rng: Random, index: int, term: int) -> list[Entry]:
     for place in range(index + 1, index + 1 + rng.choice((0, 0, 1, 1, 2, 5))):
         at = place if rng.random() < 0.97 else number(rng)
         of = term if rng.random() < 0.9 else rng.randrange(term + 2)
-        entries.append(Entry.make(2, at % 2**64, of % 2**64, 5, rng.randbytes(rng.randrange(40))))
+        entries.append(Entry.make(2, at % 2**63, of % 2**63, 5, rng.randbytes(rng.randrange(40))))
     return entries
 
 

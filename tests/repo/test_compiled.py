@@ -37,6 +37,8 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
         "test_the_leader_keeps_more_than_the_tail_for_a_paused_node",
     ],
     "tests/sim/scenarios/test_computed.py": ["test_a_scenario_catches_"],
+    "tests/sim/scenarios/test_distance.py": ["test_a_scenario_catches_"],
+    "tests/sim/scenarios/test_mixed_settings.py": ["test_a_lease_rests_only_on_what_was_promised"],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
     "tests/sim/scenarios/test_subscribing.py": [

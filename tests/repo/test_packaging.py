@@ -81,7 +81,6 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
         assert [n for n in names if re.match(rf"pyraft_fast/_native/{extension}\..*\.so$", n)]
         assert f"pyraft_fast/_native/{extension}.pyi" in names
     shipped = (
-        "_native/_consensus__mypyc",
         "_native/_handlers__mypyc",
         "_raft/raft",
         "_server/replica/row",

@@ -22,7 +22,7 @@ ELECTION: Final[list[Bug]] = [
     bug(
         "vote-not-persisted",
         "the term is saved, the vote in it is not",
-        (f"{_RAFT}take", "HardState(self.term, self.vote,", 'HardState(self.term, "",'),
+        (f"{_RAFT}take", "(self.term, self.vote,", '(self.term, "",'),
         seeds=10,
     ),
     bug(
@@ -53,7 +53,7 @@ ELECTION: Final[list[Bug]] = [
         "vote-given-twice",
         "every candidate gets the vote, even a second one in the same term",
         (f"{_ELECTION}on_vote", "is_free = ", "is_free = True or "),
-        (f"{_ELECTION}on_vote", "if not raft.vote:", "if raft.role is Role.FOLLOWER:"),
+        (f"{_ELECTION}on_vote", "if not raft.vote:", "if raft.is_follower:"),
         (f"{_STATE}set_vote", 'self.vote in ("", vote)', "True"),
         seeds=40,
     ),
@@ -78,7 +78,7 @@ ELECTION: Final[list[Bug]] = [
         (
             f"{_RAFT}step",
             "elif term == self.term:",
-            "elif term == self.term or kind == MessageKind.VOTE_REPLY:",
+            "elif term == self.term or kind.name == 'VOTE_REPLY':",
         ),
         seeds=300,
     ),
@@ -149,7 +149,7 @@ REPLICATION: Final[list[Bug]] = [
         (
             f"{_RAFT}step",
             "elif term == self.term:",
-            "elif term == self.term or kind == MessageKind.APPEND_REPLY:",
+            "elif term == self.term or kind.name == 'APPEND_REPLY':",
         ),
         (f"{_REPLICATION}on_append_reply", "index > raft.log.last", "False"),
     ),
@@ -237,8 +237,8 @@ REPLICATION: Final[list[Bug]] = [
         "an older snapshot replaces a newer log",
         (
             f"{_FOLLOWING}install_snapshot",
-            "raft.role is not Role.LEADER and index > log.commit",
-            "raft.role is not Role.LEADER",
+            "not raft.is_leader and index > log.commit",
+            "not raft.is_leader",
         ),
         (f"{_FOLLOWING}install_snapshot", "if log.term(index) == message.log_term:", "if False:"),
         (f"{_LOG}restart", "index > self.commit,", "True,"),

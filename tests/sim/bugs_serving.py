@@ -98,8 +98,8 @@ RING: Final[list[Bug]] = [
         "publishing goes on one entry behind what the serving side lacks first",
         (
             "_consensus.publisher:Publisher.begin",
-            "_published = applied",
-            "_published = applied + 1",
+            "published = applied",
+            "published = applied + 1",
         ),
         seeds=10,
     ),
@@ -108,8 +108,8 @@ RING: Final[list[Bug]] = [
         "publishing goes on with an entry that the serving side has",
         (
             "_consensus.publisher:Publisher.begin",
-            "_published = applied",
-            "_published = max(0, applied - 1)",
+            "published = applied",
+            "published = max(0, applied - 1)",
         ),
     ),
     bug(

@@ -16,7 +16,8 @@ LOG: Final[list[Bug]] = [
         "log-not-synced",
         "the log is written and called durable without a sync",
         (f"{_WAL}sync", "self._sync_file(self._files[-1].fd, self._files[-1].path)", "pass"),
-        (f"{_WRITER}_begin", "piece.offset, synced)", "piece.offset, False)"),
+        (f"{_WRITER}_begin", "synced, is_same_file)", "False, is_same_file)"),
+        (f"{_WRITER}_begin", "synced, is_same_file,", "False, is_same_file,"),
         seeds=10,
     ),
     bug(

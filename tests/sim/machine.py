@@ -259,10 +259,7 @@ class SimMain(main.ConsensusProcess):
         self.machine = process.machine
 
     async def run(self) -> None:
-        loop: Any = self.machine.world.current.loop
-        loop.set_exception_handler(self._unhandled)
-        await loop.create_connection(lambda: self._parent, sock=self._ends.pipe)
-        loop.add_reader(self._ends.to_consensus, self._on_wakeup)
+        await self._connect()
 
     def unhandled(self, error: BaseException) -> None:
         self._unhandled(self.machine.world.current.loop, {"exception": error})

@@ -129,24 +129,38 @@ class SimWalWriter(SimWork):
         self._wakeup = wakeup
         self._job: tuple[int, bytes, int, bool] | None = None
         self._error: OSError | None = None
-        self._is_done = False
+        self._is_done = self._is_quiet = False
+        self._file: object = None
         self._took_us = 50
 
-    def write(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
-        assert self._job is None and not self._is_done, "one write at a time"
-        self._job = (fd, data, offset, synced)
+    def write(
+        self, fd: int, data: bytes, offset: int, synced: bool, is_same_file: bool, is_quiet: bool
+    ) -> None:
+        self._accept(fd, data, offset, synced, is_same_file)
+        self._is_quiet = is_quiet
         self._begin(self._work)
 
-    def write_here(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
-        assert self._job is None and not self._is_done, "one write at a time"
-        self._job = (fd, data, offset, synced)
+    def write_here(self, *job: Any) -> None:
+        self._accept(*job)
         self._carry_out()
+
+    def _accept(self, fd: int, data: bytes, offset: int, synced: bool, is_same_file: bool) -> None:
+        assert self._job is None and not self._is_done, "one write at a time"
+        file = self._process.machine.disk.open_files.get(fd)
+        assert not is_same_file or file is self._file, "the same file as before"
+        self._file = file
+        self._job = (fd, data, offset, synced)
+
+    def listen(self) -> bool:
+        self._is_quiet = False
+        return self._is_done
 
     def _work(self) -> None:
         if self._job is None:  # stop() came first
             return
         self._carry_out()
-        self._tell(self._ring)
+        if not self._is_quiet:
+            self._tell(self._ring)
 
     def _carry_out(self) -> None:
         assert self._job is not None

@@ -27,10 +27,16 @@ import threading
 from collections.abc import Sequence
 from typing import Final
 
-from pyraft_fast._compiled import mypyc_attr
 from pyraft_fast._limits import FIRST_SEGMENT_BYTES, SEGMENT_BYTES
-from pyraft_fast._native._entry import KIND_COMMANDS, KIND_RESET, check_records, header, seal
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._entry import (
+    KIND_COMMANDS,
+    KIND_RESET,
+    check_records,
+    header,
+    seal,
+    seal_group,
+)
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import (
     FULL,
@@ -72,7 +78,6 @@ class Piece:
         self.offset = offset
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class Wal:
     """One node's log on disk. Create it with `Wal.open`."""
 
@@ -91,6 +96,9 @@ class Wal:
         self._state: HardStateView = StoredHardState(0, "", 0)
         self._last_term = 0
         self._start = 0
+        self._fd = -1  # these three describe the current segment; see `_use_newest`
+        self._sequence = 0
+        self._limit = 0  # the offset up to which it accepts commands
         self._end = 0  # the write offset in the current segment
         self._durable = 0  # the offset up to which it is synced
         self._sealed = 0  # `_end` when the last group written was a seal
@@ -173,6 +181,7 @@ class Wal:
         for segment in found.segments:
             newest = segment is found.segments[-1]
             self._files.append(self._open_file(segment, newest))
+        self._use_newest()
         self._positions = found.positions
         self._state = found.state
         self._last_term = found.last_term
@@ -269,14 +278,17 @@ class Wal:
         only this piece (`synced`) and earlier data are not durable. Writer thread.
         """
         first_index, term = self._check(state, records)
-        file, end = self._files[-1], self._end
-        if not self._fits(sum(map(len, records))) or (synced and self._durable < end):
+        end = self._end
+        size = 0
+        for record in records:
+            size += len(record)
+        if not self._fits(size) or (synced and self._durable < end):
             return None
         group, places = self._encode(state, records)
         if not self._fits(len(group)):
             return None
         self._accept(state, len(group), first_index, term, places)
-        return Piece(file.fd, group, end)
+        return Piece(self._fd, group, end)
 
     def landed(self, synced: bool) -> None:
         """Record that the staged piece is written, and durable if `synced`. Writer thread."""
@@ -370,6 +382,7 @@ class Wal:
             copy = rewrite(self._disk, self._folder, file)
             with self._lock:
                 self._files[number] = copy
+            self._use_newest()
             with contextlib.suppress(OSError):
                 self._disk.close(file.fd)
             paths.append(file.path)
@@ -466,12 +479,14 @@ class Wal:
 
     def _fits(self, size: int) -> bool:
         """Whether `size` more bytes fit in the current segment."""
-        return self._end + size <= self._limit()
+        return self._end + size <= self._limit
 
     def _encode(self, state: HardStateView, records: Sequence[bytes]) -> tuple[bytes, list[int]]:
         """Encode a group for the current offset. Also returns the offsets of its records."""
-        head = self._files[-1].head
-        return encode_group(head, self._end, state, self._start, self._durable, records)
+        return seal_group(
+            records, self._identity.incarnation, self._sequence, self._end, self._start,
+            self._durable, state.term, state.vote, state.commit,
+        )  # fmt: skip
 
     def _accept(
         self, state: HardStateView, size: int, first_index: int, last_term: int, places: list[int]
@@ -480,7 +495,7 @@ class Wal:
         self._state = state
         if places:
             with self._lock:
-                self._positions.put(first_index, self._files[-1].head.sequence, places)
+                self._positions.put(first_index, self._sequence, places)
             self._last_term = last_term
         self._end += size
 
@@ -518,10 +533,11 @@ class Wal:
             self._dead = str(problem)
             raise problem from error
 
-    def _limit(self) -> int:
-        """The offset up to which the current segment accepts commands."""
-        size_bytes = self._files[-1].head.size_bytes
-        return size_bytes - min(_RESERVE_BYTES, size_bytes // 8)
+    def _use_newest(self) -> None:
+        """Copy what every write needs to know about the last of `_files`."""
+        fd, _, head = self._files[-1]
+        self._fd, self._sequence = fd, head.sequence
+        self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
 
     def _rotate(
         self,
@@ -560,6 +576,7 @@ class Wal:
             raise
         with self._lock:
             self._files.append(OpenSegment(spare.fd, path, head))
+        self._use_newest()
         self._end = self._durable = self._sealed = len(top) + len(group)
         self._sync_folder()
 

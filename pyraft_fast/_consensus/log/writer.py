@@ -9,7 +9,8 @@ Longer jobs (a new segment, a `CallJob`, syncing earlier unsynced writes) go to 
 thread. Only one of the two works at a time, so both can use the Wal, which allows a single writer.
 
 If its jobs allow it (`may_wait`) and the disk has been fast lately, the loop writes a small group
-itself. That is cheaper than waking the WAL writer and being woken by it.
+itself. That is cheaper than waking the WAL writer and being woken by it. A leader cannot do
+that, but it is woken by its followers' replies anyway, so its writes may end quietly (`is_quiet`).
 
 If there is no space for another segment, the jobs stay queued and are retried for as long as
 `on_full` allows. Only `compact` runs in the meantime, since it frees space.
@@ -32,6 +33,7 @@ from functools import partial
 from threading import Thread
 from typing import Final, NamedTuple, cast
 
+from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.helper_thread import call_in_loop
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.system import OS, ConsensusSystem
@@ -56,6 +58,7 @@ class WriteJob:
     """Append records with consecutive indexes, together with a hard state.
 
     `first_index` is the index of records[0], if any. `may_wait` allows the loop to block briefly.
+    `is_quiet` means that `done` can wait for the next call of `LogWriter.listen`.
     """
 
     def __init__(
@@ -71,6 +74,7 @@ class WriteJob:
         self.first_index = first_index
         self.done = done
         self.may_wait = may_wait
+        self.is_quiet = False
 
 
 class CallJob(NamedTuple):
@@ -113,6 +117,7 @@ class JobGroup:
         self.state = state
         self.records = records
         self.may_wait = may_wait
+        self.is_quiet = False
 
 
 NO_JOBS: Final = JobGroup([], None, [])
@@ -136,7 +141,7 @@ class LogWriter:
     ) -> None:
         self._system = system
         self._monotonic = system.monotonic
-        self._clear = system.clear
+        self._poller = poller_of(system)
         self._wal = wal
         self._fsync = fsync
         self._on_error = on_error
@@ -146,13 +151,16 @@ class LogWriter:
         # Zeros are written ahead.
         self._wal_writer = system.make_wal_writer(self._wakeup, blank_behind=True)
         self._helper = system.make_helper(self._helped)
-        self._loop.add_reader(self._wakeup, self._written)
+        self._poller.add_wakeup(self._wakeup, self._written)
         self._jobs: deque[Job] = deque()
         self._waiting = 0  # jobs handed over and not yet reported
         self._group: JobGroup | None = None  # in progress, on the WAL writer or the helper
         self._is_writing = False  # the WAL writer has the group
         self._is_synced = False  # the WAL writer's current write includes a sync
         self._fd = -1  # the file of the WAL writer's latest write
+        self._is_same_file = False  # the next write goes to that file too
+        self._is_quiet = False  # the current write will not wake this loop
+        self._is_tidy = False  # no segment needs to be made or deleted
         self._usual_us = 2.0 * QUICK_US_MAX  # average write time; assume slow at first
         self._is_stopped = self._is_finished = False
         self._is_lost = False  # a job has failed
@@ -182,6 +190,15 @@ class LogWriter:
         self._jobs.append(job)
         if self._group is None:
             self._advance()
+        elif isinstance(job, WriteJob):
+            job.is_quiet = False  # the call of `listen` may come before its write begins
+
+    def listen(self) -> None:
+        """Report a quiet write if it is done, or else as soon as it is."""
+        if self._is_quiet and not self._is_stopped:
+            self._is_quiet = False
+            if self._wal_writer.listen():
+                self._written()
 
     def compact(self, keep_from: int) -> None:
         """Drop the log before `keep_from`. This goes ahead of jobs, which may need the space."""
@@ -202,7 +219,7 @@ class LogWriter:
     def stop(self, seconds_max: float) -> bool:
         """Finish all jobs without reporting them, and stop. Returns False on a timeout."""
         self._is_stopped = True
-        self._loop.remove_reader(self._wakeup)
+        self._poller.remove_wakeup(self._wakeup)
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         if self._full_timer is not None:
@@ -239,7 +256,9 @@ class LogWriter:
         if len(self._jobs) == 1:
             job = self._jobs.popleft()
             if isinstance(job, WriteJob):
-                return JobGroup([job], job.state, job.records, job.may_wait)
+                group = JobGroup([job], job.state, job.records, job.may_wait)
+                group.is_quiet = job.is_quiet
+                return group
             return JobGroup([job], None, [])
         jobs: list[Job] = []
         may_wait = True
@@ -280,11 +299,17 @@ class LogWriter:
         waits = (
             group.may_wait and self._usual_us <= QUICK_US_MAX and len(piece.data) <= QUICK_BYTES_MAX
         )
-        write = self._wal_writer.write_here if waits else self._wal_writer.write
         self._fd = piece.fd
-        write(piece.fd, piece.data, piece.offset, synced)
-        if waits and self._is_landed(group):
-            self._group = None
+        is_same_file, self._is_same_file = self._is_same_file, True
+        if waits:
+            self._wal_writer.write_here(piece.fd, piece.data, piece.offset, synced, is_same_file)
+            if self._is_landed(group):
+                self._group = None
+        else:
+            self._is_quiet = group.is_quiet
+            self._wal_writer.write(
+                piece.fd, piece.data, piece.offset, synced, is_same_file, group.is_quiet
+            )
 
     def _must_sync(self, state: HardStateView) -> bool:
         """Whether this group needs a sync. Call once per group, in order, to track the vote."""
@@ -296,16 +321,16 @@ class LogWriter:
     def _help(self, group: JobGroup, call: Callable[[], None]) -> None:
         """Run `call` on the helper, and then report the group."""
         self._group = group
+        self._is_same_file = self._is_tidy = False  # it may begin or drop segments
         self._helper.run(partial(self._run_call, call))
 
     # What the two threads report
 
     def _written(self) -> None:
         """Handle the WAL writer's wakeup."""
-        self._clear(self._wakeup)
         group = self._group
         if self._is_writing and group is not None and self._is_landed(group):
-            self._loop.call_soon(self._start_next_group)
+            self._poller.call_soon(self._start_next_group)
 
     def _is_landed(self, group: JobGroup) -> bool:
         """Report the WAL writer's group, or its failure. Returns whether it was written."""
@@ -371,7 +396,7 @@ class LogWriter:
             self._written_at = self._monotonic()
             if self._idle_timer is None:
                 self._watch()
-        if self._wal.wants_upkeep():
+        if not self._is_tidy:
             self._start_upkeep()
         for job in group.jobs:
             job.done()
@@ -456,8 +481,8 @@ class LogWriter:
     def _is_sync_due(self) -> bool:
         since = self._dirty_since
         return (
-            self._fsync == EVERYSEC
-            and since is not None
+            since is not None
+            and self._fsync == EVERYSEC
             and self._monotonic() >= since + SYNC_SECONDS
         )
 
@@ -482,7 +507,8 @@ class LogWriter:
         """Create and delete segments in the background, since that is far slower than a write."""
         if self._upkeep is not None and self._upkeep.is_alive():
             return
-        if self._monotonic() < self._upkeep_not_before:
+        self._is_tidy = not self._wal.wants_upkeep()
+        if self._is_tidy or self._monotonic() < self._upkeep_not_before:
             return
         self._upkeep = self._system.make_thread(target=self._tidy, name="log upkeep", daemon=True)
         self._upkeep.start()

@@ -7,7 +7,7 @@ dead or misbehaving peer therefore does not affect the others.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from pyraft_fast._consensus.transport.identity import PeerHost
 from pyraft_fast._consensus.transport.link import PeerLink
@@ -57,7 +57,7 @@ class PeerLinks:
         addr = self._hints.get(link.target.nid)
         link.hints = [] if addr is None or addr == link.target.addr else [addr]
 
-    def send(self, nid: str, parts: Sequence[bytes]) -> bool:
+    def send(self, nid: str, parts: list[bytes]) -> bool:
         """Queue one frame to `nid`; False when it cannot be sent now."""
         outlet = self._outlets.get(nid)
         return outlet is not None and outlet.send(parts)

@@ -8,7 +8,7 @@ from pyraft_fast._consensus.transport.identity import Identity, PeerHost
 from pyraft_fast._native._wire import Frame, FrameReader
 
 
-class Receiver:
+class Receiver(FrameReader):
     """Passes frames to `first` until the caller has greeted, and to the node afterwards.
 
     Any exception goes to `failed`.
@@ -20,24 +20,24 @@ class Receiver:
         first: Callable[[Frame], None],
         failed: Callable[[Exception], None],
     ) -> None:
-        self.reader = FrameReader()
+        FrameReader.__init__(self)
         self.caller: Identity | None = None  # once it has greeted
         self.is_open = True
         self._host = host
         self._first = first
         self._failed = failed
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Drop the callbacks of a closed connection, so that no cycle keeps its buffer alive."""
         self.is_open = False
         self._first = self._failed = _nobody
 
-    def buffer_updated(self, nbytes: int) -> None:
-        """Implement asyncio.BufferedProtocol's method for the buffer of `reader`."""
+    def buffer_updated(self, count: int) -> None:
+        """Handle the frames that these bytes complete."""
         try:
-            self.reader.buffer_updated(nbytes)
+            FrameReader.buffer_updated(self, count)
             is_part = True
-            for frame in self.reader.frames():
+            while (frame := self.next_frame()) is not None:
                 is_part = False
                 if not self.is_open:
                     return

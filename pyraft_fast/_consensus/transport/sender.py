@@ -7,10 +7,11 @@ then makes no progress for STUCK_SECONDS, the link is dropped.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from pyraft_fast._limits import PEER_QUEUE_BYTES_MAX
+from pyraft_fast._native._poller import SocketTransport
 
 STUCK_SECONDS: Final = 2.0  # how long a full queue may go without progress
 
@@ -32,18 +33,20 @@ class FrameSender:
     def __init__(self, on_stuck: Callable[[], None]) -> None:
         self._on_stuck = on_stuck
         self._transport: asyncio.Transport | None = None
+        self._socket: SocketTransport | None = None  # the same, unless TLS is in between
         self._given = 0  # total bytes of frames that were queued
         self._stuck = (-1, 0.0)  # (moved bytes, time) when a frame found the queue full
 
     def open(self, transport: asyncio.Transport) -> None:
         """Send over this connection from now on."""
-        transport.set_write_buffer_limits(high=PEER_QUEUE_BYTES_MAX)
         self._given, self._stuck = 0, (-1, 0.0)
         self._transport = transport
+        socket: object = transport
+        self._socket = socket if isinstance(socket, SocketTransport) else None
 
     def shut(self) -> asyncio.Transport | None:
         """Stop sending. Returns the connection, if any, for the caller to close."""
-        transport, self._transport = self._transport, None
+        transport, self._transport, self._socket = self._transport, None, None
         return transport
 
     @property
@@ -62,8 +65,12 @@ class FrameSender:
         """
         return 0 if self._transport is None else self._given - self.queued_bytes()
 
-    def send(self, parts: Sequence[bytes]) -> bool:
+    def send(self, parts: list[bytes]) -> bool:
         """Queue one frame, given as its pieces; False when the link is down or has no room."""
+        if self._socket is not None and self._socket.send_if_idle(parts):
+            if self._socket.get_write_buffer_size():
+                self._given += sum(map(len, parts))
+            return True
         transport = self._transport
         if transport is None or transport.is_closing():  # the link will notice shortly
             return False

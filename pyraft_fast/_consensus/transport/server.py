@@ -26,6 +26,7 @@ from pyraft_fast._consensus.transport.identity import (
 )
 from pyraft_fast._consensus.transport.receiver import Receiver
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
+from pyraft_fast._native._poller import SocketTransport
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
 from pyraft_fast._platform import TCP_KEEPIDLE
 from pyraft_fast._security.certificates import reason_of
@@ -135,9 +136,9 @@ class _Caller(asyncio.BufferedProtocol):
     def __init__(self, server: PeerServer, host: PeerHost) -> None:
         self._server = server
         self._host = host
-        self._receiver = Receiver(host, self._on_opening_frame, self._failed)
-        self.get_buffer = self._receiver.reader.get_buffer  # type: ignore[method-assign]
-        self.buffer_updated = self._receiver.buffer_updated  # type: ignore[method-assign]
+        receiver = self._receiver = Receiver(host, self._on_opening_frame, self._failed)
+        self.get_buffer = receiver.get_buffer  # type: ignore[method-assign]
+        self.buffer_updated = receiver.buffer_updated  # type: ignore[method-assign, assignment]
         self._transport: asyncio.Transport | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
@@ -156,6 +157,9 @@ class _Caller(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        below: object = transport
+        if isinstance(below, SocketTransport):
+            below.read_into(self._receiver)
         name = transport.get_extra_info("peername")
         if isinstance(name, tuple):
             self.address = f"{name[0]}:{name[1]}"
@@ -176,7 +180,7 @@ class _Caller(asyncio.BufferedProtocol):
         if self._task is not None:
             self._task.cancel()
         self._server.closed(self)
-        self._receiver.end()
+        self._receiver.close()
 
     def drop(self) -> None:
         """Close at once."""
@@ -241,7 +245,7 @@ class _Caller(asyncio.BufferedProtocol):
             return
         self._receiver.caller = hello.caller
         self._stop_deadline()
-        self._receiver.reader.frame_bytes_max = PEER_FRAME_BYTES_MAX
+        self._receiver.frame_bytes_max = PEER_FRAME_BYTES_MAX
         me = self._host.identity
         self._send(FrameType.WELCOME, {"nid": me.nid, "incarnation": me.incarnation})
         self._server.greeted(self, hello.caller)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
@@ -70,7 +70,7 @@ class SnapshotOffer(Struct, frozen=True):
         return self.index, self.term, self.total_bytes
 
 
-SendFrame = Callable[[str, Sequence[bytes]], bool]
+SendFrame = Callable[[str, list[bytes]], bool]
 
 
 class _Transfer:

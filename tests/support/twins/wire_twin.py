@@ -92,7 +92,7 @@ def decode(head: bytes, body: bytes) -> Message | None:
         return None
     if type(fields) is not list or len(fields) != 10:
         return None
-    if any(type(value) is not int or not 0 <= value < 2**64 for value in fields):
+    if any(type(value) is not int or not 0 <= value < 2**63 for value in fields):
         return None
     kind, term, index, log_term, commit, flag, hint, context, clock_ms, to_incarnation = fields
     if kind not in {int(known) for known in MessageKind} - NEVER_SENT:

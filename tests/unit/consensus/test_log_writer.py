@@ -297,13 +297,13 @@ class TimedWalWriter:
         self.stop, self.wait = self._wal_writer.stop, self._wal_writer.wait
         self.made.clear()
 
-    def write(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
+    def write(self, fd: int, data: bytes, *rest: int) -> None:
         self.made.append("pen")
-        self._wal_writer.write(fd, data, offset, synced)
+        self._wal_writer.write(fd, data, *rest)
 
-    def write_here(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
+    def write_here(self, fd: int, data: bytes, *rest: int) -> None:
         self.made.append("loop")
-        self._wal_writer.write_here(fd, data, offset, synced)
+        self._wal_writer.write_here(fd, data, *rest)
 
     def take(self) -> int:
         self._wal_writer.take()

@@ -62,11 +62,11 @@ class FailingWalWriter:
         self.stop, self.wait = self._wal_writer.stop, self._wal_writer.wait
         self._count = 0
 
-    def write(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
-        self._wal_writer.write(fd, self._arriving(data), offset, synced)
+    def write(self, fd: int, data: bytes, *rest: int) -> None:
+        self._wal_writer.write(fd, self._arriving(data), *rest)
 
-    def write_here(self, fd: int, data: bytes, offset: int, synced: bool) -> None:
-        self._wal_writer.write_here(fd, self._arriving(data), offset, synced)
+    def write_here(self, fd: int, data: bytes, *rest: int) -> None:
+        self._wal_writer.write_here(fd, self._arriving(data), *rest)
 
     def _arriving(self, data: bytes) -> bytes:
         self._count += 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._native._system import clear, make_wakeup
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast.errors import InvariantError
 from tests.support.wal_writer import Bench
@@ -99,6 +101,7 @@ def test_a_write_that_only_fits_in_part_is_an_error(tmp_path: Path) -> None:
     """At the process's file size limit, the first write is short and the rest fails."""
     program = f"""
 import os, resource, select, signal
+from pyraft_fast._native._system import clear, make_wakeup
 from pyraft_fast._native._wal_writer import WalWriter
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 resource.setrlimit(resource.RLIMIT_FSIZE, (10_000, 10_000))
@@ -174,3 +177,20 @@ def test_signals_are_left_to_the_other_threads(tmp_path: Path) -> None:
 def test_a_writer_that_was_not_started_is_refused() -> None:
     with pytest.raises(InvariantError, match="not started"):
         WalWriter.__new__(WalWriter).take()
+
+
+def test_a_quiet_write_signals_only_if_somebody_listens_before_it_ends(tmp_path: Path) -> None:
+    wakeup, fd = make_wakeup(), os.open(tmp_path / "log", os.O_RDWR | os.O_CREAT)
+    writer = WalWriter(wakeup)
+    for number in range(200):
+        writer.write(fd, b"x", number, False, number > 0, True)
+        if number % 2:
+            assert writer.wait(10)
+        is_done = writer.listen()
+        assert is_done or not number % 2
+        assert bool(select.select([wakeup], [], [], 0 if is_done else 10)[0]) is not is_done
+        clear(wakeup)
+        writer.take()
+    assert writer.stop(10)
+    os.close(fd)
+    os.close(wakeup)

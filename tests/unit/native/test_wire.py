@@ -68,8 +68,8 @@ def test_a_header_with_more_behind_it_is_no_message() -> None:
 
 
 def test_an_index_cannot_wrap_around() -> None:
-    last = 2**64 - 1
-    sent = Message(MessageKind.APPEND, "1", "2", 9, last, 3, entries=[Entry.make(2, 0, 3, 5, b"x")])
+    last, entries = 2**63 - 1, [Entry.make(2, 2**63, 3, 5, b"x")]
+    sent = Message(MessageKind.APPEND, "1", "2", 9, last, 3, entries=entries)
     reader = FrameReader()
     reader.feed(b"".join(encode_message(sent)))
     (frame,) = reader.frames()

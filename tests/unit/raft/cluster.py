@@ -133,7 +133,7 @@ class Node:
             self.disk.save_snapshot(work.snapshot, raft.clock_ms)  # the file was durable before
         for message in work.send_now:
             cluster.send(message, self.incarnation)
-        if work.needs_disk:
+        if work.needs_disk():
             before = raft.log.term(work.entries[0].index - 1) if work.entries else 0
             self.disk.jobs.append(Job(work, before))
         self._publish(work)

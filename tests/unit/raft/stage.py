@@ -210,7 +210,7 @@ class Actor:
             stage.send(self, message)
         if work.snapshot is not None:
             self.disk.save_snapshot(work.snapshot, raft.clock_ms)
-        if work.needs_disk:
+        if work.needs_disk():
             before = raft.log.term(work.entries[0].index - 1) if work.entries else 0
             self.disk.jobs.append(Job(work, before))
             self._log_event_disk(work)

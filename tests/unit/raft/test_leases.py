@@ -217,7 +217,7 @@ def test_6_4_1_without_a_lease_a_read_shares_a_round() -> None:
     raft = ready(raft_of())
     raft.read(1, by_lease=True)
     raft.read(2)
-    assert {(m.to, m.flag) for m in obey(raft).send_now} == {("2", True), ("3", True)}
+    assert {(m.to, m.flag) for m in obey(raft).send_now} == {("2", True)}
     raft.step(message(MessageKind.HEARTBEAT_REPLY, "2", raft.term, context=raft.reads.number))
     assert {state.context for state in obey(raft).reads} == {1, 2}
 

@@ -10,7 +10,17 @@ from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.reads import NO_LEASE, ROUNDS_MAX
 from pyraft_fast._raft.work import ReadState, Role
 from tests.unit.raft.cluster import Cluster, Node
-from tests.unit.raft.single import CONFIG, accept, lead, members, message, obey, raft_of, tick
+from tests.unit.raft.single import (
+    CONFIG,
+    accept,
+    caught_up,
+    lead,
+    members,
+    message,
+    obey,
+    raft_of,
+    tick,
+)
 
 
 def ready(raft: Raft) -> Raft:
@@ -37,8 +47,8 @@ def test_6_4_a_read_is_answered_when_a_majority_still_follows() -> None:
     raft.read(77)
     work = obey(raft)
     assert not work.reads
-    assert {(m.to, m.flag) for m in work.send_now} == {("2", True), ("3", True)}
-    confirm(raft, "3")
+    assert {(m.to, m.flag) for m in work.send_now} == {("2", True)}
+    confirm(raft, "2")
     (state,) = obey(raft).reads
     assert (state.context, state.index, state.clock_ms) == (77, raft.log.commit, raft.clock_ms)
 
@@ -59,7 +69,7 @@ def test_6_4_reads_of_a_turn_share_a_round() -> None:
     raft = ready(raft_of())
     for context in range(100):
         raft.read(context)
-    assert len(obey(raft).send_now) == 2
+    assert len(obey(raft).send_now) == 1
     confirm(raft, "2")
     assert [state.context for state in obey(raft).reads] == list(range(100))
 
@@ -103,8 +113,29 @@ def test_6_4_a_lost_question_is_asked_again_by_the_next_heartbeat() -> None:
     raft.read(1)
     obey(raft)  # lost
     tick(raft, CONFIG.heartbeat_ticks)
-    contexts = [m.context for m in obey(raft).send_now if m.kind == MessageKind.HEARTBEAT]
-    assert contexts == [raft.reads.number] * 2
+    asked = {(m.to, m.context) for m in obey(raft).send_now if m.kind == MessageKind.HEARTBEAT}
+    assert asked == {("2", raft.reads.number), ("3", raft.reads.number)}
+
+
+def test_a_round_goes_to_the_other_voter_after_a_tick_and_then_stays_there() -> None:
+    raft = caught_up(ready(raft_of()))
+    raft.read(1)
+    assert [m.to for m in obey(raft).send_now] == ["2"]
+    assert raft.rest_ticks() == 1
+    tick(raft)
+    assert [(m.to, m.flag) for m in obey(raft).send_now] == [("3", True)]
+    confirm(raft, "3")
+    raft.read(2)
+    assert [m.to for m in obey(raft).send_now] == ["3"]
+
+
+def test_a_round_goes_to_the_nearest_majority() -> None:
+    raft = caught_up(lead(raft_of(membership=members(5)), ("2", "3")))
+    for nid, round_trip_ms in {"2": 90, "3": 1, "4": 90, "5": 30}.items():
+        accept(raft, nid, raft.log.last)
+        raft.progress[nid].round_trip_ms = round_trip_ms
+    raft.read(1)
+    assert [m.to for m in obey(raft).send_now if m.flag] == ["3", "5"]
 
 
 def test_6_4_no_read_before_an_entry_of_the_own_term_is_committed() -> None:
@@ -134,7 +165,7 @@ def test_6_4_learners_confirm_nothing() -> None:
     raft = ready(raft_of(membership=members(3, 1)))
     raft.read(5)
     asked = [m.to for m in obey(raft).send_now if m.kind == MessageKind.HEARTBEAT]
-    assert asked == ["2", "3"]
+    assert asked == ["2"]
     confirm(raft, "4")
     assert not obey(raft).reads
 

@@ -1,0 +1,222 @@
+# cython: language_level=3, auto_pickle=False, autotestdict=False
+"""The consensus process's wait for events, and its sockets.
+
+`Poller.run` takes the place of asyncio's `select`. It handles sockets, wakeups and timers itself,
+and returns only when asyncio has something to do. In steady replication that is a few times a
+second. `_consensus/event_loop.py` connects the two.
+"""
+
+cimport cython
+from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.exc cimport PyErr_CheckSignals, PyErr_SetFromErrno
+from libc.errno cimport EAGAIN, EINTR, errno
+from libc.stdint cimport uint32_t
+from libc.string cimport memset
+from posix.time cimport CLOCK_BOOTTIME, CLOCK_MONOTONIC, clock_gettime, timespec
+from posix.uio cimport iovec
+from posix.unistd cimport close
+
+import os
+from collections import deque
+
+cdef extern from "<sys/epoll.h>" nogil:
+    enum:
+        EPOLLIN
+        EPOLLOUT
+        EPOLLERR
+        EPOLLHUP
+        EPOLLET
+        EPOLL_CLOEXEC
+        EPOLL_CTL_ADD
+        EPOLL_CTL_MOD
+        EPOLL_CTL_DEL
+    ctypedef union epoll_data_t:
+        int fd
+    struct epoll_event:
+        uint32_t events
+        epoll_data_t data
+    int epoll_create1(int flags)
+    int epoll_ctl(int epoll, int op, int fd, epoll_event* event)
+    int epoll_wait(int epoll, epoll_event* events, int count, int timeout_ms)
+
+cdef extern from "<sys/socket.h>" nogil:
+    enum:
+        MSG_NOSIGNAL
+    struct msghdr:
+        iovec* msg_iov
+        size_t msg_iovlen
+    ssize_t recv(int fd, void* buffer, size_t size, int flags)
+    ssize_t sendmsg(int fd, const msghdr* message, int flags)
+
+cdef enum:
+    EVENTS_MAX = 64  # of one wait
+    WAIT_MS_MAX = 60_000
+    ROUNDS_MAX = 2  # of callbacks that schedule each other, before the sockets get their turn
+
+
+cdef double now() noexcept:
+    cdef timespec found
+    clock_gettime(CLOCK_MONOTONIC, &found)
+    return found.tv_sec + found.tv_nsec / 1e9
+
+
+@cython.final
+@cython.freelist(8)
+cdef class Timer:
+    """A call that `Poller.call_at` has scheduled."""
+
+    cdef double when
+    cdef object callback  # None once it has run or is cancelled
+
+    def cancel(self):
+        self.callback = None
+
+
+cdef class Poller:
+    """Calls back when a socket, a wakeup or a timer is ready. Loop thread only.
+
+    `other_fd` becomes readable when asyncio's own descriptors are ready. `on_error` gets the
+    exceptions of callbacks. Timers are kept in a plain list, so there should be only a few.
+    """
+
+    def __cinit__(self):
+        self.epoll = -1
+
+    def __init__(self, int other_fd, on_error):
+        self.epoll = epoll_create1(EPOLL_CLOEXEC)
+        if self.epoll < 0:
+            PyErr_SetFromErrno(OSError)
+        self.other_fd = other_fd
+        self.on_error = on_error
+        self.watchers = []
+        self.soon, self.spare = [], []
+        self.timers = []
+        self.watch(other_fd, 0, EPOLLIN, None)
+
+    def __dealloc__(self):
+        if self.epoll >= 0:
+            close(self.epoll)
+
+    cpdef double time(self) except? -1:
+        """The monotonic clock in seconds, as for asyncio's timers."""
+        return now()
+
+    cpdef long long steady_ms(self) except? -1:
+        """The clock of `System.steady_ms`, without a Python call."""
+        cdef timespec found
+        clock_gettime(CLOCK_BOOTTIME, &found)
+        return found.tv_sec * 1000LL + found.tv_nsec // 1000000
+
+    cpdef call_soon(self, callback):
+        """Call back after the events that are ready now."""
+        self.soon.append(callback)
+
+    def call_at(self, double when, callback):
+        """Call back at that time, after the events that are ready then."""
+        cdef Timer timer = Timer.__new__(Timer)
+        timer.when, timer.callback = when, callback
+        self.timers.append(timer)
+        return timer
+
+    def add_wakeup(self, int fd, callback):
+        """Call back after each signal of an eventfd. Edge triggering saves resetting it."""
+        self.watch(fd, 0, EPOLLIN | EPOLLET, callback)
+
+    def remove_wakeup(self, int fd):
+        if 0 <= fd < len(self.watchers) and self.watchers[fd] is not None:
+            self.watch(fd, EPOLLIN, 0, None)
+
+    def interrupt(self):
+        """Make `run` return after this turn, because asyncio has got something to do."""
+        self.is_interrupted = True
+
+    def run(self, double seconds):
+        """Handle events for at most `seconds`. Returns whether `other_fd` is readable."""
+        cdef epoll_event[EVENTS_MAX] events
+        cdef double until = now() + seconds
+        cdef int count, at, wait_ms
+        cdef bint is_other_ready = False
+        self.is_interrupted = False
+        while True:
+            wait_ms = 0 if self.soon else self.wait_ms(until)
+            with nogil:
+                count = epoll_wait(self.epoll, events, EVENTS_MAX, wait_ms)
+            if count < 0:
+                if errno != EINTR:
+                    PyErr_SetFromErrno(OSError)
+                PyErr_CheckSignals()
+                continue  # perhaps after SIGSTOP, so read the sockets before any timer runs
+            for at in range(count):
+                if events[at].data.fd == self.other_fd:
+                    is_other_ready = True
+                else:
+                    self.dispatch(events[at].data.fd, events[at].events)
+            moment = now()
+            self.run_timers(moment)
+            self.run_soon()
+            if is_other_ready or self.is_interrupted or moment >= until:
+                return is_other_ready
+
+    cdef int watch(self, int fd, uint32_t before, uint32_t mask, watcher) except -1:
+        """Change the events to wait for from `before` to `mask`. Either may be 0."""
+        cdef int op = EPOLL_CTL_ADD if not before else EPOLL_CTL_MOD if mask else EPOLL_CTL_DEL
+        cdef epoll_event event
+        memset(&event, 0, sizeof(event))
+        event.events, event.data.fd = mask, fd
+        if epoll_ctl(self.epoll, op, fd, &event) < 0:
+            PyErr_SetFromErrno(OSError)
+        self.watchers += [None] * (fd + 1 - len(self.watchers))
+        self.watchers[fd] = watcher if mask else None
+        return 0
+
+    cdef int wait_ms(self, double until) except -1:
+        cdef Timer timer
+        for timer in self.timers:
+            if timer.callback is not None and timer.when < until:
+                until = timer.when
+        return <int> min(max((until - now()) * 1000 + 0.999, 0), WAIT_MS_MAX)
+
+    cdef int dispatch(self, int fd, uint32_t mask) except -1:
+        watcher = self.watchers[fd]  # an earlier callback may have removed it
+        if type(watcher) is SocketTransport:
+            (<SocketTransport> watcher).on_ready(mask)
+        elif watcher is not None:
+            self.call(watcher)
+        return 0
+
+    cdef int run_timers(self, double moment) except -1:
+        cdef Timer timer
+        cdef Py_ssize_t at = 0
+        cdef Py_ssize_t count = len(self.timers)  # new ones wait for the next turn
+        while at < count:
+            timer = self.timers[at]
+            if timer.callback is not None and timer.when > moment:
+                at += 1
+                continue
+            del self.timers[at]
+            count -= 1
+            callback, timer.callback = timer.callback, None
+            if callback is not None:
+                self.call(callback)
+        return 0
+
+    cdef int run_soon(self) except -1:
+        cdef int _round
+        for _round in range(ROUNDS_MAX):
+            if not self.soon:
+                break
+            self.soon, self.spare = self.spare, self.soon
+            while self.spare:
+                self.call(self.spare.pop(0))
+        return 0
+
+    cdef int call(self, callback) except -1:
+        try:
+            callback()
+        except Exception as error:
+            self.on_error(error)
+        return 0
+
+
+include "_poller_socket.pxi"

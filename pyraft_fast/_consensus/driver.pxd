@@ -1,0 +1,62 @@
+cimport cython
+
+from pyraft_fast._consensus.clock cimport ClusterClock
+from pyraft_fast._consensus.lease_notice cimport LeaseNotice
+from pyraft_fast._consensus.log.wal cimport Wal
+from pyraft_fast._consensus.log.writer cimport LogWriter, WriteJob
+from pyraft_fast._consensus.publisher cimport Publisher
+from pyraft_fast._consensus.serving_side cimport BatchIntake
+from pyraft_fast._consensus.ticker cimport TickCounter
+from pyraft_fast._consensus.transport.large_messages cimport Transfers
+from pyraft_fast._consensus.transport.peers cimport PeerLinks
+from pyraft_fast._consensus.transport.proposals cimport Proposal
+from pyraft_fast._native._poller cimport Poller
+from pyraft_fast._native._wire cimport Entry, Frame, Message, decode_message, encode_message
+from pyraft_fast._raft.raft cimport Raft
+from pyraft_fast._raft.work cimport RaftWork, ReadState
+
+cdef int _MESSAGE, KIND_COMMANDS
+
+
+cdef class Driver:
+    cdef public Raft raft
+    cdef public LogWriter disk
+    cdef public Publisher publisher
+    cdef public ClusterClock clock
+    cdef public object system, snapshot, sender, receiver, snapshot_fetcher, log_export, readiness
+    cdef public object rollback_detector, disk_space
+    cdef public dict last_contact
+    cdef public BatchIntake intake
+    cdef public Transfers transfers
+    cdef object _host, _me, _serving, _hard, _server, _loop, _turn_callback, _followed, _soft
+    cdef object _reported, _resender, _lasts, _scheduler, _distances, _timer
+    cdef str _damaged
+    cdef Wal _wal
+    cdef PeerLinks _links
+    cdef Poller _poller
+    cdef bint _turn_due, _is_removal_unreported, _is_refused, _has_released
+    cdef list _durable, _waiters
+    cdef TickCounter _ticks
+    cdef long long _ticks_to_slow
+    cdef LeaseNotice _notice
+
+    cpdef wake(self)
+    cdef long long _rest_ticks(self)
+    cdef long long _due(self)
+    cdef _pass_time(self, long long count)
+    @cython.locals(count=cython.longlong)
+    cdef _catch_up_ticks(self)
+    cpdef propose(self, Proposal proposal)
+    cdef bint _propose(self, Proposal proposal)
+    cpdef pump(self)
+    cpdef peer_frame(self, caller, Frame frame)
+    @cython.locals(work=RaftWork, read=ReadState)
+    cpdef _turn(self)
+    @cython.locals(message=Message)
+    cpdef _send(self, outgoing)
+    @cython.locals(first_index=cython.longlong, job=WriteJob, entry=Entry)
+    cpdef _write(self, RaftWork work)
+    @cython.locals(entry=Entry)
+    cpdef _written(self, RaftWork work)
+    cdef bint _are_links_stale(self)
+    cdef _wake_waiters(self)

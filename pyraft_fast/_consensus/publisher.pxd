@@ -1,0 +1,26 @@
+cimport cython
+
+from pyraft_fast._native._entry cimport Header, header, seal
+
+cdef int KIND_COMMANDS, KIND_READ
+
+
+@cython.final
+cdef class Publisher:
+    cdef public long long published
+    cdef public str named
+    cdef public bint has_waiters
+    cdef public object post
+    cdef object _ring, _wake, _later, _again, _blocked, _answers
+    cdef long long _incarnation, _lazy_bytes, _awaited
+    cdef bint _has_begun, _is_urgent, _is_late
+
+    cpdef expect(self, long long index)
+    cpdef add_read(self, long long context, long long index, long long clock_ms)
+    cpdef pump(self, long long commit, source)
+    cdef _wake_reader(self)
+    @cython.locals(published=cython.longlong)
+    cdef _publish(self, long long commit, source)
+    @cython.locals(head=Header)
+    cdef bint _put(self, record)
+    cdef bint _is_waited_for(self, Header head)

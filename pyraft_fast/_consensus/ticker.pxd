@@ -1,0 +1,12 @@
+cimport cython
+
+
+@cython.final
+cdef class TickCounter:
+    cdef public long long slept
+    cdef double _tick_seconds, _counted_to
+    cdef bint _was_stalled
+
+    cpdef double sleep(self, long long ticks)
+    @cython.locals(elapsed=cython.longlong)
+    cpdef long long due(self, double now)

@@ -1,0 +1,20 @@
+cimport cython
+
+from pyraft_fast._native._wire cimport Message
+from pyraft_fast._raft.log cimport EntryLog
+
+
+cdef class BaseState:
+    cdef public object config, role
+    cdef public str nid, leader, transferee
+    cdef public long long incarnation, term, clock_ms, ticks, steady_ms, term_start, delegated
+    cdef public EntryLog log
+    cdef public bint is_follower, is_leader, is_removed, is_voter
+    cdef public dict known, peer_settings, progress
+    cdef public list voting_peers, send_now
+
+    cpdef settings_of(self, str nid)
+
+
+@cython.locals(message=Message)
+cpdef Message compose(BaseState raft, kind, str to, long long to_incarnation)

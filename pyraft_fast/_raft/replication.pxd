@@ -1,0 +1,48 @@
+cimport cython
+
+from pyraft_fast._native._wire cimport Entry, Message
+from pyraft_fast._raft.base cimport compose
+from pyraft_fast._raft.log cimport EntryLog
+from pyraft_fast._raft.progress cimport Progress
+from pyraft_fast._raft.reads cimport Reads
+from pyraft_fast._raft.state cimport RaftState
+
+cdef object APPEND, HEARTBEAT
+cdef str PROBE, REPLICATE
+
+
+@cython.locals(
+    log=EntryLog, reads=Reads, commit=cython.longlong, peer=Progress, known=cython.longlong,
+)
+cpdef replicate(RaftState raft)
+@cython.locals(needed=cython.longlong, peer=Progress, better=cython.longlong, other=Progress)
+cdef _ask_majority(RaftState raft)
+cdef bint _answers_sooner(Progress peer, Progress other)
+@cython.locals(log=EntryLog)
+cdef _delegate(RaftState raft, Progress peer)
+@cython.locals(peer=Progress)
+cpdef expect(RaftState raft, long long incarnation, long long index)
+@cython.locals(last=cython.longlong)
+cdef _fill_window(RaftState raft, Progress peer)
+@cython.locals(
+    log=EntryLog, begin=cython.longlong, previous=cython.longlong, term=cython.longlong,
+    entry=Entry, message=Message, last=cython.longlong, size=cython.longlong,
+)
+cdef bint _send_append(RaftState raft, Progress peer, long long bytes_max)
+@cython.locals(commit=cython.longlong, message=Message)
+cpdef send_heartbeat(RaftState raft, Progress peer, bint must_answer)
+@cython.locals(peer=Progress)
+cpdef tick(RaftState raft)
+@cython.locals(log=EntryLog, peer=Progress)
+cpdef long long rest_ticks(RaftState raft)
+@cython.locals(peer=Progress)
+cdef long long _majority_contact_tick(RaftState raft)
+@cython.locals(peer=Progress, index=cython.longlong)
+cpdef on_append_reply(RaftState raft, Message message)
+cpdef on_own_disk(RaftState raft)
+@cython.locals(index=cython.longlong, peer=Progress)
+cpdef advance_commit(RaftState raft)
+@cython.locals(peer=Progress)
+cpdef on_heartbeat_reply(RaftState raft, Message message)
+@cython.locals(reads=Reads)
+cpdef on_read(RaftState raft, Message message)

@@ -1,0 +1,9 @@
+cimport cython
+
+
+@cython.final
+cdef class Positions:
+    cdef public long long first
+    cdef object _cells
+
+    cpdef put(self, long long index, long long sequence, offsets)

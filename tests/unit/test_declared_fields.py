@@ -1,0 +1,39 @@
+"""A field that a `.pxd` file lacks fails only in the compiled module, so look for them here."""
+
+from __future__ import annotations
+
+import ast
+import re
+
+import pytest
+
+from tests import ROOT
+
+DECLARATIONS = sorted((ROOT / "pyraft_fast").glob("**/*.pxd"))
+CLASS = re.compile(r"^cdef class (\w+)(?:\((\w+)\))?:\n((?:(?:    .*)?\n)*)", re.MULTILINE)
+CLASSES = {
+    (path, name): (base, set(re.findall(r"\w+", body)))
+    for path in DECLARATIONS
+    for name, base, body in CLASS.findall(path.read_text())
+}
+
+
+def declared(path, name):
+    base, words = CLASSES[path, name]
+    return words.union(*(declared(*key) for key in CLASSES if key[1] == base))
+
+
+@pytest.mark.parametrize(
+    "path", [path for path in DECLARATIONS if path.parent.name != "_native"], ids=lambda p: p.stem
+)
+def test_every_assigned_field_is_declared(path):
+    for found in ast.parse(path.with_suffix(".py").read_text()).body:
+        if isinstance(found, ast.ClassDef) and (path, found.name) in CLASSES:
+            assigned = {
+                node.attr
+                for node in ast.walk(found)
+                if isinstance(node, ast.Attribute)
+                and isinstance(node.ctx, ast.Store)
+                and ast.unparse(node.value) == "self"
+            }
+            assert not assigned - declared(path, found.name), found.name
