@@ -49,6 +49,7 @@ nav:
       - from-pyraft.md
   - Concepts:
       - machines.md
+      - values.md
       - indexes.md
       - timers.md
       - calls.md
