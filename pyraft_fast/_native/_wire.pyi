@@ -8,6 +8,7 @@ from typing_extensions import disjoint_base
 
 _Buffer: TypeAlias = Any
 
+__pyx_capi__: dict[str, object]  # what other compiled modules call directly
 VERSION: Final = 1
 READ_BYTES: Final = 262144
 FIRST_FRAME_BYTES_MAX: Final = 65548

@@ -134,6 +134,12 @@ REPLICATION: Final[list[Bug]] = [
         seeds=40,
     ),
     bug(
+        "quiet-write-never-collected",
+        "a leader never asks for the result of a write that ends without a wakeup",
+        ("_consensus.driver:Driver._turn", "self.disk.listen()", "pass"),
+        seeds=10,
+    ),
+    bug(
         "leader-never-steps-down",
         "a leader that no majority answers goes on leading (no CheckQuorum)",
         (
