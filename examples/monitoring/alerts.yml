@@ -65,7 +65,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} knows of nodes with other data"
-          description: A command is not deterministic. The nodes' logs name it. If a node has stopped, keep its files and do what its last line says.
+          description: A plain handler or script is not deterministic. The nodes' logs name it. If a node has stopped, keep its files and do what its last line says.
 
       - alert: PyraftDataRepaired
         expr: pyraft_repairs_uncleared > 0

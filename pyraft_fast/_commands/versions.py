@@ -1,4 +1,4 @@
-"""The `@version` decorator for a program's own write commands.
+"""The `@version` decorator for a program's plain write handlers. A machine's writes need none.
 
 Use it when a handler's behaviour changes. Declare the new version and keep the old function for a
 while, so that the command stays available during a rolling upgrade:

@@ -1,8 +1,8 @@
 """Checks and completes a command's arguments once, on the node that has received the call.
 
-A write is decoded on every node and again in each replay. So constraints, pydantic's validators and
-default factories run before the log, where they may use the clock or `uuid4`, and may change in a
-later release. For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
+Constraints, pydantic's validators and default factories run before the log. A write may be computed
+more than once, and below level 5 it runs on every node; either way it gets the same arguments.
+For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
 """
 
 from __future__ import annotations

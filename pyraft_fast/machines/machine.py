@@ -120,7 +120,7 @@ def write(
     method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None,
     internal: bool = False,
 ) -> Any:  # fmt: skip
-    """A command that changes its machine. It takes effect once, on every node, in one order.
+    """A command that changes its machine. It takes effect once, and every node stores its changes.
 
     The leader runs it, so it may be any Python. It may run more than once, and only one result
     counts. An exception undoes its changes. With `waits`, it may call `self.wait`. Pass

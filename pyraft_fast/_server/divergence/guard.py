@@ -35,9 +35,9 @@ REPORT_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every
 HALT_SECONDS: Final = 0.5  # between serving nothing and stopping: time to ask, and to be asked
 EXIT_DIVERGED: Final = 4
 CURE: Final = (
-    "A write must not use the clock, random or the order of a set (node.now(), node.random and "
-    "sorted() are there for that), and all nodes must have the same code, settings, time zone and "
-    "kind of processor"
+    "A write handler must not use the clock, random or the order of a set (use node.now(), "
+    "node.random and sorted() instead), and all nodes must have the same handlers, settings, time "
+    "zone and kind of processor"
 )
 
 

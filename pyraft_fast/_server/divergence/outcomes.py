@@ -1,6 +1,6 @@
 """Records the outcome of each log entry, and compares a replay with what was recorded.
 
-An example: a node acknowledges `bank.pay a` at entry 50 and is killed. It starts again with another
+An example: a node acknowledges `PAY a` at entry 50 and is killed. It starts again with another
 `FEE` in its environment, so entry 50 stores 80 instead of 99. The node notices that before it
 answers anybody, and stalls (`upgrades.apply_stall`): it fetches the data from another node, or
 asks its operator if no node has them. A single node exits.
@@ -139,8 +139,8 @@ class OutcomeLog:
         if what not in self._warned:
             self._warned.add(what)
             self._host.log_warn(
-                f"{text}, so acknowledged data have changed; a write must depend on nothing but "
-                "its arguments and the data (see node.now() and node.random)"
+                f"{text}, so acknowledged data have changed; a write handler must depend on "
+                "nothing but its arguments and the data (see node.now() and node.random)"
             )
         return True
 
