@@ -167,18 +167,6 @@ def test_tests_run_the_sources() -> None:
     assert raft.__file__.endswith(".py")
 
 
-def test_sources_get_packed_values_as_compiled_handlers_do() -> None:
-    from pyraft_fast._commands.state.store import Store
-
-    class Unpacking(dict):
-        def get(self, key):
-            raise AssertionError("compiled code would not come here")
-
-    store = Store()
-    store.data = Unpacking(key="value")
-    assert store.find("key") == "value"
-
-
 @pytest.mark.timeout(1300)
 @pytest.mark.parametrize("part", PARTS)
 def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:

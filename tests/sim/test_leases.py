@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, Table, read, write
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL
 from pyraft_fast.machines.commands import Machines
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing.programs import BuiltIn
@@ -55,7 +56,7 @@ def scene(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
     monkeypatch.setattr(simulated, "SimHost", Host)
     with Scene(3, digests="all", drift=0.0, kinds=()) as made:
         wait(made, 1)
-        assert ask(made, "raft.upgrade") == 4
+        assert ask(made, "raft.upgrade") == LEVEL
         yield made
 
 
@@ -98,6 +99,8 @@ def test_a_lease_survives_an_outage_and_then_runs_out(
     wait(scene, LEASE)
     assert ask(scene, "locks.take", "backup", "bob", LEASE) == 2
     scene.simulation.check_same_data()
+    records = [one.record for one in scene.simulation.checks.rules.committed.values()]
+    assert sum(AGREE.encode() in record for record in records) == 1, "the cluster's time has jumped"
 
 
 def test_a_lease_runs_out_on_time_in_an_idle_cluster(scene: Scene) -> None:

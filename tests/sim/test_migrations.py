@@ -6,9 +6,11 @@ from collections import Counter
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
+from pyraft_fast import converts
 from pyraft_fast._server.replica.shard import Shard
 from pyraft_fast.errors import Uncertain
 from pyraft_fast.future import Future
@@ -19,9 +21,26 @@ from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
 from tests.sim.scene import Scene, call
 from tests.support.samples import sample
-from tests.unit.machines.seats import EURO, RELEASES
+from tests.unit.machines.seats import EURO, First, OldSeat, Seat, Second, Third
 
 SEATS = 60
+
+
+class Drawing(Second, name="seats", version=2, earlier=[First]):
+    @converts("places", source="seats")
+    @staticmethod
+    def to_cents(old: OldSeat) -> Seat:
+        return Seat(old.euros * 100, uuid4().hex)
+
+
+class Redrawing(Third, name="seats", version=3, earlier=[Drawing]):
+    def migrate(self, version: int) -> None:
+        for id, seat in self.places.items():
+            self.seats[id] = OldSeat(seat.cents // 100, f"{seat.buyer} {uuid4()}")
+        self.places.clear()
+
+
+RELEASES = {1: First, 2: Drawing, 3: Redrawing}
 
 
 class Host(simulated.SimHost):
@@ -42,7 +61,8 @@ def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simulated, "SimHost", Host)
     monkeypatch.setattr(migration, "SMALL_BYTES_MAX", 0)
     monkeypatch.setattr(driver, "STEP_SECONDS", 0)
-    monkeypatch.setattr(driver, "FIRST_ITEMS", 1)
+    monkeypatch.setattr(driver, "SWITCH_ITEMS", 5)
+    monkeypatch.setattr(driver, "ITEMS_MAX", 2)
     monkeypatch.setattr(driver.MigrationDriver, "_fork", rehearse_here)
     monkeypatch.setattr(Shard, "save_copy", lambda self, saved, _: self.saving.want(saved, None))
 
@@ -87,6 +107,8 @@ def test_every_acknowledged_write_survives(seed: int) -> None:
         doubts = [one for one in calls if not one.done() or isinstance(one.value, Uncertain)]
         unknown = Counter(one.cmd[1] for one in doubts)
         assert added
+        tables = [dict(one.host.store.databases.enter("seats.seats").data) for one in nodes]
+        assert tables[0] == tables[1] == tables[2]
         for node in nodes:
             read = call(node, "seats.cents", *(f"s{seat}" for seat in range(SEATS)))
             scene.until(read.done)

@@ -174,9 +174,11 @@ def test_a_seed_can_be_replayed() -> None:
 
 
 def test_each_kind_of_clients_gets_something_to_judge() -> None:
-    simulation = Simulation(2, Options(seconds=0.5, kinds=tuple(KINDS)))
-    simulation.run()
-    played = {(kind.name, kind.is_calm): kind for kind in simulation.kinds.played}
+    played = {}
+    for kinds in (tuple(name for name in KINDS if name != "machines"), ("machines",)):
+        simulation = Simulation(2, Options(seconds=0.5, kinds=kinds))
+        simulation.run()
+        played |= {(kind.name, kind.is_calm): kind for kind in simulation.kinds.played}
     assert len(played) == 2 * len(KINDS)
     queues, streams = played["queues", True], played["streams", True]
     messages, transactions = played["messages", True], played["transactions", True]
@@ -184,3 +186,6 @@ def test_each_kind_of_clients_gets_something_to_judge() -> None:
     assert isinstance(streams, Consumers) and {"new", "ack"} <= {one.what for one in streams.steps}
     assert isinstance(messages, Listeners) and any(one.texts for one in messages.subscriptions)
     assert isinstance(transactions, Watchers) and any(transactions.steps.values())
+    assert any(
+        isinstance(answer, list) for _, _, answer in played["machines", True].booked.values()
+    )

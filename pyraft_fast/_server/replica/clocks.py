@@ -18,7 +18,7 @@ from typing import Any, Final, Protocol
 from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.upgrades.versions import SHIFT_SECONDS, Versions
 
 TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
 MOVED_MS: Final = 250  # a shift that is further off is corrected
@@ -65,6 +65,7 @@ class Clocks:
         self._leads = False
         self._is_sure = True
         self._since = 0.0  # when this node began to lead
+        self._stale_until = 0.0  # the others' shifts may date from before the clock was advanced
         self._steady_to_log_ms: int | None = None
         self._warned_at: dict[str, float] = {}
 
@@ -115,7 +116,7 @@ class Clocks:
 
     def _judge(self) -> None:
         """On the leader: correct the cluster's time if a majority disagrees with it."""
-        if self.shift_ms is None:
+        if self.shift_ms is None or (self.is_settled and self._loop.time() < self._stale_until):
             return
         in_force = self._host.store.shift_ms
         majority = majority_shift({**self._others(), "": self.shift_ms}, self.voters)
@@ -124,6 +125,7 @@ class Clocks:
             self._settle(0)
         elif ahead > MOVED_MS:
             self._settle(ahead)  # it stood still meanwhile
+            self._stale_until = self._loop.time() + SHIFT_SECONDS
             return
         elif majority is not None or self._loop.time() - self._since > WAIT_SECONDS:
             self._settle(0)

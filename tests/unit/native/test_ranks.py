@@ -19,7 +19,6 @@ from hypothesis import strategies as st
 
 from pyraft_fast._commands.types import SortedSet
 from pyraft_fast._native._ranks import Ranks
-from pyraft_fast.machines import guard
 from tests.fuzz.fuzz_ranks import SCORES, TAILS, difference, outcome
 from tests.support.twins import ranks_twin
 
@@ -292,7 +291,6 @@ def in_own_process(test: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(test)
     def forked(**arguments: Any) -> None:
         pytest.importorskip("_testcapi")
-        guard.uninstall()  # an earlier test's write leaves a hook that allocates on each new call
         child = multiprocessing.get_context("fork").Process(
             target=test, kwargs=arguments, daemon=True
         )

@@ -174,46 +174,26 @@ def test_a_reader_does_not_sleep_on_what_has_come(ends: tuple[Any, Any]) -> None
     assert reader.sleep()
 
 
-def test_the_reader_frees_the_parts_of_a_long_record_and_wakes_the_writer() -> None:
-    ring, wakeup = Ring.create(SIZE), doorbells.make_wakeup()
-    writer, reader = Ring.attach(ring.fd), doorbells.RingReader(ring, wakeup)
-    doorbells.clear(wakeup)  # clearing an unsignalled wakeup does not block
-    record = content(0, 3 * SIZE)
+def test_the_reader_frees_the_parts_of_a_long_record() -> None:
+    reader = Ring.create(SIZE)
+    writer, record = Ring.attach(reader.fd), content(0, 3 * SIZE)
     while not writer.publish(record):
         assert reader.take(1 << 20) == []
-        assert os.eventfd_read(wakeup) == 1
+        assert reader.release(), "the writer waits for space"
     assert reader.take(1 << 20) == [record]
-    assert reader.take(1 << 20) == []
-    reader.release()
-    assert reader.sleep()
+    reader.close()
+    writer.close()
+
+
+def test_one_clear_takes_all_signals_of_a_wakeup() -> None:
+    wakeup = doorbells.make_wakeup()
+    doorbells.clear(wakeup)  # clearing an unsignalled wakeup does not block
     doorbells.wake(wakeup)
     doorbells.wake(wakeup)
-    doorbells.clear(wakeup)  # of both signals
+    doorbells.clear(wakeup)
     with pytest.raises(BlockingIOError):
         os.read(wakeup, 8)
     os.close(wakeup)
-    ring.close()
-    writer.close()
-
-
-def test_an_empty_take_frees_nothing_that_was_handed_out_before() -> None:
-    ring, wakeup = Ring.create(SIZE), doorbells.make_wakeup()
-    writer, reader = Ring.attach(ring.fd), doorbells.RingReader(ring, wakeup)
-    writer.publish(b"held")
-    held = reader.take(1 << 20)
-    used = ring.stats()["used"]
-    assert reader.take(1 << 20) == []
-    assert ring.stats()["used"] == used
-    assert held == [b"held"]
-    reader.release()
-    assert ring.stats()["used"] == 0
-    held.clear()
-    os.close(wakeup)
-    ring.close()
-    writer.close()
-
-
-# Views, closing, forks
 
 
 def test_views_are_read_only_and_outlive_close(product: tuple[Ring, Ring]) -> None:

@@ -21,17 +21,16 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.divergence.digests import DigestReport
 from pyraft_fast._server.divergence.running_digest import SAMPLED, Sum
 from pyraft_fast._server.process.shutdown import ShutdownSequence
+from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast._storage.outcomes import RECORD_BYTES
 from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.purity import pure
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
 from tests.unit.server.fake_peers import of_three, receive
 
-OUTSIDE = {"fee": 1}  # stands for a setting that the source check does not see
+OUTSIDE = {"fee": 1}  # stands for a setting of the node
 LARGE = 1000
 
 
-@pure(reason="the test changes it")
 def fee() -> int:
     return OUTSIDE["fee"]
 
@@ -54,7 +53,6 @@ class Bank(Machine):
             raise TimeoutError
 
     @write
-    @pure(reason="the test changes the zone")
     def stamp(self, id: str) -> None:
         self.paid[id] = int(datetime(2030, 1, 1).timestamp())
 
@@ -126,11 +124,23 @@ def started(folder: Path, log: FakeLog, **settings: Any) -> Iterator[FakeNode]:
             node.engine.stop()
 
 
-def crash_after(folder: Path, *commands: str, **settings: Any) -> FakeLog:
-    log = FakeLog()
+def log_at(level: int, folder: Path) -> FakeLog:
+    """A log that an earlier release has begun with the same bank."""
+    log, batch, node = FakeLog(), _entry.Batch(), FakeNode(folder, FakeLog())
+    Machines(node).add(Bank)
+    offers = Functions(node.worker_map).scan().items()
+    commands = {name: offer[0].at(level) for name, offer in offers}
+    batch.add([AGREE, 0, Agreement(level=level, commands=commands).encode()], SYSTEM_OFFSET)
+    log.append(batch.take(), 1)
+    return log
+
+
+def crash_after(folder: Path, *commands: str, level: int = 4, **settings: Any) -> FakeLog:
+    """At level 4, a replay runs the writes of machines again."""
+    log = log_at(level, folder)
     with started(folder, log, **settings) as node, node.client() as client:
-        assert client.ask("RAFT.UPGRADE") == LEVEL
         client.ask("fill")
+        assert node.store.level == level
         for command in commands:
             assert not str(client.ask(command)).startswith("-")
     return log
@@ -165,6 +175,12 @@ def test_a_single_node_stops_if_a_machine_replays_differently(tmp_path: Path, co
     assert "--accept-changes" in failure
     OUTSIDE["fee"] = 1
     assert replay(tmp_path, log) == ("", ""), "the first remedy works"
+
+
+def test_a_replay_of_level_5_runs_no_write_of_a_machine(tmp_path: Path) -> None:
+    log = crash_after(tmp_path, *MACHINE_WRITES, level=5)
+    del OUTSIDE["fee"]
+    assert replay(tmp_path, log) == ("", "")
 
 
 def test_accepted_changes_stay_accepted(tmp_path: Path) -> None:
@@ -248,10 +264,7 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
 
 
 def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
-    log, batch = FakeLog(), _entry.Batch()
-    batch.add([AGREE, 0, Agreement(level=3).encode()], SYSTEM_OFFSET)
-    log.append(batch.take(), 1)
-    with started(tmp_path, log) as node, node.client() as client:
+    with started(tmp_path, log_at(3, tmp_path)) as node, node.client() as client:
         assert client.ask(SCRIPT) == 1 and node.store.level == 3
         node.in_loop(service(node).shard.second_passed)
         assert service(node).shard.guard.track.sampled == Sum(0, 0)
@@ -289,8 +302,7 @@ def test_entries_that_replace_lost_ones_raise_no_alarm(tmp_path: Path) -> None:
 
 
 def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
-    with started(tmp_path, FakeLog()) as node, node.client() as client:
-        client.ask("RAFT.UPGRADE")
+    with started(tmp_path, log_at(4, tmp_path)) as node, node.client() as client:
         for number in range(4):
             for id in range(20):
                 client.ask(f"bank.pay {number}.{id}")

@@ -193,6 +193,7 @@ def test_every_command_on_data_has_a_rule():
         "publish",
         "raft.clock",
         "raft.end",
+        "raft.repair",
         "raft.shutdown",
         "raft.state",
         "raft.upgrade",
