@@ -1,6 +1,7 @@
 cimport cython
 
 from pyraft_fast._native._ahead cimport warm_entry
+from pyraft_fast._native._entry cimport Header, header
 from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.replica.origin cimport Origin
 from pyraft_fast._server.replica.propose cimport Proposer
@@ -50,15 +51,17 @@ cdef class Applier:
 
     @cython.locals(began=double, now=double, waited_for=bint)
     cpdef give_way(self)
+    @cython.locals(head=Header)
     cpdef record(self, record)
-    cdef _take(self, head, record)
-    cdef _other(self, head, record)
-    cdef _check_next(self, head)
-    cdef _advance(self, head)
+    @cython.locals(count=cython.longlong)
+    cdef _take(self, Header head, record)
+    cdef _other(self, Header head, record)
+    cdef _check_next(self, Header head)
+    cdef _advance(self, Header head)
     @cython.locals(every=cython.ulonglong)
     cdef _begin_digest(self, unsigned long long index)
     @cython.locals(is_checked=bint)
-    cdef _moved(self, head)
+    cdef _moved(self, Header head)
     @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list)
     cdef _execute(self, source, list ops, dict known)
     cdef _apply(self, list commands, Py_ssize_t done, dict known)
@@ -66,7 +69,7 @@ cdef class Applier:
     cdef Py_ssize_t _answer(
         self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known
     ) except -1
-    cdef list _own(self, head)
+    cdef list _own(self, Header head)
     cdef _row_of(self, dict known, offset, words)
     @cython.locals(
         stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import threading
 from collections.abc import Callable
 from typing import Final
 
@@ -89,25 +88,3 @@ class Expiry:
         is_news = self._timer is not None and store.version != self._asked_behind
         if is_news and store.databases.has_due:
             self._ask(store.now_ms)
-
-
-class NextDeadline:
-    """The earliest deadline in the data, looked up once per entry. Any thread may use it.
-
-    `lock` keeps the serving thread from applying entries.
-    """
-
-    def __init__(self, store: Store, lock: threading.RLock) -> None:
-        self._store = store
-        self._lock = lock
-        self._known: tuple[int, float] = (-1, 0)
-
-    def after(self, index: int) -> float:
-        """The deadline by the log's clock, or infinity. `index` is the last applied entry."""
-        if self._known[0] != index:
-            with self._lock:
-                # The lookup tidies heaps, so a signal handler must not start a second one.
-                self._known = (index, 0)
-                deadline = self._store.databases.next_deadline_ms()
-                self._known = (index, math.inf if deadline is None else deadline)
-        return self._known[1]

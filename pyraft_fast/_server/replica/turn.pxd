@@ -10,12 +10,13 @@ cdef class Turn:
     cdef public object consensus
     cdef public bint is_loading, has_failed, is_role_pending, has_waiters
     cdef Applier _applier
-    cdef object _monotonic, _taken, _shard, _store, _lock, _guard, _track, _stall, _next_deadline
+    cdef object _monotonic, _taken, _shard, _store, _lock, _guard, _track, _stall, _deadline
     cdef object _stage, _expiry, _saving, _changes, _channels, _outcomes, _rows
 
     cpdef bint is_sound(self) except -1
     cpdef bint is_whole(self) except -1
     cdef bint _may_apply(self) except -1
+    cdef _next_deadline_ms(self, index)
     @cython.locals(until=double, deferred=dict)
     cdef _apply_slice(self)
     cdef bint _drain_some(self, consensus) except -1

@@ -7,6 +7,7 @@ which each one shows in a field. A turn for a lone SET then runs no interpreted 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from typing import Any, Final
 
@@ -17,7 +18,6 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.consensus_link import Consensus
-from pyraft_fast._server.replica.expiry import NextDeadline
 from pyraft_fast._server.replica.origin import Origin, settle_all
 
 SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
@@ -38,6 +38,7 @@ class Turn:
         self.has_failed = False  # the node is stopping with an error
         self.is_role_pending = False  # the shard shows it once an entry of its term is applied
         self.has_waiters = False  # consensus knows that clients wait for what others write
+        self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
         self._taken: deque[Any] = deque()
 
     def connect(self, shard: Any) -> None:
@@ -48,7 +49,6 @@ class Turn:
         self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
         self._changes, self._channels = self._store.changes, self._store.channels
         self._outcomes, self._rows = shard.outcomes, shard.rows
-        self._next_deadline = NextDeadline(self._store, self._lock)
 
     def forget(self) -> None:
         """Drop the records that were taken, because their ring is about to be closed."""
@@ -79,11 +79,21 @@ class Turn:
         index, clock_ms, expiry = shown
         if not HORIZON_UNIT <= expiry < SOLE_VOTER:
             return clock_ms, expiry
-        if self._applier.applying or self._shard.is_loading():
+        if self._applier.applying or self.is_loading or self._stall.error is not None:
             return None
         horizon_ms = clock_ms + expiry // HORIZON_UNIT
-        is_clear = horizon_ms < self._next_deadline.after(index)
+        is_clear = horizon_ms < self._next_deadline_ms(index)
         return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
+
+    def _next_deadline_ms(self, index: int) -> float:
+        """The earliest deadline in the data, or infinity. It is looked up once per entry."""
+        if self._deadline[0] != index:
+            with self._lock:
+                # The lookup tidies heaps, so a signal handler must not start a second one.
+                self._deadline = (index, 0)
+                deadline = self._store.databases.next_deadline_ms()
+                self._deadline = (index, math.inf if deadline is None else deadline)
+        return self._deadline[1]
 
     # Applying
 
