@@ -13,14 +13,15 @@ from cpython.exc cimport PyErr_CheckSignals, PyErr_SetFromErrno
 from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint32_t
 from libc.string cimport memset
-from posix.time cimport CLOCK_BOOTTIME, CLOCK_MONOTONIC, clock_gettime, timespec
 from posix.uio cimport iovec
 from posix.unistd cimport close
 
 import os
 from collections import deque
 
-cdef extern from "<sys/epoll.h>" nogil:
+cdef extern from "platform.h" nogil:
+    const int STEADY_CLOCK, TIMER_CLOCK
+    long long clock_ns(int clock)
     enum:
         EPOLLIN
         EPOLLOUT
@@ -56,9 +57,7 @@ cdef enum:
 
 
 cdef double now() noexcept:
-    cdef timespec found
-    clock_gettime(CLOCK_MONOTONIC, &found)
-    return found.tv_sec + found.tv_nsec / 1e9
+    return clock_ns(TIMER_CLOCK) / 1e9
 
 
 @cython.final
@@ -104,9 +103,7 @@ cdef class Poller:
 
     cpdef long long steady_ms(self) except? -1:
         """The clock of `System.steady_ms`, without a Python call."""
-        cdef timespec found
-        clock_gettime(CLOCK_BOOTTIME, &found)
-        return found.tv_sec * 1000LL + found.tv_nsec // 1000000
+        return clock_ns(STEADY_CLOCK) // 1000000
 
     cpdef call_soon(self, callback):
         """Call back after the events that are ready now."""

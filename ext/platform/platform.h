@@ -10,7 +10,9 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/uio.h>
+#include <unistd.h>
 
 #if defined(__linux__) && !defined(PYRAFT_FAST_POSIX)
 #define IS_LINUX 1
@@ -89,6 +91,12 @@ static inline ssize_t write_synced(int fd, const char *data, size_t length, off_
 #define reopen_uncached(fd) UNSUPPORTED
 #define can_write_synced(fd) 0
 #define write_synced(fd, data, length, offset) UNSUPPORTED
+#define epoll_create1(flags) UNSUPPORTED
+#define epoll_ctl(epoll, op, fd, event) UNSUPPORTED
+#define epoll_wait(epoll, events, count, timeout_ms) UNSUPPORTED
+enum { EPOLLIN, EPOLLOUT, EPOLLERR, EPOLLHUP, EPOLLET, EPOLL_CTL_ADD, EPOLL_CTL_MOD, EPOLL_CTL_DEL };
+typedef union { int fd; } epoll_data_t;
+struct epoll_event { uint32_t events; epoll_data_t data; };
 
 /* A deleted file or FIFO. Unlike a pipe, a FIFO can be read and written through one descriptor. And
  * shm_open would not do for memory, because macOS rounds its size up. */

@@ -25,7 +25,7 @@ from pyraft_fast._consensus.node import ConsensusNode
 from pyraft_fast._consensus.parent import ParentPipe, watch_parent
 from pyraft_fast._consensus.system import OS, ConsensusSystem
 from pyraft_fast._ipc.spawn import Ends, take_ends
-from pyraft_fast._platform import has_default_policy, set_batch
+from pyraft_fast._platform import IS_LINUX, has_default_policy, set_batch
 from pyraft_fast._storage.lock import HeldLock
 
 GC_THRESHOLDS: Final = (100_000, 20, 100)  # collect rarely: little here forms cycles
@@ -117,7 +117,7 @@ def main() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     process = ConsensusProcess(take_ends(sys.argv[1:]), parent_pid, system)
-    loop = ConsensusLoop()
+    loop = ConsensusLoop() if IS_LINUX else asyncio.SelectorEventLoop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(process.run())
 

@@ -3,8 +3,8 @@
 Dialling, joining and snapshots are coroutines. But connected sockets, wakeups, ticks and turns are
 handled inside the loop's `select`, so that steady replication never reaches asyncio's Python code.
 
-The simulator and the tests supply other loops. There, `poller_of` gives the same interface on top
-of asyncio's.
+The simulator, the tests and systems without epoll use other loops. There, `poller_of` gives the
+same interface on top of asyncio's.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._native._poller import Poller, SocketTransport
 
 
-class _Selector(selectors.EpollSelector):
+class _Selector(selectors.DefaultSelector):
     """Runs the poller for as long as asyncio would wait."""
 
     def __init__(self, on_error: Callable[[Exception], None]) -> None:

@@ -17,6 +17,7 @@ from pyraft_fast._storage import names
 from pyraft_fast._storage.manifest import forget_log
 from tests.e2e.cluster import Node
 from tests.e2e.shim import Knob, Shim
+from tests.support.platform import LINUX_ONLY
 from tests.unit.consensus.fake_serving import FakeServing, leader_of, until
 from tests.unit.consensus.nodes import PATIENT, Make, ask, make_cluster, put, voters
 
@@ -43,6 +44,7 @@ def test_one_node_founds_a_cluster_and_publishes_what_is_proposed(one: FakeServi
     assert voters(one) == ["n1"]
 
 
+@LINUX_ONLY
 def test_all_its_threads_run_as_a_batch_under_load_only(one: FakeServing) -> None:
     def policies() -> set[int]:
         assert one.child is not None

@@ -13,6 +13,9 @@ import pytest
 from pyraft_fast._consensus.event_loop import ConsensusLoop
 from pyraft_fast._native._poller import SocketTransport
 from pyraft_fast._native._system import make_wakeup, wake
+from tests.support.platform import LINUX_ONLY
+
+pytestmark = LINUX_ONLY
 
 
 @pytest.fixture

@@ -214,7 +214,7 @@ def test_views_are_read_only_and_outlive_close(product: tuple[Ring, Ring]) -> No
 
 def mappings() -> int:
     with open("/proc/self/maps") as lines:
-        return sum("pyraft-fast ring" in line for line in lines)
+        return sum("pyraft-fast" in line and "(deleted)" in line for line in lines)
 
 
 def test_the_memory_goes_with_the_last_view() -> None:
@@ -298,6 +298,7 @@ def test_a_ring_cannot_be_made_without_memory() -> None:
         Ring()
 
 
+@LINUX_ONLY
 def test_the_memory_cannot_shrink_or_grow(product: tuple[Ring, Ring]) -> None:
     for length in (0, SIZE, 1 << 20):
         with pytest.raises(PermissionError):

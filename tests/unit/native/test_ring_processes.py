@@ -179,7 +179,7 @@ def test_a_killed_reader_is_noticed_by_a_waiting_writer(seed: int) -> None:
 def test_a_killed_child_leaves_no_memory_and_no_descriptor() -> None:
     def held() -> tuple[int, int]:
         with open("/proc/self/maps") as lines:
-            return sum("pyraft-fast ring" in line for line in lines), len(
+            return sum("pyraft-fast" in line and "(deleted)" in line for line in lines), len(
                 os.listdir("/proc/self/fd")
             )
 

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.platform import LINUX_ONLY
 from tests.support.wal_writer import Bench
 
 BLOCK = 4096
@@ -123,6 +124,7 @@ def test_a_file_that_was_written_before_keeps_what_stands_before(log: Log) -> No
     assert log.is_as_written()
 
 
+@LINUX_ONLY
 def test_synced_writes_bypass_the_page_cache(log: Log, tmp_path: Path) -> None:
     if not passes_the_cache(tmp_path):
         pytest.skip("this file system has no way past its cache")
@@ -174,6 +176,7 @@ def test_a_submitted_write_that_fails_is_reported(tmp_path: Path) -> None:
     """Both the thread and the caller hit the file size limit, and later writes still work."""
     program = f"""
 import os, resource, select, signal
+from tests.support.platform import LINUX_ONLY
 from pyraft_fast._native._wal_writer import WalWriter
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 fd = os.open({str(tmp_path / "file")!r}, os.O_RDWR | os.O_CREAT, 0o600)

@@ -22,6 +22,7 @@ from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast.errors import StartError, StorageError, TryAgain
 from pyraft_fast.future import Future
+from tests.support.platform import LINUX_ONLY
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service
 
 
@@ -225,6 +226,7 @@ def test_a_snapshot_that_failed_is_due_again(
         node.engine.stop()
 
 
+@LINUX_ONLY
 def test_the_writing_process_gives_way(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def tell(*_: Any, **__: Any) -> None:
         raise StorageError(f"nice {os.nice(0)}, policy {os.sched_getscheduler(0)}")
