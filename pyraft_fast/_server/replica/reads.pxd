@@ -10,9 +10,9 @@ cdef class ReadQueue:
     cdef public long long clock_ms, fresh_ns
     cdef public list behind
     cdef public bint serving
-    cdef object _loop, _sink, _arm
+    cdef readonly object _loop, _sink, _arm
     cdef list _dirty, _held
-    cdef dict _at_once, _fulfilled, _asked
+    cdef readonly dict _at_once, _fulfilled, _asked
     cdef readonly long long _contexts
     cdef bint _turn_scheduled
 

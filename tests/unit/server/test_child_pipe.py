@@ -122,6 +122,13 @@ def test_no_batch_passes_by_a_larger_one_in_the_pipe(ends: Ends) -> None:
     assert ends.serving.propose(1, 4, 1, b"four")
 
 
+def test_no_batch_passes_by_an_advance_of_the_clock(ends: Ends) -> None:
+    ends.read()
+    ends.serving.clock(False, 5000)
+    assert not ends.serving.propose(1, 1, 0, b"")
+    assert ends.mailbox.take() is None
+
+
 def test_no_batch_passes_by_one_that_the_pipe_has_no_room_for(ends: Ends) -> None:
     while not ends.writers:
         assert not ends.serving.propose(1, 1, 1, BATCH)
