@@ -417,7 +417,7 @@ cdef class Keyspace(GrowingDict):
     def __init__(self, KeyTracker tracker=None, /):
         """Keyspaces that share `tracker` are tracked together."""
 
-    def live_by(self, Keyspace deadlines, /):
+    def link_deadlines(self, Keyspace deadlines, /):
         """Drop a key's deadline whenever a program's handler replaces or removes its value."""
         self.deadlines = deadlines
 
@@ -450,9 +450,9 @@ cdef class Keyspace(GrowingDict):
         if isinstance(value, PackedView):  # it has saved its changes itself
             return 0
         self.put(key, value)
-        return self.came(key)
+        return self.mark_warm(key)
 
-    cdef int came(self, object key) except -1:
+    cdef int mark_warm(self, object key) except -1:
         """Register an unpacked collection, and pack old ones if there are too many."""
         cdef int steps = COOLED_AT_ONCE
         self.warm.append(key)
@@ -496,7 +496,7 @@ cdef class Keyspace(GrowingDict):
         if PyUnicode_Check(key) and type(key) is not str:
             key = str.__str__(key)  # a str subclass could make the dict rebuild its table
         self.put(key, value)
-        self.came(key)
+        self.mark_warm(key)
         return value
 
     cdef inline object held(self, object key, PyObject* found):
@@ -800,7 +800,7 @@ cdef class Keyspace(GrowingDict):
 (<PyTypeObject*> Keyspace).tp_traverse = traverse
 
 
-cpdef object lying(data, key):
+cpdef object get_untracked(data, key):
     """The value at `key` in a keyspace, or None, without tracking."""
     return (<Keyspace?> data).live(key)
 

@@ -96,7 +96,7 @@ cdef object _set_iter = set.__iter__
 cdef object _frozenset_iter = frozenset.__iter__
 
 
-def know(kind, int form, /):
+def register(kind, int form, /):
     """Let values of exactly this type be digested in the given form."""
     _forms[kind] = form
 

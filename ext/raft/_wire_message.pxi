@@ -9,7 +9,7 @@ cdef Py_ssize_t ENTRIES_MAX = APPEND_BYTES_MAX // HEADER_BYTES + 1  # in one mes
 cdef dict kinds_on_wire = {}  # by their numbers
 
 
-def know(kinds):
+def register(kinds):
     """Register the message kinds that may appear on the wire. Called by _raft.messages."""
     global kinds_on_wire
     kinds_on_wire = {int(kind): kind for kind in kinds}

@@ -91,7 +91,7 @@ REPLIES: Final = frozenset(
     }
 )
 
-_wire.know(kind for kind in MessageKind if kind is not MessageKind.SNAPSHOT)
+_wire.register(kind for kind in MessageKind if kind is not MessageKind.SNAPSHOT)
 
 
 def merge_acks(messages: Sequence[Message]) -> Sequence[Message]:

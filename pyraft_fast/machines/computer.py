@@ -21,7 +21,7 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Computer, Result
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._native._digest import lying
+from pyraft_fast._native._digest import get_untracked
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines.overlay import Overlay
@@ -180,7 +180,7 @@ class MachineComputer(Computer):
                 for name, stored in items.items():
                     is_patch = type(stored) is list
                     part.changes[name] = (
-                        apply_patch(lying(part.data, name), stored) if is_patch else stored
+                        apply_patch(get_untracked(part.data, name), stored) if is_patch else stored
                     )
                 if deadlines:
                     part.deadlines.update(deadlines)

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._digest cimport lying
+from pyraft_fast._native._digest cimport get_untracked
 
 
 cdef class Overlay:

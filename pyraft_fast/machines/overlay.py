@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._native._digest import lying
+from pyraft_fast._native._digest import get_untracked
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -52,7 +52,7 @@ class Overlay:
 
     def find(self, name: str) -> Any:
         """An item's stored form, or None."""
-        stored = self.items[name] if name in self.items else lying(self.data, name)
+        stored = self.items[name] if name in self.items else get_untracked(self.data, name)
         if stored is None or not (self.deadlines or self.ends):
             return stored
         deadline = self.deadline_of(name)

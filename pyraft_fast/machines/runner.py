@@ -14,7 +14,7 @@ from typing import Any
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.words import arity_error
-from pyraft_fast._native._digest import lying
+from pyraft_fast._native._digest import get_untracked
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.machine import Machine, NothingYet
@@ -93,7 +93,7 @@ class CommandRun:
 
     def enter(self, name: Any) -> bool:
         """Call `admit`, unless its last verdict still holds."""
-        entry = lying(self.catalog, self.title)
+        entry = get_untracked(self.catalog, self.title)
         if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
             return False
         has_changed = self.admit(name)

@@ -28,7 +28,7 @@ import msgspec
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._native._digest import asked, lying, storable
+from pyraft_fast._native._digest import asked, get_untracked, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, guarded
@@ -215,7 +215,7 @@ class Part:
         if overlay is not None:
             stored = overlay.find(name)
         else:
-            stored = self.store.find(name) if self.ends else lying(self.data, name)
+            stored = self.store.find(name) if self.ends else get_untracked(self.data, name)
         if self.conversion is None or stored is None or (overlay and name in overlay.items):
             return stored
         return self.conversion.current(name, stored)
@@ -225,7 +225,7 @@ class Part:
         overlay = self.work.overlays.get(self.title) if self.work.overlays else None
         if overlay is not None and name in overlay.items:
             return overlay.items[name]
-        stored = lying(self.data, name)
+        stored = get_untracked(self.data, name)
         if self.conversion is None or stored is None:
             return stored
         try:
@@ -612,7 +612,7 @@ class StoredDict(Part):
         """Whether an item existed before this command."""
         if self.overlay is not None:
             return self.overlay.has(name)
-        return (self.store.find(name) if self.ends else lying(self.data, name)) is not None
+        return (self.store.find(name) if self.ends else get_untracked(self.data, name)) is not None
 
     def __getitem__(self, key: Any) -> Any:
         name = self.name_of(key)

@@ -74,7 +74,7 @@ class Socket:
             data = self.arrived.popleft()
             if data:
                 self.connection.parser.feed(data)
-                self.connection.came(len(data))
+                self.connection.handle_input(len(data))
             else:
                 self.is_reading = False
                 if not self.connection.eof_received():

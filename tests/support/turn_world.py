@@ -122,7 +122,7 @@ class Transport:
             return False
         data, self.inbox = self.inbox[:size], self.inbox[size:]
         self.line.parser.feed(data)
-        self.line.came(len(data))
+        self.line.handle_input(len(data))
         return True
 
 

@@ -79,15 +79,15 @@ _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of 
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
-_digest.know(RedisList, _digest.RUN)
-_digest.know(LongList, _digest.BLOCKS)
+_digest.register(RedisList, _digest.RUN)
+_digest.register(LongList, _digest.BLOCKS)
 _digest.know_long(LongList)
-_digest.know(RedisSet, _digest.ITEMS)
-_digest.know(SetReply, _digest.ITEMS)
-_digest.know(SortedSet, _digest.SCORES)
-_digest.know(Stream, _digest.ITEMS)
-_digest.know(TreeNode, _digest.TREE)
-_digest.know(ExpiringHash, _digest.TREE)
+_digest.register(RedisSet, _digest.ITEMS)
+_digest.register(SetReply, _digest.ITEMS)
+_digest.register(SortedSet, _digest.SCORES)
+_digest.register(Stream, _digest.ITEMS)
+_digest.register(TreeNode, _digest.TREE)
+_digest.register(ExpiringHash, _digest.TREE)
 for _kind, _code in (
     (str, PLAIN), (list, PLAIN), (dict, HASH), (ExpiringHash, EXPIRING_HASH),
     (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
@@ -146,7 +146,7 @@ class Store:
         # What is stored at a key, which may be packed or expired. The access is not recorded.
         self.get_raw: Callable[[Key], Any] = dict.get.__get__(self.data)
         self.deadlines = _digest.Keyspace(self.tracker)  # key -> deadline, see above
-        self.data.live_by(self.deadlines)
+        self.data.link_deadlines(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
         self.now_ms = 0

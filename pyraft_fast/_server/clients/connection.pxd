@@ -60,7 +60,7 @@ cdef class Connection(Origin):
     cdef public object last_command
 
     cpdef data_received(self, bytes data)
-    cpdef came(self, Py_ssize_t size)
+    cpdef handle_input(self, Py_ssize_t size)
     cpdef pump(self)
     @cython.locals(commands=list, taken=Py_ssize_t)
     cdef _dispatch(self)

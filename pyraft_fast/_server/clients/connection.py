@@ -136,7 +136,7 @@ class Connection(Origin):
 
     def data_received(self, data: bytes) -> None:
         self.parser.feed(data)
-        self.came(len(data))
+        self.handle_input(len(data))
 
     def eof_received(self) -> bool:
         """The client sends no more (`printf ... | nc`), but its commands are still answered.
@@ -157,7 +157,7 @@ class Connection(Origin):
 
     # Commands
 
-    def came(self, size: int) -> None:
+    def handle_input(self, size: int) -> None:
         """Process `size` new bytes in the parser."""
         front = self.front
         front.stats.bytes_in += size

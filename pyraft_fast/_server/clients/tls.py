@@ -46,6 +46,6 @@ class SecuredStream(Tunnel):
             parser.buffer_updated(count)
             size += count
         if size:
-            connection.came(size)
+            connection.handle_input(size)
         if count == 0:
             self._end()

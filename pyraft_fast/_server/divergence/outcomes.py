@@ -20,7 +20,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._digest import Outcome
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
-from pyraft_fast._server.upgrades.programs import Unable
+from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import NAMES_SHOWN, Versions
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.outcomes import OutcomeFiles, OutcomeRecord
@@ -33,7 +33,7 @@ CURE: Final = (
 )
 
 
-def _raise(error: Unable) -> NoReturn:
+def _raise(error: CannotApply) -> NoReturn:
     raise error
 
 
@@ -133,7 +133,7 @@ class OutcomeLog:
         versions = self._versions
         is_plain = self._outcome.has_handlers and not is_machine
         if not versions.may_accept and (versions.has_others or not is_plain):
-            error = Unable(text, index, is_begun=True, is_applied=True, cure=CURE)
+            error = CannotApply(text, index, is_begun=True, is_applied=True, cure=CURE)
             self._stall.after_entry = partial(_raise, error)
             return False
         if what not in self._warned:

@@ -24,7 +24,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.clocks import Clocks
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
-from pyraft_fast._server.upgrades.programs import Unable
+from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError
 
@@ -35,7 +35,7 @@ SOURCE_SECONDS: Final = 3.0  # for a node with the data to show up
 HELP_SECONDS: Final = 15.0  # before advice is logged even though no majority is stuck
 
 
-class Overruled(Unable):
+class Overruled(CannotApply):
     """A repair has declared other data than this node's."""
 
 
@@ -74,14 +74,14 @@ class Reload:
     def __init__(self, shard: Replica) -> None:
         self._shard = shard
         self._peers = shard.guard.peers
-        self._error: Unable | None = None
+        self._error: CannotApply | None = None
         self._since = self._ask_at = 0.0
         self._asks = 0
         self._goes_on = False  # with its own data
         self._voters: list[str] = []  # as consensus knows them; the applied log may be older
         self._said = ""
 
-    def poll(self, error: Unable) -> None:
+    def poll(self, error: CannotApply) -> None:
         """Called many times a second while this node stands still."""
         shard, now = self._shard, self._shard.loop.time()
         if shard.is_ending():
@@ -106,12 +106,12 @@ class Reload:
     def _take_voters(self, status: dict[str, Any]) -> None:
         self._voters = status.get("voters", [])
 
-    def _can_go_on(self, error: Unable) -> bool:
+    def _can_go_on(self, error: CannotApply) -> bool:
         """Not in the middle of an entry, and not without any code for its command."""
         offers = self._shard.versions.mine.offers
         return error.is_applied or (not error.is_begun and error.name in offers)
 
-    def _choose(self, error: Unable, stuck: dict[str, Stuck]) -> None:
+    def _choose(self, error: CannotApply, stuck: dict[str, Stuck]) -> None:
         """No node has the data. Go on if this is the chosen one, or tell the operator."""
         shard = self._shard
         stuck = {nid: one for nid, one in stuck.items() if nid in self._voters}

@@ -167,7 +167,7 @@ class Repair:
         self._shard.stall.after_entry = partial(self._applied, declaration)
 
     def _applied(self, declaration: Declaration) -> None:
-        """The entry is applied. Raises Unable if this node has other data."""
+        """The entry is applied. Raises CannotApply if this node has other data."""
         shard, guard, index = self._shard, self._guard, self._guard.track.index
         is_wrong = declaration.nid in self._judge.differing()
         is_wrong = is_wrong or guard.track.differs(declaration.at, declaration.sums)

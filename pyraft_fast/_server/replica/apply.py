@@ -441,7 +441,7 @@ class Applier:
             self._proposer.gap_seen(self.sessions.last(head.incarnation, head.start))
 
     def find_row(self, offset: int, words: Any) -> Row | DigestedRow:
-        """Find the handler of a logged command. Raises Unable or NodeFailure if it is missing."""
+        """Find the handler of a command. Raises CannotApply or NodeFailure if it is missing."""
         version = self._rows.version
         row: Row | None = self._rows.find_logged(offset, words[0])
         if row is None and self._has_new_others and self._has_new_others():  # only at level 1

@@ -21,7 +21,7 @@ cdef class Origin:
     cpdef expect(self, Py_ssize_t count)
     cdef wrote(self, long long serial, Py_ssize_t count)
     cdef piggybacked(self, Row row)
-    cdef count_rides(self, Py_ssize_t count)
+    cdef count_piggybacks(self, Py_ssize_t count)
     cpdef queue_read(self, group, Row row, words)
     cpdef bint may_read(self) except -1
     cdef pop_read(self, Row row)

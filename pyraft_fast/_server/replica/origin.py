@@ -54,7 +54,7 @@ class Origin:
         self.piggybacks += row.read_count
         self.waiting += 1
 
-    def count_rides(self, count: int) -> None:
+    def count_piggybacks(self, count: int) -> None:
         """Its newest write is a transaction that includes `count` reads."""
         self.piggybacks += count
 

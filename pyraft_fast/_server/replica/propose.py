@@ -222,7 +222,7 @@ class Proposer:
             nbytes = self.open.commands.add_all(writes)
         batch = self.open
         self._enter(sender, batch, 1)
-        sender.count_rides(len(commands) - len(writes))
+        sender.count_piggybacks(len(commands) - len(writes))
         for offset, words in writes if self._codes else ():
             self._note_calls(batch, offset, words)
         for row, words in commands:

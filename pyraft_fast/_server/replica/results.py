@@ -18,7 +18,7 @@ from pyraft_fast._commands.state.computed import (
     outdate,
 )
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._digest import lying
+from pyraft_fast._native._digest import get_untracked
 from pyraft_fast._native._entry import Header, unpackb
 from pyraft_fast.errors import RaftException, TryAgain
 
@@ -41,7 +41,7 @@ class Results:
     @property
     def state_id(self) -> bytes:
         """The id of the machines' state."""
-        return lying(self._state, ID) or b""
+        return get_untracked(self._state, ID) or b""
 
     def fits(self, heading: Heading, head: Header) -> bool:
         """Whether an entry's results were computed from the state that it finds."""
@@ -70,7 +70,7 @@ class Results:
         changed_before, data = found
         # An error, too, is an answer about the changes before it. They are missing if a command
         # that wraps a call has refused it, which the computing node cannot always foresee.
-        if changed_before != self._changed or lying(self._state, ID) != self._id:
+        if changed_before != self._changed or get_untracked(self._state, ID) != self._id:
             raise not_executed(words)
         error = self._errors.get(position)
         answer, has_changed = self.computer.apply(words, data, error, is_awaited)

@@ -50,7 +50,7 @@ from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._server.upgrades import apply_stall
 from pyraft_fast._server.upgrades.agreement import Program
-from pyraft_fast._server.upgrades.programs import Unable
+from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
@@ -192,7 +192,7 @@ class Shard(VersionOwner):
         if self.consensus is not None:
             self.consensus.digests(nid, note)
 
-    def find_data(self, error: Unable) -> None:
+    def find_data(self, error: CannotApply) -> None:
         self.repair.reload.poll(error)
 
     def fetch(self, index: int, nid: str) -> None:
@@ -460,7 +460,7 @@ class Shard(VersionOwner):
     def apply_failed(self, error: Exception) -> None:
         """Stand still before an entry that this program cannot run. Other errors are fatal."""
         index = self.applier.index
-        if isinstance(error, Unable):
+        if isinstance(error, CannotApply):
             self.applier.index = error.index - 1
             self.stall.begin(error)
             self.update_loading()

@@ -26,7 +26,7 @@ from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._native import _entry
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.upgrades.programs import Unable, lacking
+from pyraft_fast._server.upgrades.programs import CannotApply, lacking
 from pyraft_fast._server.upgrades.versions import Versions
 
 POLL_SECONDS: Final = 0.05  # between checks for the handler
@@ -42,7 +42,7 @@ UNSTATED: Final = Meaning(1, 0, False)
 
 
 def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
-    """Raise Unable if an entry has one of the commands that only other nodes can run."""
+    """Raise CannotApply if an entry has one of the commands that only other nodes can run."""
     for offset, words in _entry.decode_record(record):
         if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):
             keys = [key_of(0, str(write[0]).lower()) for write in words[2]]
@@ -59,12 +59,12 @@ class StallOwner(Protocol):
     """The shard, as an apply stall sees it."""
 
     def go_on(self) -> None: ...
-    def find_data(self, error: Unable) -> None: ...
+    def find_data(self, error: CannotApply) -> None: ...
     def fail(self, text: str, status: int) -> None: ...
 
 
 class ApplyStall:
-    """Handles an `Unable` until the log can continue. Loop thread only."""
+    """Handles an `CannotApply` until the log can continue. Loop thread only."""
 
     def __init__(
         self,
@@ -77,12 +77,12 @@ class ApplyStall:
         self._loop = loop
         self._versions = versions
         self._owner = owner
-        self.error: Unable | None = None
+        self.error: CannotApply | None = None
         self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.is_fetching = False  # records are skipped until a snapshot comes
         self.after_entry: Callable[[], None] | None = (
-            None  # the shard calls it; it may raise Unable
+            None  # the shard calls it; it may raise CannotApply
         )
 
     def __bool__(self) -> bool:
@@ -93,7 +93,7 @@ class ApplyStall:
         """Whether part of the entry was applied, so that the data must not go into a snapshot."""
         return self.error is not None and self.error.is_begun
 
-    def begin(self, error: Unable) -> None:
+    def begin(self, error: CannotApply) -> None:
         """Start waiting at the entry that raised `error`."""
         self.error = error
         self._since = self._loop.time()

@@ -23,7 +23,7 @@ CURE: Final = (
 Function = Callable[..., Any]
 
 
-class Unable(RaftException):
+class CannotApply(RaftException):
     """This program cannot run entry `index` of the log as it ran before.
 
     `name` is the command that it lacks, if any. With `is_begun`, part of the entry is already
@@ -41,7 +41,7 @@ class Unable(RaftException):
         self.cure = cure
 
 
-def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> Unable:
+def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> CannotApply:
     """The error for an entry with a command that this program does not have."""
     what = name if name.startswith("machine ") else f"handler {name!r}"
     text = (
@@ -51,7 +51,7 @@ def lacking(index: int, name: str, meaning: Meaning, is_begun: bool = False) -> 
         else f"entry {index} of the log needs handler {name!r} as it was then, and this "
         "program does not have it, or with other code"
     )
-    return Unable(text, index, name, is_begun)
+    return CannotApply(text, index, name, is_begun)
 
 
 def meaning_of(function: Function, version: int, is_stated: bool) -> Meaning:

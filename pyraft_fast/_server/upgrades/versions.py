@@ -725,7 +725,7 @@ class Versions:
         return refused
 
     def _step(self, name: str) -> Function:
-        """The handler for a step of a migration. Raises Unable."""
+        """The handler for a step of a migration. Raises CannotApply."""
         function = self.machines.step(name, self.may_accept)
         _, machine, version, *_ = *name.split(), "", "0"
         if function is None:

@@ -26,7 +26,7 @@ from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.replica.apply import Applier, NodeFailure
 from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents
 from pyraft_fast._server.replica.row import UNLIMITED, Row
-from pyraft_fast._server.upgrades.programs import Functions, Unable
+from pyraft_fast._server.upgrades.programs import CannotApply, Functions
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.replay.differences import held_by
@@ -69,7 +69,7 @@ class _ReplayApplier(Applier):
             self.ours += 1
             try:
                 return self._rows.find_logged(offset, words[0])
-            except Unable:  # a migration that this program lacks
+            except CannotApply:  # a migration that this program lacks
                 return Row(words[0], self._lack, 1, UNLIMITED, self._rows.failures)
         try:
             return super().find_row(offset, words)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from pyraft_fast._native._digest import lying
+from pyraft_fast._native._digest import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.shape import FieldMigration
@@ -41,7 +41,7 @@ class Conversion:
 
     def current(self, name: str, stored: Any) -> Any:
         """A stored value as the new version stores it."""
-        found = lying(self.spare.data, name)
+        found = get_untracked(self.spare.data, name)
         return stored if found is None else found
 
     def written(self, names: Iterable[str]) -> None:
@@ -90,14 +90,14 @@ class Converter(Conversion):
         """The name and new value of the next item, which is None if it is gone."""
         name = self._todo.pop() if self._todo else self.dirty.popitem()[0]
         self.dirty.pop(name, None)
-        stored = lying(self._old, name)
+        stored = get_untracked(self._old, name)
         return name, None if stored is None else self._convert(name, stored)
 
     def begin_switch(self) -> None:
         """Convert the remaining items into `values`."""
         self.values = {}
         for name in self._old if self._todo is None else (*self._todo, *self.dirty):
-            if (stored := lying(self._old, name)) is not None:
+            if (stored := get_untracked(self._old, name)) is not None:
                 self.values[name] = self._convert(name, stored)
 
     def _convert(self, name: str, stored: Any) -> Any:

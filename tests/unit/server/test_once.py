@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._native import _entry
 from pyraft_fast._server.upgrades.agreement import LEGACY
 from pyraft_fast._server.upgrades.apply_stall import check_known
-from pyraft_fast._server.upgrades.programs import Unable
+from pyraft_fast._server.upgrades.programs import CannotApply
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 SOON_MS = 30_000
@@ -283,5 +283,5 @@ def test_a_write_inside_may_be_one_that_only_others_can_run() -> None:
     batch.add(["RAFT.ONCE", "s", "1", "9", "Price", "tea"], -3)
     record = _entry.seal(_entry.KIND_COMMANDS, 5, 1, 1, 0, 0, 0, 1, batch.take())
     check_known(5, record, {"sell": Meaning(1, 0, False)})
-    with pytest.raises(Unable, match="handler 'price'"):
+    with pytest.raises(CannotApply, match="handler 'price'"):
         check_known(5, record, {"price": Meaning(1, 0, False)})

@@ -22,7 +22,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.watches import ClientWatches
 from pyraft_fast._server.upgrades.agreement import LEGACY
 from pyraft_fast._server.upgrades.apply_stall import check_known
-from pyraft_fast._server.upgrades.programs import Unable
+from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast.errors import TryAgain
 from tests.unit.commands.conftest import newer_client, redis_client
 from tests.unit.server.comparable_clients import Talker, talkers
@@ -294,7 +294,7 @@ def test_a_write_inside_exec_may_ask_for_what_only_others_can_run() -> None:
     batch.add([EXEC, [1, 1, 1], [["set", "k", "v"], ["Price", "tea"]]], SYSTEM_OFFSET)
     record = _entry.seal(_entry.KIND_COMMANDS, 5, 1, 1, 0, 0, 0, 1, batch.take())
     check_known(5, record, {"sell": Meaning(1, 0, False), "1:exec": Meaning(1, 0, False)})
-    with pytest.raises(Unable, match="handler 'price'"):
+    with pytest.raises(CannotApply, match="handler 'price'"):
         check_known(5, record, {"price": Meaning(1, 0, False)})
 
 
