@@ -4,7 +4,7 @@
  * of overhead. It has no references, so the garbage collector ignores it. The type belongs to
  * `_entry`. Other code may read `code`, `size` and `data` through a borrowed reference.
  * They are immutable, except for long strings that only the keyspace holds
- * (_digest_strings.pxi). */
+ * (_keyspace_strings.pxi). */
 #ifndef PYRAFT_FAST_PACKED_VALUE_H
 #define PYRAFT_FAST_PACKED_VALUE_H
 

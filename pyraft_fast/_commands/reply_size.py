@@ -14,7 +14,7 @@ from typing import Any, Final
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
 from pyraft_fast._commands.words import Words, integer
-from pyraft_fast._native._digest import PackedList, PackedSet, PackedSortedSet
+from pyraft_fast._native._keyspace import PackedList, PackedSet, PackedSortedSet
 
 _SAMPLES: Final = 4
 _ELEMENT_BYTES: Final = 8  # protocol overhead per element

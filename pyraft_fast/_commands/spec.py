@@ -27,7 +27,7 @@ from weakref import WeakKeyDictionary
 
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
-from pyraft_fast._native import _digest
+from pyraft_fast._native import _keyspace
 from pyraft_fast.errors import CommandError
 
 WRITE: Final = "write"  # goes through the log
@@ -55,9 +55,9 @@ GiveBack = Callable[[Any, Any], list[list[Any]]]
 class Source(IntEnum):
     """Whose code a command runs. The numbers are those that digests use."""
 
-    BUILT_IN = _digest.BUILT_IN
-    HANDLER = _digest.HANDLER
-    MACHINE = _digest.MACHINE
+    BUILT_IN = _keyspace.BUILT_IN
+    HANDLER = _keyspace.HANDLER
+    MACHINE = _keyspace.MACHINE
 
 
 class DeclaredVersion(NamedTuple):

@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
 from pyraft_fast._limits import BULK_BYTES_MAX
-from pyraft_fast._native._digest import StringView
+from pyraft_fast._native._keyspace import StringView
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("bitmap")

@@ -34,7 +34,7 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
-from pyraft_fast._native._digest import PackedHash, StringView
+from pyraft_fast._native._keyspace import PackedHash, StringView
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("hash")

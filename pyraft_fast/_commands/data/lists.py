@@ -29,8 +29,8 @@ from pyraft_fast._commands.words import (
     positive,
     syntax_error,
 )
-from pyraft_fast._native._digest import PackedList
 from pyraft_fast._native._elements import places_of
+from pyraft_fast._native._keyspace import PackedList
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY
 

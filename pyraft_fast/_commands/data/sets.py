@@ -30,7 +30,7 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
-from pyraft_fast._native._digest import PackedSet
+from pyraft_fast._native._keyspace import PackedSet
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("set")

@@ -33,7 +33,7 @@ from pyraft_fast._commands.words import (
     text,
 )
 from pyraft_fast._limits import BULK_BYTES_MAX
-from pyraft_fast._native._digest import StringView
+from pyraft_fast._native._keyspace import StringView
 from pyraft_fast.errors import CommandError, WrongType
 
 COMMANDS: Final = Commands("string")

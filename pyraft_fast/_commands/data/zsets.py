@@ -30,7 +30,7 @@ from pyraft_fast._commands.words import (
     read_scan,
     syntax_error,
 )
-from pyraft_fast._native._digest import PackedSortedSet
+from pyraft_fast._native._keyspace import PackedSortedSet
 from pyraft_fast._native._resp import float_digits
 from pyraft_fast.errors import CommandError, WrongType
 from pyraft_fast.protocol.replies import NIL_ARRAY

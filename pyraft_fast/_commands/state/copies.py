@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream
-from pyraft_fast._native import _digest
+from pyraft_fast._native import _keyspace
 from pyraft_fast.errors import CommandError
 
 FIXED: Final = frozenset({type(None), bool, int, float, str, bytes})
@@ -19,7 +19,7 @@ FIXED: Final = frozenset({type(None), bool, int, float, str, bytes})
 
 def copied(value: Any) -> Any:
     """A value that shares no container with this one."""
-    return value if type(value) in FIXED else _digest.copied(value, copy_other)
+    return value if type(value) in FIXED else _keyspace.copied(value, copy_other)
 
 
 def handed_out(value: Any) -> Any:
@@ -41,7 +41,7 @@ def copy_other(value: Any) -> Any:
         return entries
     if isinstance(value, list):
         items = copy.copy(value) if hasattr(value, "__dict__") else list.__new__(kind)
-        items[:] = _digest.copied(list(value), copy_other)
+        items[:] = _keyspace.copied(list(value), copy_other)
         return items
     if isinstance(value, tuple):
         return tuple.__new__(kind, map(copied, value))
@@ -56,6 +56,6 @@ _VIEWS: Final[dict[type, Callable[[Any], Any]]] = {  # views would show later ch
     type({}.keys()): lambda names: dict.fromkeys(names).keys(),
     type({}.values()): lambda parts: dict(enumerate(map(copied, parts))).values(),
     type({}.items()): lambda items: {name: copied(part) for name, part in items}.items(),
-    _digest.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
-    _digest.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
+    _keyspace.LiveValues: lambda parts: dict(enumerate(map(copied, parts))).values(),
+    _keyspace.LiveItems: lambda items: {name: copied(part) for name, part in items}.items(),
 }

@@ -25,7 +25,7 @@ from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.words import int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
-from pyraft_fast._native._digest import DigestedRow
+from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast.errors import CommandError, StorageError
 
 if TYPE_CHECKING:
@@ -192,7 +192,7 @@ class Databases:
         """Run part of a command in another database, and include its changes in the digests."""
         self.check(number)
         store = self.enter(number)
-        if not self.is_digesting or store.tracker.on:
+        if not self.is_digesting or store.tracker.is_digesting:
             return run(store)
         part = _Part(name_in(name, number), lambda node, words: run(store))
         changed: T = DigestedRow(part, store.tracker, store.data, store.deadlines).function(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
 
-from pyraft_fast._native._digest import Keyspace, KeyTracker
+from pyraft_fast._native._keyspace import Keyspace, KeyTracker
 
 Key = Any  # str from clients; in-process calls can use other types, such as bytes
 T = TypeVar("T")

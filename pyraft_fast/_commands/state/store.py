@@ -12,7 +12,7 @@ deadline is in milliseconds: positive for the log's clock, negative for the wall
 Invariants:
 
 - `data` and `deadlines` are never replaced. They record which keys are touched while the store's
-  the tracker is on (`_digest`).
+  the tracker is on (`_keyspace`).
 - Every deadline has an item in its clock's heap, at that time or earlier. Extending a deadline, as
   web sessions do on every request, leaves the item alone. When a stale item reaches the top, it is
   moved to the right time or dropped.
@@ -67,7 +67,7 @@ from pyraft_fast._commands.types import (
 )
 from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._limits import WARM_MAX
-from pyraft_fast._native import _digest
+from pyraft_fast._native import _keyspace
 from pyraft_fast._native._elements import count_between
 from pyraft_fast._native._entry import Packed
 from pyraft_fast.errors import CommandError
@@ -79,20 +79,20 @@ _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of 
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
 DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
-_digest.register(RedisList, _digest.RUN)
-_digest.register(LongList, _digest.BLOCKS)
-_digest.know_long(LongList)
-_digest.register(RedisSet, _digest.ITEMS)
-_digest.register(SetReply, _digest.ITEMS)
-_digest.register(SortedSet, _digest.SCORES)
-_digest.register(Stream, _digest.ITEMS)
-_digest.register(TreeNode, _digest.TREE)
-_digest.register(ExpiringHash, _digest.TREE)
+_keyspace.register(RedisList, _keyspace.RUN)
+_keyspace.register(LongList, _keyspace.BLOCKS)
+_keyspace.know_long(LongList)
+_keyspace.register(RedisSet, _keyspace.ITEMS)
+_keyspace.register(SetReply, _keyspace.ITEMS)
+_keyspace.register(SortedSet, _keyspace.SCORES)
+_keyspace.register(Stream, _keyspace.ITEMS)
+_keyspace.register(TreeNode, _keyspace.TREE)
+_keyspace.register(ExpiringHash, _keyspace.TREE)
 for _kind, _code in (
     (str, PLAIN), (list, PLAIN), (dict, HASH), (ExpiringHash, EXPIRING_HASH),
     (RedisList, LIST), (RedisSet, SET), (SortedSet, SORTED_SET),
 ):  # fmt: skip
-    _digest.pack_as(_kind, _code)
+    _keyspace.pack_as(_kind, _code)
 
 
 def due_item(deadline: int, key: Key) -> Due:
@@ -140,12 +140,12 @@ class Store:
 
     def __init__(self, main: Store | None = None, number: int | str = 0) -> None:
         self.number = number
-        self.tracker = _digest.KeyTracker()
-        self.outcome: _digest.Outcome = _digest.Outcome() if main is None else main.outcome
-        self.data = _digest.Keyspace(self.tracker)
+        self.tracker = _keyspace.KeyTracker()
+        self.outcome: _keyspace.Outcome = _keyspace.Outcome() if main is None else main.outcome
+        self.data = _keyspace.Keyspace(self.tracker)
         # What is stored at a key, which may be packed or expired. The access is not recorded.
         self.get_raw: Callable[[Key], Any] = dict.get.__get__(self.data)
-        self.deadlines = _digest.Keyspace(self.tracker)  # key -> deadline, see above
+        self.deadlines = _keyspace.Keyspace(self.tracker)  # key -> deadline, see above
         self.data.link_deadlines(self.deadlines)
         self.data.pack(WARM_MAX if main is None else main.data.warm_max)
         self.removed = 0  # expired keys that `remove_due` has removed; digests include this
@@ -369,7 +369,7 @@ class Store:
         return self.data.live(key) if type(value) is Packed else value
 
     def peek(self, key: Key, words: Sequence[Any] = ()) -> Any:
-        """Like `find`, but may return a view of a packed collection (`_digest.PackedView`).
+        """Like `find`, but may return a view of a packed collection (`_keyspace.PackedView`).
 
         The caller may look up only the command's `words` after the key, and must not keep the view.
         """

@@ -8,7 +8,7 @@ removed.
 A stored container must also have a single owner. One that is referenced elsewhere, such as a
 default argument, is copied.
 
-`_digest.WriteHandler` detects these cases, and this module handles them.
+`_keyspace.WriteHandler` detects these cases, and this module handles them.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, copy_other
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
-from pyraft_fast._native import _digest
-from pyraft_fast._native._digest import StoredContainers, storable, storable_key
+from pyraft_fast._native import _keyspace
+from pyraft_fast._native._keyspace import StoredContainers, storable, storable_key
 
 STORABLE: Final = "None, bool, int of 64 bits, float, str, bytes, and lists and dicts of these"
-NESTED_MAX: Final = 100  # levels of containers, as in `_digest` and `codes`
+NESTED_MAX: Final = 100  # levels of containers, as in `_keyspace` and `codes`
 SHOWN_MAX: Final = 128  # characters of a key or path in an error message
 SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
@@ -40,12 +40,12 @@ def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
     return (
         function
         if store.level < rules.CHECKED_VALUES
-        else _digest.WriteHandler(function, store, CHECKER).call
+        else _keyspace.WriteHandler(function, store, CHECKER).call
     )
 
 
 class ValueChecker:
-    """The slow paths that `_digest.WriteHandler` calls for large containers and invalid values."""
+    """Slow paths that `_keyspace.WriteHandler` calls for large containers and invalid values."""
 
     copy = staticmethod(copy_other)
 

@@ -1,7 +1,7 @@
 """A list of thousands of elements, most of which are stored packed.
 
 The object itself is a deque that holds the tail. All other elements are in `middle`: first those in
-`front`, then a series of blocks. A block is a packed value (`_digest.packed_list`), or a list if
+`front`, then a series of blocks. A block is a packed value (`_keyspace.packed_list`), or a list if
 its elements cannot be packed. A packed element costs its length plus one byte.
 
 Handlers see a RedisList. Digests and snapshots do not distinguish the two either.
@@ -18,7 +18,6 @@ from typing import Any, Final, SupportsIndex
 
 from pyraft_fast._commands.types.lists import RedisList
 from pyraft_fast._commands.types.sets import in_order
-from pyraft_fast._native._digest import packed_list
 from pyraft_fast._native._elements import (
     LONG_END_MAX,
     Middle,
@@ -30,6 +29,7 @@ from pyraft_fast._native._elements import (
     places_of,
 )
 from pyraft_fast._native._entry import Packed, packb, packed_has, unpacked
+from pyraft_fast._native._keyspace import packed_list
 from pyraft_fast.errors import CommandError
 
 LONG_MIN: Final = 65_536  # a growing list becomes a LongList at this length

@@ -14,7 +14,7 @@ from bisect import bisect_left
 from typing import Any, Final
 
 from pyraft_fast._commands.types.blocks import Blocks
-from pyraft_fast._native._digest import digest, mix
+from pyraft_fast._native._keyspace import digest, mix
 from pyraft_fast._rdb.streams import BLOCK_BYTES, BLOCK_ENTRIES, ENTRY_BYTES, WORD_BYTES
 
 SEQUENCE_BITS: Final = 64

@@ -17,7 +17,7 @@ from functools import partial
 from typing import Final, NoReturn
 
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._native._digest import Outcome
+from pyraft_fast._native._keyspace import Outcome
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply

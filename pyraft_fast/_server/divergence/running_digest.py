@@ -6,8 +6,8 @@ and never raises into a handler.
 
 A sum adds up mix(index, digest) of each digested entry, modulo 2**64. Two sums that started at
 different indexes can still be compared, because their difference must stay constant. One sum covers
-every 16th entry, and the outcomes of the checked commands in all others (`_digest.Outcome`). It is
-kept in both modes. Mode `all` also keeps one over every entry.
+every 16th entry, and the outcomes of the checked commands in all others (`_keyspace.Outcome`).
+It is kept in both modes. Mode `all` also keeps one over every entry.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from collections import deque
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._digest import DigestedRow, mix
+from pyraft_fast._native._keyspace import DigestedRow, mix
 from pyraft_fast._server.replica.row import Row
 
 OFF: Final = "off"

@@ -21,8 +21,8 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
-from pyraft_fast._native._digest import DigestedRow
 from pyraft_fast._native._entry import KIND_COMMANDS, CommandDecoder, Header, header
+from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._server.divergence.outcomes import OutcomeLog
 from pyraft_fast._server.divergence.running_digest import OFF, Track
@@ -366,7 +366,7 @@ class Applier:
         offset = -store.number
         if offset and is_programs(self._host.store.agreement, unpinned(str(words[0]).lower())):
             offset = 0
-        if store.tracker.on:  # the write is tracked by itself
+        if store.tracker.is_digesting:  # the write is tracked by itself
             store.tracker.end(ONCE, store.data, store.deadlines)
         return self.run_inner(offset, words)
 

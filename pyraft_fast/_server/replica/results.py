@@ -18,8 +18,8 @@ from pyraft_fast._commands.state.computed import (
     outdate,
 )
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._digest import get_untracked
 from pyraft_fast._native._entry import Header, unpackb
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import RaftException, TryAgain
 
 

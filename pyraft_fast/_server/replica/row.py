@@ -11,7 +11,7 @@ from typing import Any, Final
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
 from pyraft_fast._limits import DATABASES_MAX
-from pyraft_fast._native._digest import DigestedRow
+from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._server.replica.command_stats import CommandStats
 from pyraft_fast.errors import HandlerError, RaftException, text_of
 

@@ -21,7 +21,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Handler, Words, int32
-from pyraft_fast._native._digest import DigestedRow, OutcomeHandler, ReadHandler
+from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.replica.once import wrap_once

@@ -1,4 +1,4 @@
-"""Digests and key tracking in their plainest form: the reference for `_digest`."""
+"""Digests and key tracking in their plainest form: the reference for `_keyspace`."""
 
 from __future__ import annotations
 

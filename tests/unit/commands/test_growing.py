@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._native._digest import Keyspace
+from pyraft_fast._native._keyspace import Keyspace
 
 KEYS_MIN = 3000  # a keyspace with this many keys counts as large here
 KINDS: dict[str, Callable[[int], Any]] = {

@@ -13,9 +13,9 @@ import pytest
 from pyraft_fast._commands.data import picks
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.words import raw, text
-from pyraft_fast._native._digest import storable
 from pyraft_fast._native._elements import layouts_hold
 from pyraft_fast._native._entry import Packed
+from pyraft_fast._native._keyspace import storable
 from tests.unit.commands.fake_node import START_MS, FakeNode
 from tests.unit.commands.redis_replies import of_redis, ours
 

@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.codes import clone, freeze, thaw
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._commands.types.long_lists import BLOCK, LONG_END_MAX, LONG_MIN
-from pyraft_fast._native import _digest
+from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Packed
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
@@ -103,7 +103,7 @@ def test_a_long_list_behaves_like_a_list(seed: int) -> None:
         if turn % 10 == 0:
             assert list(ours) == plain == ours
             assert list(reversed(ours)) == plain[::-1]
-            assert _digest.digest(ours) == _digest.digest(RedisList(plain))
+            assert _keyspace.digest(ours) == _keyspace.digest(RedisList(plain))
             twin = copy.copy(ours)
             twin.append("more")
             twin[0] = "other"

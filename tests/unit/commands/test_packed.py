@@ -17,7 +17,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.state.watches import Watch
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast._native import _digest
+from pyraft_fast._native import _keyspace
 from pyraft_fast._native._entry import Chunks, Packed, packed, unpacked
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
@@ -69,7 +69,7 @@ COLLECTIONS: list[Any] = [
 @pytest.mark.parametrize("value", COLLECTIONS, ids=lambda value: type(value).__name__)
 def test_a_collection_comes_back_as_it_was(value: Any) -> None:
     store, was = store_with(ALL), copy.deepcopy(value)
-    frozen, digest = freeze(value), _digest.digest(value)
+    frozen, digest = freeze(value), _keyspace.digest(value)
     store.data["k"] = copy.deepcopy(value)
     store.data["other"] = {}
     assert lying(cooled(store))["k"] is Packed
@@ -78,7 +78,7 @@ def test_a_collection_comes_back_as_it_was(value: Any) -> None:
     assert type(found) is type(value)
     assert found == was
     assert repr(found) == repr(was)
-    assert _digest.digest(found) == digest
+    assert _keyspace.digest(found) == digest
     assert lying(store)["k"] is type(value), "who fetches it gets what lies there"
     assert store.find("k") is found
 

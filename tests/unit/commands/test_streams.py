@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._native._digest import digest
+from pyraft_fast._native._keyspace import digest
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import ReplyError
 from tests.unit.commands.fake_node import START_MS, FakeNode, reloaded, shown

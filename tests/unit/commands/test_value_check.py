@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.codes import freeze, thaw
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import RedisList, RedisSet, SetReply, SortedSet, TreeNode
-from pyraft_fast._native import _digest, _entry
+from pyraft_fast._native import _entry, _keyspace
 from pyraft_fast.errors import CommandError
 
 DAY = datetime.date(2026, 1, 2)
@@ -184,14 +184,14 @@ VALUES = st.recursive(
 
 @given(VALUES)
 def test_a_storable_value_survives_a_snapshot(value: Any) -> None:
-    if _digest.storable(value):
-        assert _digest.digest(reloaded(value)) == _digest.digest(value)
+    if _keyspace.storable(value):
+        assert _keyspace.digest(reloaded(value)) == _keyspace.digest(value)
         assert type(reloaded(value)) is type(value)
 
 
 @given(VALUES)
 def test_a_refused_value_would_not_survive_a_snapshot(value: Any) -> None:
-    if not _digest.storable(value):
+    if not _keyspace.storable(value):
         try:
             after = reloaded(value)
         except CommandError:

@@ -23,7 +23,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._native import _entry
-from pyraft_fast._native._digest import DigestedRow, Keyspace, KeyTracker, digest, mix
+from pyraft_fast._native._keyspace import DigestedRow, Keyspace, KeyTracker, digest, mix
 from pyraft_fast._server.replica.row import Row
 from tests.support.twins import digest_twin
 
@@ -161,7 +161,7 @@ def test_a_finalizer_may_empty_what_is_looked_at() -> None:
 
 def test_digests_do_not_depend_on_the_process() -> None:
     code = (
-        "from pyraft_fast._native._digest import digest\n"
+        "from pyraft_fast._native._keyspace import digest\n"
         "print(digest({'a': {'x', 'y', 'z'}, 'b': ('c', 1.5, b'd', frozenset('efg'))}))"
     )
     printed = {

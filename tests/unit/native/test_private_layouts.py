@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._native import _digest, _elements
+from pyraft_fast._native import _elements, _keyspace
 from tests import ROOT
 
 IS_KNOWN = sys.version_info < (3, 15) and not sysconfig.get_config_var("Py_GIL_DISABLED")
@@ -38,11 +38,11 @@ MISTAKES = {
     ],
 }
 PLAIN_PROGRAM = """
-from pyraft_fast._native import _ahead, _digest, _elements, _memory
+from pyraft_fast._native import _ahead, _keyspace, _elements, _memory
 from pyraft_fast._commands.state.agreement import Agreement
 from tests.unit.commands.fake_node import FakeNode
 
-assert not (_ahead.layout_holds or _digest.layout_holds or _elements.layouts_hold)
+assert not (_ahead.layout_holds or _keyspace.layout_holds or _elements.layouts_hold)
 assert _memory.allocated_bytes() is None and _memory.release(1)
 node, words = FakeNode(), [str(at) for at in range(700)]
 node.store.agree(Agreement(level=3))
@@ -65,7 +65,7 @@ assert node.run("dbsize") == 2
 
 
 def test_known_interpreters_take_the_fast_way() -> None:
-    assert _digest.layout_holds == _elements.layouts_hold == IS_KNOWN
+    assert _keyspace.layout_holds == _elements.layouts_hold == IS_KNOWN
 
 
 @pytest.mark.skipif(not IS_KNOWN or "PYTHONMALLOC" in os.environ, reason="other layouts")

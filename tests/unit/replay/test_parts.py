@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet
-from pyraft_fast._native._digest import Keyspace, KeyTracker
+from pyraft_fast._native._keyspace import Keyspace, KeyTracker
 from pyraft_fast._tools.replay import states
 from pyraft_fast._tools.replay.differences import difference, pack_value
 from pyraft_fast.errors import CommandError

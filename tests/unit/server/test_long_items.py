@@ -10,7 +10,7 @@ import pytest
 from pyraft_fast._commands.state import codes
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
-from pyraft_fast._native._digest import digest
+from pyraft_fast._native._keyspace import digest
 from pyraft_fast._server.replica import apply
 from pyraft_fast._storage import parts, snapshot
 from pyraft_fast.errors import StorageError

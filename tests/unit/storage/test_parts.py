@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._limits import RECORD_BYTES_MAX, SNAPSHOT_CHUNK_BYTES
-from pyraft_fast._native._digest import digest
 from pyraft_fast._native._entry import (
     HEADER_SIZE,
     KIND_CHUNK,
@@ -23,6 +22,7 @@ from pyraft_fast._native._entry import (
     seal,
     unpackb,
 )
+from pyraft_fast._native._keyspace import digest
 from pyraft_fast._storage import dump, snapshot
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast.errors import DamagedFile, SnapshotError

@@ -1,4 +1,4 @@
-# Which values can be stored, and how to copy them. Included by _digest.pyx.
+# Which values can be stored, and how to copy them. Included by _keyspace.pyx.
 #
 # A value must survive a snapshot unchanged, or a node would have different data after a restart. So
 # types are compared exactly: an instance of a subclass would lose its class.

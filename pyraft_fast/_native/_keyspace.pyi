@@ -35,7 +35,7 @@ class ReadOnlyList(list[Any]): ...
 
 @final
 class KeyTracker:
-    on: Final[bool]
+    is_digesting: Final[bool]
     is_behind: bool
     digests_bytes: bool
     has_plain_lists: bool

@@ -1,4 +1,4 @@
-# The outcomes of commands that run a program's code or a script. Included by _digest.pyx.
+# The outcomes of commands that run a program's code or a script. Included by _keyspace.pyx.
 #
 # Each kind of command is digested where that is cheap and complete:
 #

@@ -1,4 +1,4 @@
-# Validates what a program's write handlers store. Included by _digest.pyx.
+# Validates what a program's write handlers store. Included by _keyspace.pyx.
 #
 # A value must survive a snapshot unchanged, or a node would have different data after a restart. So
 # a list or dict may be stored in only one place, since a snapshot would duplicate a shared one.
@@ -223,22 +223,22 @@ cdef class WriteHandler:
         """Run the handler. Raises TypeError if it left a value that cannot be stored."""
         cdef KeyTracker tracker = self.tracker
         cdef StoredContainers stored = tracker.stored
-        if tracker.keeps:  # inside another handler
+        if tracker.checks_values:  # inside another handler
             return self.run(node, words)
         if tracker.is_behind:
             self.store.catch_up()
         stored.words, stored.checker = words, self.checker
         tracker.thread = PyThread_get_thread_ident()
-        tracker.keeps = True
+        tracker.checks_values = True
         if self.outcome.is_open:
             tracker.touched_keys = {}
         try:
             result = self.run(node, words)
         except BaseException as error:
-            tracker.keeps = False
+            tracker.checks_values = False
             self.end(None, error)
             raise
-        tracker.keeps = False
+        tracker.checks_values = False
         self.end(result, None)
         return result
 

@@ -1,4 +1,4 @@
-"""The C interface of _digest for other compiled modules."""
+"""The C interface of _keyspace for other compiled modules."""
 
 cpdef object get_untracked(data, key)
 cpdef bint asked(tracker) except -1

@@ -1,4 +1,4 @@
-# Reads and changes a packed collection without unpacking it. Included by _digest.pyx.
+# Reads and changes a packed collection without unpacking it. Included by _keyspace.pyx.
 #
 # A view has the methods that the commands use on the unpacked type, so one handler serves both. It
 # scans the bytes for each call, as Redis does with a listpack. A change copies them into a new

@@ -1,4 +1,4 @@
-# Packed storage of wide strings and rarely used collections. Included by _digest.pyx.
+# Packed storage of wide strings and rarely used collections. Included by _keyspace.pyx.
 #
 # A packed value is in snapshot encoding (`_entry.packed`), so it must survive that round trip.
 # Types are therefore compared exactly, and an outside reference to any part prevents packing.

@@ -3,11 +3,11 @@
 
 A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:
 
-- `on`: record the keys that are set or removed, and a digest of each fetched container, which the
-  handler may change in place. `KeyTracker.end` folds the handler's name and every changed key,
-  value and deadline into one word.
-- `shut`, for read handlers: refuse to set or remove anything.
-- `keeps`, for a program's write handlers: refuse values that a snapshot could not restore.
+- `is_digesting`: record the keys that are set or removed, and a digest of each fetched container,
+  which the handler may change in place. `KeyTracker.end` folds the handler's name and every changed
+  key, value and deadline into one word.
+- `is_read_only`, for read handlers: refuse to set or remove anything.
+- `checks_values`, for a program's write handlers: refuse values that a snapshot cannot restore.
 
 While a thread has reserved the keyspace, no other thread may set or remove anything.
 
@@ -17,7 +17,7 @@ the node. This module only defines when two results are equal; others act on a d
 
 Equal changes give equal digests in every process. Tracking is bounded, never raises and never
 changes data. To all other code a `Keyspace` is a dict, and packed values are invisible
-(`_digest_packed.pxi`).
+(`_keyspace_packed.pxi`).
 """
 
 from collections import deque
@@ -60,7 +60,7 @@ cdef extern from "pythread.h":
 
 ctypedef unsigned long long u64
 
-include "_digest_value.pxi"
+include "_keyspace_digest.pxi"
 
 cdef enum:
     KEYS_MAX = 1024  # tracked per command; beyond this, only the command's name counts
@@ -76,12 +76,12 @@ include "_growing.pxi"
 
 cdef class Keyspace(GrowingDict)
 
-include "_digest_storable.pxi"
-include "_digest_packed.pxi"
-include "_digest_strings.pxi"
-include "_digest_views.pxi"
-include "_digest_outcome.pxi"
-include "_digest_writing.pxi"
+include "_keyspace_storable.pxi"
+include "_keyspace_packed.pxi"
+include "_keyspace_strings.pxi"
+include "_keyspace_views.pxi"
+include "_keyspace_outcome.pxi"
+include "_keyspace_writing.pxi"
 
 
 @cython.final
@@ -91,19 +91,19 @@ cdef class KeyTracker:
     Only the handler's thread counts. Other threads may read the data while it releases the GIL.
     """
 
-    cdef readonly bint on
+    cdef readonly bint is_digesting
     cdef public bint is_behind  # more keys have expired than the last entry removed
     cdef public bint digests_bytes  # a str counts by its UTF-8 form, which needs no unpacking
     cdef public bint has_plain_lists  # programs see lists as `list`; see `Keyspace.handed`
     cdef unsigned long owner  # the only thread that may change the data, or 0
-    cdef bint keeps  # a program's write handler is running, so `stored` checks its values
+    cdef bint checks_values  # a program's write handler is running, so `stored` checks them
     cdef StoredContainers stored
     # While such a handler's outcome is checked, the keys that it touches: True if it has assigned a
     # new value, False after any other change, or else the digest of the container that it fetched.
     cdef dict touched_keys
-    cdef bint shut
+    cdef bint is_read_only
     cdef unsigned long thread
-    cdef bint over
+    cdef bint has_overflowed
     cdef bint cleared
     cdef dict written
     cdef dict fetched
@@ -118,7 +118,6 @@ cdef class KeyTracker:
 
     def __cinit__(self):
         self.log = []
-        self.on = self.keeps = self.shut = self.over = self.cleared = False
         self.stored = StoredContainers()
         self.written = {}
         self.fetched = {}
@@ -175,25 +174,25 @@ cdef class KeyTracker:
 
     def begin(self, /):
         """Start tracking a command."""
-        self.over = self.cleared = False
+        self.has_overflowed = self.cleared = False
         PyDict_Clear(self.written)
         PyDict_Clear(self.fetched)
         self.thread = PyThread_get_thread_ident()
-        self.on = True
+        self.is_digesting = True
 
     def end(self, str name, Keyspace data, Keyspace deadlines, /):
         """The digest of a command: its name and what it changed since `begin`."""
         cdef u64 total = 0
         cdef u64 now
-        self.on = False
-        if not self.over:
+        self.is_digesting = False
+        if not self.has_overflowed:
             for key in self.written:
                 total += mixed(checked(key), state(key, data, deadlines))
             for key, before in self.fetched.items():
                 now = checked(data.get_unpacked(key))
                 if now != <u64>before and key not in self.written:
                     total += mixed(checked(key), state(key, data, deadlines))
-        total = mixed(total, mixed(self.over, self.cleared))
+        total = mixed(total, mixed(self.has_overflowed, self.cleared))
         PyDict_Clear(self.written)
         PyDict_Clear(self.fetched)
         return mixed(mixed(IS_COMMAND, checked(name)), total)
@@ -203,7 +202,7 @@ cdef class KeyTracker:
 
         Returns None if there were too many to track.
         """
-        if self.over or self.cleared:
+        if self.has_overflowed or self.cleared:
             return None
         changed, others = list(self.written), []
         for key, before in self.fetched.items():
@@ -220,33 +219,38 @@ cdef class KeyTracker:
         if tracks:
             self.begin()
         self.thread = PyThread_get_thread_ident()
-        self.shut = True
+        self.is_read_only = True
         return 0
 
     cdef inline bint noting(self) noexcept:
         """Whether to track what this thread does."""
         return (
-            self.on or self.keeps or self.asked is not None or self.watched is not None
-            or self.seen is not None
+            self.is_digesting or self.checks_values or self.asked is not None
+            or self.watched is not None or self.seen is not None
         ) and self.thread == PyThread_get_thread_ident()
 
     cdef inline bint keeping(self) noexcept:
         """Whether this thread runs a program's handler that writes."""
-        return self.keeps and self.thread == PyThread_get_thread_ident()
+        return self.checks_values and self.thread == PyThread_get_thread_ident()
 
     cdef inline bint is_alone(self) noexcept:
         """Whether no digest, watch or blocked client needs to know what is touched."""
-        return not self.on and self.watched is None and self.seen is None and not self.asks()
+        return (
+            not self.is_digesting and self.watched is None and self.seen is None and not self.asks()
+        )
 
     cdef inline bint needs_value(self, object key) except -1:
         """Whether a digest, check or watch must look at the unpacked value of a fetched key."""
         return (
-            self.on or self.keeps or self.shut or (self.watched is not None and key in self.watched)
+            self.is_digesting or self.checks_values or self.is_read_only
+            or (self.watched is not None and key in self.watched)
         )
 
     cdef inline bint refusing(self) noexcept:
         """Whether this thread may change nothing."""
-        return (self.shut and self.thread == PyThread_get_thread_ident()) or self.is_stranger()
+        return (
+            self.is_read_only and self.thread == PyThread_get_thread_ident()
+        ) or self.is_stranger()
 
     cdef inline bint is_stranger(self) noexcept:
         return self.owner != 0 and self.owner != PyThread_get_thread_ident()
@@ -254,10 +258,10 @@ cdef class KeyTracker:
     cdef object unlock(self, Keyspace data):
         """Stop refusing changes. Returns a key that was changed in place, or `_nothing`."""
         cdef u64 now
-        cdef bint was_on = self.on
+        cdef bint was_digesting = self.is_digesting
         changed = _nothing
-        self.on = self.shut = False
-        if was_on:
+        self.is_digesting = self.is_read_only = False
+        if was_digesting:
             for key, before in self.fetched.items():
                 now = checked(data.get_unpacked(key))
                 if now != <u64>before:
@@ -269,7 +273,7 @@ cdef class KeyTracker:
         """Record a touched key for blocked clients. Returns whether digests are off."""
         if self.asked is not None and key in self.asked:
             PyDict_SetItem(self.hits, key, None)
-        return not self.on
+        return not self.is_digesting
 
     cdef void clear(self) noexcept:
         """Record that all keys are gone, which supersedes the tracked changes."""
@@ -314,7 +318,7 @@ cdef class KeyTracker:
         if PyDict_Size(self.written) < KEYS_MAX:
             PyDict_SetItem(self.written, key, None)
         else:
-            self.over = True
+            self.has_overflowed = True
         return 0
 
     cdef int fetch(self, object key, object value) except -1:
@@ -323,7 +327,7 @@ cdef class KeyTracker:
             or PyFloat_Check(value) or PyBytes_Check(value)
         ):
             return 0  # cannot be changed in place
-        if self.keeps:
+        if self.checks_values:
             self.stored.fetch(key, value)
             if self.touched_keys is not None and key not in self.touched_keys:
                 self.touched_keys[key] = in_place_digest(value, self.stored)
@@ -338,7 +342,7 @@ cdef class KeyTracker:
         if PyDict_Size(self.fetched) < KEYS_MAX:
             PyDict_SetItem(self.fetched, key, checked(value))
         else:
-            self.over = True
+            self.has_overflowed = True
         return 0
 
     cdef int fetch_all(self, Keyspace data) except -1:
@@ -349,10 +353,10 @@ cdef class KeyTracker:
             for key in list(self.watched):
                 if PyDict_Contains(data, key):
                     self.fetch(key, data.live(key))
-        if not (self.on or self.keeps):
+        if not (self.is_digesting or self.checks_values):
             return 0
         if PyDict_Size(data) > SCAN_MAX:
-            self.over = True
+            self.has_overflowed = True
             return 0
         for key in dict.keys(data):
             self.fetch(key, data.live(key))
@@ -648,11 +652,11 @@ cdef class Keyspace(GrowingDict):
         return None if found is NULL else self.lent(key, self.held(key, found), is_digested)
 
     cdef object lent(self, object key, object value, bint is_digested):
-        cdef bint on = self.tracker.on
+        cdef bint was_digesting = self.tracker.is_digesting
         if self.tracker.noting():
-            self.tracker.on = on and is_digested
+            self.tracker.is_digesting = was_digesting and is_digested
             self.tracker.fetch(key, value)
-            self.tracker.on = on
+            self.tracker.is_digesting = was_digesting
         return value
 
     def __setitem__(self, key, value, /):
@@ -666,7 +670,7 @@ cdef class Keyspace(GrowingDict):
             else:
                 self.place(key, value)
             return
-        if tracker.keeps:
+        if tracker.checks_values:
             if is_common(<PyObject*> value) and is_common(<PyObject*> key) and tracker.is_alone():
                 self.clear_deadline(key)
                 self.put(key, value)
@@ -676,7 +680,7 @@ cdef class Keyspace(GrowingDict):
             value = tracker.stored.put(self, key, value)
         found = PyDict_GetItemWithError(self, key)
         same = value if found == <PyObject*> value else _nothing
-        if tracker.keeps and (same is _nothing or is_fixed(found)):
+        if tracker.checks_values and (same is _nothing or is_fixed(found)):
             self.clear_deadline(key)  # unless it is the same container, changed in place
         self.place(key, value)
         tracker.write(key, same)
@@ -867,7 +871,7 @@ cdef class ReadHandler:
     def __call__(self, node, words, /):
         """Run the handler. Raises RuntimeError if it changed anything."""
         cdef KeyTracker tracker = self.tracker
-        if tracker.on or tracker.shut:  # inside another handler
+        if tracker.is_digesting or tracker.is_read_only:  # inside another handler
             return self.run(node, words)
         tracker.lock(self.runs % CHECK_EVERY == 0)
         self.runs += 1
