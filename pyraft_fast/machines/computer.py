@@ -21,8 +21,8 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Computer, Result
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast._native._digest import get_untracked
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines.overlay import Overlay
 from pyraft_fast.machines.patches import LENGTH_MIN, apply_patch, make_patch

@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._digest cimport storable
+from pyraft_fast._native._keyspace cimport storable
 
 
 cdef class Form:

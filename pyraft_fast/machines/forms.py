@@ -22,7 +22,7 @@ import msgspec
 from msgspec import inspect as kinds
 
 from pyraft_fast._limits import MIB
-from pyraft_fast._native._digest import storable
+from pyraft_fast._native._keyspace import storable
 from pyraft_fast._native._zones import may_have_zone
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines.codecs import (

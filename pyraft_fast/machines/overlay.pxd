@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._digest cimport get_untracked
+from pyraft_fast._native._keyspace cimport get_untracked
 
 
 cdef class Overlay:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import chain, filterfalse
 from typing import TYPE_CHECKING, Any
 
-from pyraft_fast._native._digest import get_untracked
+from pyraft_fast._native._keyspace import get_untracked
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store

@@ -14,7 +14,7 @@ from typing import Any
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.words import arity_error
-from pyraft_fast._native._digest import get_untracked
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines.forms import Form
 from pyraft_fast.machines.machine import Machine, NothingYet

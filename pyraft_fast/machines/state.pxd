@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._native._digest cimport asked, get_untracked, storable
+from pyraft_fast._native._keyspace cimport asked, get_untracked, storable
 from pyraft_fast.machines.forms cimport Form
 from pyraft_fast.machines.overlay cimport Overlay
 

@@ -28,7 +28,7 @@ import msgspec
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._native._digest import asked, get_untracked, storable
+from pyraft_fast._native._keyspace import asked, get_untracked, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, guarded

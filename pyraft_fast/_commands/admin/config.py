@@ -86,7 +86,7 @@ def _get(node: AdminHost, patterns: Words) -> Map:
     return Map(found)
 
 
-def _set(node: AdminHost, words: Words) -> Any:
+def _set(node: AdminHost, words: Words) -> Future | bool:
     if len(words) % 2:
         raise syntax_error()
     wanted: dict[str, str] = {}

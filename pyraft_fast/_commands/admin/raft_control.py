@@ -45,6 +45,7 @@ from pyraft_fast._commands.words import (
     syntax_error,
 )
 from pyraft_fast.errors import CommandError
+from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Status
 
 COMMANDS: Final = Commands("server")
@@ -68,7 +69,7 @@ HELP: Final = (
 
 
 @COMMANDS.local("ADD_NODE nid address", "0.1.0", "Adds a member to the cluster.", acl=ADMIN)
-def do_add_node(node: AdminHost, words: Words) -> Any:
+def do_add_node(node: AdminHost, words: Words) -> Future:
     return node.request_change("add", str(words[1]), str(words[2]))
 
 
@@ -94,7 +95,7 @@ def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> Any:
     "CHECKPOINT", "0.1.0", "Writes a snapshot and waits for it.", most=ANY, acl=ADMIN,
     complexity=ALL_KEYS,
 )  # fmt: skip
-def do_checkpoint(node: AdminHost, words: Words) -> Any:
+def do_checkpoint(node: AdminHost, words: Words) -> Future:
     if len(words) > 1:
         raise CommandError(
             "a client cannot name the snapshot's file; CHECKPOINT takes no arguments"
@@ -166,7 +167,7 @@ def do_versions(node: AdminHost, words: Words) -> Any:
     "RAFT.BACKUP [name offset]", "0.2.0", "Starts a backup, or returns a piece of one.", most=2,
     group="cluster", acl=ADMIN, has_any_key=True, complexity=ALL_KEYS,
 )  # fmt: skip
-def do_backup(node: AdminHost, words: Words) -> Any:
+def do_backup(node: AdminHost, words: Words) -> Future:
     """Without arguments, start a backup and return its name.
 
     With a name and an offset, return the file's length (-1 while it is being written) and the bytes
@@ -222,7 +223,7 @@ def do_getlog(node: AdminHost, words: Words) -> Any:
     return _log(node, words[1:])
 
 
-def _log(node: AdminHost, limits: Words) -> Any:
+def _log(node: AdminHost, limits: Words) -> Future:
     start, end = ([positive(word) for word in limits] + [None, None])[:2]
     return node.read_log(start, end)
 

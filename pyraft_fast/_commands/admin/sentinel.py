@@ -189,7 +189,7 @@ def _is_down_by_address(node: AdminHost, info: NodeInfo, words: Words) -> list[A
     return [int(is_leader and leader is not None and is_down(info, leader)), "*", 0]
 
 
-def _fail_over(node: AdminHost, info: NodeInfo, words: Words) -> Any:
+def _fail_over(node: AdminHost, info: NodeInfo, words: Words) -> Future:
     _check_name(node, words)
     return node.request_transfer("")
 
@@ -220,7 +220,7 @@ ELSEWHERE: Final = (
     "Tells Sentinel clients which node is the leader.", acl=ADMIN, complexity=INDIRECT,
     leaderless=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_sentinel(node: AdminHost, words: Words) -> Any:
+def do_sentinel(node: AdminHost, words: Words) -> Future:
     if len(words) < 2:
         raise arity_error("sentinel")
     name = option(words[1])

@@ -216,7 +216,7 @@ def _group_refusal(words: Words) -> str:
     pattern_option=_pattern_option, group_refusal=_group_refusal,
     events=events.may_store(events.LIST, "sortstore"),
 )  # fmt: skip
-def do_sort(context: Context, words: Words) -> Any:
+def do_sort(context: Context, words: Words) -> int | list[str | None]:
     store = context.store
     request = _read_request(words)
     found = _answer(store, words, request)
@@ -234,5 +234,5 @@ def do_sort(context: Context, words: Words) -> Any:
     price=costs.all_elements(40), find_keys=_source, pattern_option=_pattern_option,
     group_refusal=_group_refusal,
 )  # fmt: skip
-def do_sort_ro(context: Context, words: Words) -> Any:
+def do_sort_ro(context: Context, words: Words) -> list[str | None]:
     return _answer(context.store, words, _read_request(words, may_store=False))

@@ -13,7 +13,7 @@ import json
 from typing import Any, Final
 
 from pyraft_fast._commands.spec import Commands, not_in_groups
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import TreeNode
 from pyraft_fast._commands.words import Words, arity_error, is_int64, raw, text
 from pyraft_fast._limits import NESTING_MAX
@@ -36,7 +36,7 @@ def _names(path: Any) -> list[str]:
     return names
 
 
-def _top(store: Any, name: str, write: bool) -> Any:
+def _top(store: Store, name: str, write: bool) -> Any:
     value = store.find_for_write(name) if write else store.find(name)
     if value is None:
         raise CommandError(NO_NODE)
@@ -45,7 +45,7 @@ def _top(store: Any, name: str, write: bool) -> Any:
     return value
 
 
-def _node(store: Any, names: list[str], write: bool = False) -> Any:
+def _node(store: Store, names: list[str], write: bool = False) -> Any:
     """The tree node at `names` (not empty). Raises CommandError when there is none."""
     value = _top(store, names[0], write)
     for name in names[1:]:
@@ -110,7 +110,7 @@ def _entries(words: Words, depth: int) -> TreeNode:
     "TGET path [attribute]", "0.1.0", "Returns attributes of a tree node.", most=2,
     has_any_key=True, group_refusal=not_in_groups,
 )  # fmt: skip
-def do_tget(context: Context, words: Words) -> Any:
+def do_tget(context: Context, words: Words) -> str:
     names = _names(words[1])
     if not names:
         if len(words) > 2:

@@ -203,7 +203,7 @@ def _difference(
     return SortedSet(kept.items()), options.has_scores
 
 
-def _reply(result: SortedSet, has_scores: bool) -> Any:
+def _reply(result: SortedSet, has_scores: bool) -> Pairs | list[str]:
     if has_scores:
         return Pairs.of_flat(result.flat(0, len(result)))
     return result.members(0, len(result))
@@ -213,7 +213,7 @@ def _reply(result: SortedSet, has_scores: bool) -> Any:
     "ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "6.2.0",
     "Returns the union of sets.", complexity=LOG_LINEAR, price=costs.all_elements(40),
 )  # fmt: skip
-def do_zunion(context: Context, words: Words) -> Any:
+def do_zunion(context: Context, words: Words) -> Pairs | list[str]:
     return _reply(*_combined(context.store.find, words, 1, _union))
 
 
@@ -221,7 +221,7 @@ def do_zunion(context: Context, words: Words) -> Any:
     "ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "6.2.0",
     "Returns the intersection of sets.", complexity=LOG_LINEAR, price=costs.intersection,
 )  # fmt: skip
-def do_zinter(context: Context, words: Words) -> Any:
+def do_zinter(context: Context, words: Words) -> Pairs | list[str]:
     return _reply(*_combined(context.store.find, words, 1, _inter))
 
 
@@ -229,7 +229,7 @@ def do_zinter(context: Context, words: Words) -> Any:
     "ZDIFF numkeys key ... [WITHSCORES]", "6.2.0", "Returns the difference of sets.",
     complexity=LOG_LINEAR, price=costs.difference,
 )  # fmt: skip
-def do_zdiff(context: Context, words: Words) -> Any:
+def do_zdiff(context: Context, words: Words) -> Pairs | list[str]:
     return _reply(*_difference(context.store.find, words, 1, frozenset({"WITHSCORES"})))
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.lua.costs import string_bytes
 from pyraft_fast._commands.state.scans import HASHES, Scans
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._commands.words import (
     Handler,
@@ -40,7 +40,7 @@ class ScriptScans(Scans):
     starts over. `steps` is what the last call spent on that.
     """
 
-    def __init__(self, store: Any) -> None:
+    def __init__(self, store: Store) -> None:
         super().__init__(store)
         self._copies: dict[Any, tuple[dict[Any, None], HashOrder]] = {}
         self.steps = 0

@@ -23,7 +23,7 @@ from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.repairs import Repairs
-from pyraft_fast._commands.words import int32
+from pyraft_fast._commands.words import Words, int32
 from pyraft_fast._limits import DATABASES_MAX, NAME_LENGTH_MAX
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast.errors import CommandError, StorageError
@@ -74,7 +74,7 @@ def inside(node: Any, number: int) -> Any:
 def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
     """Wrap a handler so that it always runs in database `number`."""
 
-    def handler(node: Any, words: Any) -> Any:
+    def handler(node: Any, words: Words) -> Any:
         return function(inside(node, number), words)
 
     return handler
@@ -85,13 +85,13 @@ def select(node: Any, word: Any) -> Any:
     return inside(node, node.store.databases.find(word))
 
 
-def run_apart(node: Any, function: Callable[..., Any], words: Any) -> Any:
+def run_apart(node: Any, function: Callable[..., Any], words: Words) -> Any:
     """Run a script's command in a database other than the one the script started in."""
     store = node.store
     return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))
 
 
-def do_count(context: Context, words: Any) -> None:
+def do_count(context: Context, words: Words) -> None:
     """Apply `COUNT number`, which sets the number of databases. Higher ones keep their keys."""
     context.store.databases.count = words[1]
 

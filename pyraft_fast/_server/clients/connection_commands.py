@@ -132,7 +132,7 @@ def quit_(connection: Connection, words: Words) -> Any:
     "RESET", "6.2.0", "Resets the connection.", before_auth=True, in_multi=True, fast=True,
     before_joining=True, harmless=True,
 )  # fmt: skip
-def reset(connection: Connection, words: Words) -> Any:
+def reset(connection: Connection, words: Words) -> Status:
     subscriptions.end(connection)
     connection.proto = 2
     connection.name = ""
@@ -150,7 +150,7 @@ def reset(connection: Connection, words: Words) -> Any:
 @COMMANDS.connection(
     "SELECT index", "1.0.0", "Selects the database for later commands.", fast=True, leaderless=True
 )
-def select(connection: Connection, words: Words) -> Any:
+def select(connection: Connection, words: Words) -> Status:
     front = connection.front
     try:
         if words[1] != "0" and (refusal := front.gate.unavailable()) is not None:
@@ -166,7 +166,7 @@ def select(connection: Connection, words: Words) -> Any:
     "MULTI", "1.2.0", "Begins a transaction: commands wait for EXEC.", group="transactions",
     in_multi=True, at_once=True, fast=True, before_joining=True,
 )  # fmt: skip
-def multi(connection: Connection, words: Words) -> Any:
+def multi(connection: Connection, words: Words) -> bool:
     if connection.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
     connection.last_command = "multi"
@@ -186,7 +186,7 @@ def exec_(connection: Connection, words: Words) -> Any:
 @COMMANDS.connection(
     "DISCARD", "2.0.0", "Discards a transaction.", group="transactions", in_multi=True, fast=True
 )
-def discard(connection: Connection, words: Words) -> Any:
+def discard(connection: Connection, words: Words) -> Status:
     if connection.transaction is None:
         raise CommandError("DISCARD without MULTI")
     transactions.discard(connection)
@@ -197,7 +197,7 @@ def discard(connection: Connection, words: Words) -> Any:
     "WATCH key ...", "2.2.0", "Makes the next transaction run only if none of these keys changes.",
     group="transactions", in_multi=True, access="", fast=True, needs_data=True,
 )  # fmt: skip
-def watch(connection: Connection, words: Words) -> Any:
+def watch(connection: Connection, words: Words) -> dict[str, bytes]:
     if connection.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
     connection.front.watching.watch(connection, words[1:])
@@ -207,7 +207,7 @@ def watch(connection: Connection, words: Words) -> Any:
 @COMMANDS.connection(
     "UNWATCH", "2.2.0", "Forgets all watched keys.", group="transactions", at_once=True, fast=True
 )
-def unwatch(connection: Connection, words: Words) -> Any:
+def unwatch(connection: Connection, words: Words) -> Status:
     connection.front.watching.leave(connection)
     return OK
 
@@ -215,18 +215,18 @@ def unwatch(connection: Connection, words: Words) -> Any:
 # CLIENT and its subcommands
 
 
-def client_setname(connection: Connection, words: Words) -> Any:
+def client_setname(connection: Connection, words: Words) -> Status:
     """CLIENT SETNAME name."""
     connection.name = valid_name(words[2])
     return OK
 
 
-def client_getname(connection: Connection, words: Words) -> Any:
+def client_getname(connection: Connection, words: Words) -> str | None:
     """CLIENT GETNAME: nil when there is none."""
     return connection.name or None
 
 
-def client_setinfo(connection: Connection, words: Words) -> Any:
+def client_setinfo(connection: Connection, words: Words) -> Status:
     """CLIENT SETINFO LIB-NAME|LIB-VER value, or CLIENT SETINFO ERRORS DETAILED."""
     field = words[2].lower()
     if not is_plain(words[3]):
@@ -242,7 +242,7 @@ def client_setinfo(connection: Connection, words: Words) -> Any:
     return OK
 
 
-def client_id(connection: Connection, words: Words) -> Any:
+def client_id(connection: Connection, words: Words) -> int:
     """CLIENT ID: grows with every connection to this node."""
     return connection.id
 
@@ -277,12 +277,12 @@ def describe(connection: Connection) -> str:
     )
 
 
-def client_info(connection: Connection, words: Words) -> Any:
+def client_info(connection: Connection, words: Words) -> Verbatim:
     """CLIENT INFO has only Redis' own fields, because go-redis rejects any other."""
     return Verbatim(describe(connection) + "\n")
 
 
-def client_list(connection: Connection, words: Words) -> Any:
+def client_list(connection: Connection, words: Words) -> Verbatim:
     """CLIENT LIST [TYPE type | ID id ...]: a line for each connection."""
     clients = connection.front.clients
     chosen = list(clients.values())
@@ -313,7 +313,7 @@ def type_of(connection: Connection) -> str:
     return "normal" if subscriptions.find(connection) is None else "pubsub"
 
 
-def client_kill(connection: Connection, words: Words) -> Any:
+def client_kill(connection: Connection, words: Words) -> Status | int:
     """CLIENT KILL addr:port, or CLIENT KILL with filters, which returns a count."""
     clients = list(connection.front.clients.values())
     if len(words) == 3:
@@ -365,7 +365,7 @@ def kill(connection: Connection, victims: list[Connection]) -> None:
             victim.abort()
 
 
-def client_reply(connection: Connection, words: Words) -> Any:
+def client_reply(connection: Connection, words: Words) -> Status | dict[str, bytes]:
     """CLIENT REPLY ON|OFF|SKIP: SKIP silences the next command alone."""
     mode = words[2].upper()
     if mode == "ON":
@@ -381,7 +381,7 @@ def client_reply(connection: Connection, words: Words) -> Any:
     return NO_REPLY
 
 
-def client_on_off(connection: Connection, words: Words) -> Any:
+def client_on_off(connection: Connection, words: Words) -> Status:
     """CLIENT NO-EVICT|NO-TOUCH ON|OFF. NO-TOUCH has no effect."""
     if words[2].upper() not in ("ON", "OFF"):
         raise CommandError("syntax error")
@@ -390,7 +390,7 @@ def client_on_off(connection: Connection, words: Words) -> Any:
     return OK
 
 
-def client_pause(connection: Connection, words: Words) -> Any:
+def client_pause(connection: Connection, words: Words) -> Status:
     """CLIENT PAUSE milliseconds [WRITE|ALL]: hold the commands of this node's clients."""
     pause_ms = integer(words[2], "timeout is not an integer or out of range")
     if pause_ms < 0:
@@ -401,14 +401,14 @@ def client_pause(connection: Connection, words: Words) -> Any:
     return OK
 
 
-def client_unpause(connection: Connection, words: Words) -> Any:
+def client_unpause(connection: Connection, words: Words) -> Status:
     """CLIENT UNPAUSE."""
     connection.front.gate.unpause()
     connection.front.resume()
     return OK
 
 
-def client_unblock(connection: Connection, words: Words) -> Any:
+def client_unblock(connection: Connection, words: Words) -> int:
     """CLIENT UNBLOCK id [TIMEOUT|ERROR]: end another client's blocking command."""
     other = connection.front.clients.get(integer(words[2]))
     reason = words[3].upper() if len(words) == 4 else "TIMEOUT"
@@ -421,7 +421,7 @@ def client_unblock(connection: Connection, words: Words) -> Any:
     return 1
 
 
-def client_consistency(connection: Connection, words: Words) -> Any:
+def client_consistency(connection: Connection, words: Words) -> str:
     """CLIENT CONSISTENCY [linearizable | lease | local | max-age MS | default]."""
     if len(words) == 2:
         return str(connection.read_mode.wanted).replace(":", " ")

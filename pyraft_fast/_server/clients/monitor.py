@@ -176,7 +176,7 @@ def _line(text: str) -> PubSubMessage:
 @COMMANDS.connection(
     "MONITOR", "1.0.0", "Streams the commands that clients send.", acl=ADMIN, gives_way=True
 )
-def monitor(connection: Connection, words: Words) -> Any:
+def monitor(connection: Connection, words: Words) -> Status:
     monitors = connection.front.monitors
     if connection not in monitors and len(monitors) >= MONITORS_MAX:
         raise CommandError(f"there are {MONITORS_MAX} monitors already")

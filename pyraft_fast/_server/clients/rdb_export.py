@@ -13,7 +13,7 @@ import os
 import secrets
 import signal
 import threading
-from typing import Any, Final, NoReturn
+from typing import Any, BinaryIO, Final, NoReturn
 
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
@@ -70,7 +70,7 @@ class Export(ParkedReply):
         connection.front.calls.submit(read)
         connection.front.flush_soon()
 
-    def _start(self, read: Any) -> None:
+    def _start(self, read: object) -> None:
         front = self._connection.front
         error = read if isinstance(read, RaftException) else front.gate.unavailable()
         if error is not None or self.done():
@@ -125,7 +125,7 @@ def _reap(pid: int) -> None:
             os.waitpid(pid, 0)
 
 
-def _write_and_exit(store: Store, form: str, file: Any) -> NoReturn:
+def _write_and_exit(store: Store, form: str, file: BinaryIO) -> NoReturn:
     """The child. If the node dies, the next write fails and ends it."""
     try:
         detach(file.fileno())

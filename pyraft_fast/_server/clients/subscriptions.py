@@ -97,7 +97,7 @@ def describe(subscriber: Subscriber | None) -> str:
     "SSUBSCRIBE shardchannel ...", "7.0.0", "Listens to sharded channels.", channels=slice(1, None),
     needs_data=True,
 )  # fmt: skip
-def subscribe(connection: Connection, words: Words) -> Any:
+def subscribe(connection: Connection, words: Words) -> dict[str, bytes]:
     front = connection.front
     connection.block()
     channels_of(connection).held[connection] = []
@@ -185,7 +185,7 @@ def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -
 @COMMANDS.connection(
     "SUNSUBSCRIBE [shardchannel] ...", "7.0.0", "Leaves sharded channels.", has_slot=False
 )
-def unsubscribe(connection: Connection, words: Words) -> Any:
+def unsubscribe(connection: Connection, words: Words) -> Push | dict[str, bytes]:
     verb = words[0].lower()
     kind = verb.removesuffix("unsubscribe")
     subscriber = find(connection) or Subscriber(connection)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._commands.words import integer
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 Words = list[str]
 
 
-def client_tracking(connection: Connection, words: Words) -> Any:
+def client_tracking(connection: Connection, words: Words) -> Status:
     """CLIENT TRACKING ON|OFF [option ...]; CLIENT HELP lists the options."""
     modes, redirect, prefixes = _read_options(connection, words)
     tracking, client = tracking_of(connection), find(connection)
@@ -97,7 +97,7 @@ def _check_prefix(prefix: str, others: list[str], which: str) -> None:
             )
 
 
-def client_caching(connection: Connection, words: Words) -> Any:
+def client_caching(connection: Connection, words: Words) -> Status:
     """CLIENT CACHING YES|NO: whether the keys of the next command are tracked."""
     client, answer = find(connection), words[2].upper()
     if client is None:
@@ -117,7 +117,7 @@ def client_caching(connection: Connection, words: Words) -> Any:
     return Status("OK")
 
 
-def client_trackinginfo(connection: Connection, words: Words) -> Any:
+def client_trackinginfo(connection: Connection, words: Words) -> Map:
     """CLIENT TRACKINGINFO: how this connection tracks."""
     client = find(connection)
     if client is None:
@@ -134,7 +134,7 @@ def client_trackinginfo(connection: Connection, words: Words) -> Any:
     return Map({"flags": RedisSet(flags), "redirect": client.redirect, "prefixes": prefixes})
 
 
-def client_getredir(connection: Connection, words: Words) -> Any:
+def client_getredir(connection: Connection, words: Words) -> int:
     """CLIENT GETREDIR: the id that gets the invalidations, or 0 without redirection."""
     client = find(connection)
     return -1 if client is None else client.redirect

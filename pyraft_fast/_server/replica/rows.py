@@ -280,7 +280,7 @@ class Rows:
         row.offset, row.waits_if = whole.offset, waits_if
         return row
 
-    def _wait(self, whole: Row, node: Any, words: Any) -> Any:
+    def _wait(self, whole: Row, node: Any, words: Words) -> Any:
         return self.waits.begin(whole, words, whole.offset)
 
     def _count(self, row: Row, name: str) -> None:

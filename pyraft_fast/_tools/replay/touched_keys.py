@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._native._digest import Keyspace, KeyTracker, digest, mix
+from pyraft_fast._native._keyspace import Keyspace, KeyTracker, digest, mix
 
 Keys: TypeAlias = list[Any]
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from pyraft_fast._native._digest import get_untracked
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines.forms import Form, explained
 from pyraft_fast.machines.shape import FieldMigration

@@ -14,8 +14,8 @@ from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.words import text
-from pyraft_fast._native._digest import digest
 from pyraft_fast._native._entry import Packed, packb, unpackb
+from pyraft_fast._native._keyspace import digest
 from pyraft_fast._rdb.files import Key, read_file, write_file
 from pyraft_fast._rdb.payload import restore_value
 from pyraft_fast._rdb.reader import RdbReader

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.noop import idle
-from pyraft_fast._native._digest import ReadHandler
+from pyraft_fast._native._keyspace import ReadHandler
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from tests.unit.commands.fake_node import FakeNode
