@@ -103,7 +103,7 @@ class CommandSpec:
     find_keys: Callable[[Words], list[tuple[str, str]]] | None = None  # if options name more keys
     pattern_option: Callable[[Words], str] | None = None  # finds an option that reads any key
     has_any_key: bool = False  # it uses keys that its arguments do not name
-    keyspace: str = ""  # what it does to a whole database; see `_server.sharding.guards`
+    keyspace: str = ""  # what it does to a whole database; see `_server.sharding.slot_checks`
     key_flags: str = "RW update"  # how it changes each key, as in COMMAND INFO
     channels: slice | None = None  # the words that are channels
     acl: str | None = None  # its categories, if its group and kind do not imply them

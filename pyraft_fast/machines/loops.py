@@ -63,13 +63,13 @@ def _loop(table: Any, backwards: bool, key_of: Any) -> Iterator[Any]:
     return Loop(table, names, key_of, None if keeps_all else form.classes)
 
 
-def guarded(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
+def skipping_removed(table: Any, keys: Iterator[Any]) -> Iterator[Any]:
     """The same keys, without those that are removed meanwhile."""
     table.is_iterated = True
-    return _guarded(table, keys, table.resizes)
+    return _skipping_removed(table, keys, table.resizes)
 
 
-def _guarded(table: Any, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
+def _skipping_removed(table: Any, keys: Iterator[Any], resizes: int) -> Iterator[Any]:
     for key in keys:
         if table.resizes != resizes:
             table.warn_loop()

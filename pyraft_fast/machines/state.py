@@ -31,7 +31,7 @@ from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._native._keyspace import asked, get_untracked, storable
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines.forms import Form, explained
-from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, guarded
+from pyraft_fast.machines.loops import TableItems, TableKeys, TableValues, skipping_removed
 from pyraft_fast.machines.overlay import Overlay
 from pyraft_fast.machines.table import Table
 from pyraft_fast.machines.unknown_fields import UnknownFields, known_fetcher
@@ -728,11 +728,11 @@ class StoredDict(Part):
 
     def __iter__(self) -> Iterator[Any]:
         keys = self.keys_of(self.in_order())
-        return guarded(self, keys) if self.acts_like_dict() else keys
+        return skipping_removed(self, keys) if self.acts_like_dict() else keys
 
     def __reversed__(self) -> Iterator[Any]:
         keys = self.keys_of(self.in_order(backwards=True))
-        return guarded(self, keys) if self.acts_like_dict() else keys
+        return skipping_removed(self, keys) if self.acts_like_dict() else keys
 
     def __len__(self) -> int:
         self.walk()

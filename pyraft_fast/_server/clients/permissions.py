@@ -33,7 +33,7 @@ from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.connection_commands import describe, local_address
 from pyraft_fast._server.clients.front import Front
-from pyraft_fast._server.clients.startup_guard import StartupGuard
+from pyraft_fast._server.clients.startup_access import StartupAccess
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.row import Row
@@ -68,13 +68,13 @@ class Permissions:
     """Authenticates and authorizes the clients of one node. Loop thread only."""
 
     def __init__(
-        self, front: Front, startup_guard: StartupGuard, applier: Applier,
+        self, front: Front, startup_access: StartupAccess, applier: Applier,
         refuse_stranger: Callable[[bool, str, str], RaftException | None],
         need_level: Callable[[int, str], RaftException | None],
     ) -> None:  # fmt: skip
         self.users = users = front.host.store.databases.users
         self._front = front
-        self._startup_guard = startup_guard
+        self._startup_access = startup_access
         self._applier = applier
         self._refuse_stranger = refuse_stranger  # in protected mode
         self._need_level = need_level
@@ -94,7 +94,7 @@ class Permissions:
             return answer()
         except WrongPass:
             if front.gate.startup is not None:  # the password may be newer than our copy
-                raise self._startup_guard.refusal()[0] from None
+                raise self._startup_access.refusal()[0] from None
             if front.gate.unavailable() is not None or front.host.store.level < rules.USERS:
                 self._deny_password(connection, words)
                 raise
@@ -220,7 +220,7 @@ class Permissions:
 
     def _changed(self, name: str) -> None:
         """Update the connections of a changed or deleted user, or of all if `name` is empty."""
-        self._startup_guard.users_changed()
+        self._startup_access.users_changed()
         for connection in list(self._front.clients.values()):
             caller = connection.caller
             if name and caller.user.name != name:

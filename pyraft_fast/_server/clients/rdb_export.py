@@ -1,6 +1,6 @@
 """SYNC and REPLCONF: enough of a replica's handshake for `redis-cli --rdb`.
 
-A forked child encodes the data into a pipe, and the loop relays the bytes as fast as the client
+A forked child encodes the data into a pipe, and the loop sends the bytes as fast as the client
 reads them. The length is not known in advance, so the file is framed as in Redis' diskless
 replication: `$EOF:<marker>`, the file, and the marker again. If the child fails, the marker is
 missing and the client reports an error. No stream of writes follows, so replicas are turned away.
@@ -85,9 +85,9 @@ class Export(ParkedReply):
         except OSError as failure:
             self.leave(TryAgain(f"cannot start the transfer: {failure.strerror}"))
         else:
-            self._loop.add_reader(self._pipe, self._relay)
+            self._loop.add_reader(self._pipe, self._forward)
 
-    def _relay(self) -> None:
+    def _forward(self) -> None:
         piece = os.read(self._pipe, PIECE_BYTES)
         self._connection.emit({"bypass": piece})
         if not piece:
@@ -100,7 +100,7 @@ class Export(ParkedReply):
         if self.done():
             return
         if not self._connection.writing_paused:
-            self._loop.add_reader(self._pipe, self._relay)
+            self._loop.add_reader(self._pipe, self._forward)
         elif self._loop.time() < deadline:
             self._loop.call_later(POLL_SECONDS, self._resume, deadline)
         else:

@@ -222,7 +222,7 @@ class Engine:
         if service is None or not service.shard.started.done():
             return False
         return service.shard.is_current or (
-            service.startup_guard.has_copy and service.startup_guard.allows(["info"])
+            service.startup_access.has_copy and service.startup_access.allows(["info"])
         )
 
     def tls_context(self) -> ssl.SSLContext | None:

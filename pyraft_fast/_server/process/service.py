@@ -21,7 +21,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.permissions import Permissions
 from pyraft_fast._server.clients.ports import Ports
 from pyraft_fast._server.clients.sentinel_events import SentinelEvents
-from pyraft_fast._server.clients.startup_guard import StartupGuard
+from pyraft_fast._server.clients.startup_access import StartupAccess
 from pyraft_fast._server.clients.subscriptions import close_all
 from pyraft_fast._server.clients.tracking import TrackingTable
 from pyraft_fast._server.clients.waiters import Waits
@@ -78,7 +78,7 @@ class NodeService:
             host, loop, shard.versions.machines,
             lambda words, answer: self.call(Call(words, 0, answer)), shard.log_time_ms,
         )  # fmt: skip
-        self.startup_guard = StartupGuard(shard, self.readiness)
+        self.startup_access = StartupAccess(shard, self.readiness)
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
@@ -86,7 +86,7 @@ class NodeService:
         front.watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
         front.permissions = Permissions(
-            front, self.startup_guard, shard.applier, stranger, shard.versions.need
+            front, self.startup_access, shard.applier, stranger, shard.versions.need
         )
         self.grouping = GroupReplica(self)
         store = host.store
@@ -130,16 +130,16 @@ class NodeService:
     def currency_changed(self) -> None:
         """The shard has caught up with the log, or has fallen behind."""
         if self.shard.is_current:
-            self.startup_guard.open()
+            self.startup_access.open()
             self.front.permissions.review()
             self.front.resume()
         else:
-            self.startup_guard.close()
+            self.startup_access.close()
         self.readiness.changed()
 
     def open(self) -> None:
         """The data are loaded for the first time, so clients may connect."""
-        self.startup_guard.begin()
+        self.startup_access.begin()
         try:
             self.ports = Ports(
                 self.loop, self.front, self.settings, self._listener, self._others,
@@ -257,7 +257,7 @@ class NodeService:
         self.timers.second_passed(self.shard.role.serving and self.shard.is_current)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
-        self.startup_guard.save()
+        self.startup_access.save()
         if self.ports is not None:
             self.ports.second_passed()
         self.front.watching.second_passed()
@@ -274,6 +274,6 @@ class NodeService:
         """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""
         if not self.shard.is_stopping:
             self.shard.is_stopping = True
-            self.startup_guard.save()
+            self.startup_access.save()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

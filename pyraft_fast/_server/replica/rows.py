@@ -26,8 +26,8 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.replica.once import wrap_once
 from pyraft_fast._server.replica.row import NOWHERE, UNLIMITED, Row, fail
-from pyraft_fast._server.sharding.guards import guarded, guarded_entry
 from pyraft_fast._server.sharding.router import Router
+from pyraft_fast._server.sharding.slot_checks import slot_checked, slot_checked_entry
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
@@ -228,7 +228,7 @@ class Rows:
             )
         function = self._versions.logged(offset, name, None if spec is None else spec.function)
         if offset == SYSTEM_OFFSET:
-            function = guarded_entry(self.router, name, function)
+            function = slot_checked_entry(self.router, name, function)
             runs_code = name.startswith(MIGRATE) and self._host.store.level < rules.COMPUTED_WRITES
             source = Source.MACHINE if runs_code else Source.BUILT_IN
             return function and CommandSpec(name.lower(), function, WRITE, source=source)
@@ -240,7 +240,7 @@ class Rows:
 
     def _bind(self, spec: CommandSpec, offset: int, run: Handler, writes: bool) -> Handler:
         """Make `run`, which stands for a command, check its slot and work in its database."""
-        return self._inside_of(offset, guarded(self.router, spec, run, writes))
+        return self._inside_of(offset, slot_checked(self.router, spec, run, writes))
 
     def _inside_of(self, offset: int, run: Handler) -> Handler:
         return within(run, database_at(offset)) if offset < 0 else run

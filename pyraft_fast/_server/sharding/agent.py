@@ -12,11 +12,11 @@ from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import mover, shared
 from pyraft_fast._server.sharding.entries import BEGIN
 from pyraft_fast._server.sharding.gossip import Gossip, listing_of, member_id
-from pyraft_fast._server.sharding.guards import bypasses_slots
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.relay import Relay
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.siblings import Siblings, is_launched
+from pyraft_fast._server.sharding.slot_checks import bypasses_slots
 from pyraft_fast._server.sharding.state import FIRST, State
 from pyraft_fast._server.sharding.trust import ADVICE, Trust
 from pyraft_fast.errors import SURELY_NOT, CommandError, ConfigError, RaftException, Uncertain

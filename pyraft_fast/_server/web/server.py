@@ -175,7 +175,7 @@ class Web:
     # Requests
 
     def _application(self) -> web.Application:
-        application = web.Application(middlewares=[self._guarded], client_max_size=1024)
+        application = web.Application(middlewares=[self._middleware], client_max_size=1024)
         routes: dict[str, Handler] = {
             "/livez": self._livez,
             "/readyz": self._readyz,
@@ -189,7 +189,7 @@ class Web:
         return application
 
     @web.middleware
-    async def _guarded(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def _middleware(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """Limit the rate of requests, check access, and add the security headers."""
         now = self._loop.time()
         self._next = max(self._next, now) + 1 / HTTP_REQUESTS_MAX

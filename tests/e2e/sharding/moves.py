@@ -12,9 +12,9 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.sharding import chunks
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.entries import apply_entry
-from pyraft_fast._server.sharding.guards import guarded
 from pyraft_fast._server.sharding.router import DirtyKeys, Router
 from pyraft_fast._server.sharding.shared import SharedState, content_of
+from pyraft_fast._server.sharding.slot_checks import slot_checked
 from pyraft_fast._server.sharding.slots import Slots
 from pyraft_fast._server.sharding.state import ENTRY, GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
@@ -40,7 +40,7 @@ class Group:
     def run(self, line):
         words = line.split()
         spec = SPECS[words[0]]
-        return guarded(self.router, spec, spec.function, spec.logged)(self.node, words)
+        return slot_checked(self.router, spec, spec.function, spec.logged)(self.node, words)
 
     def changes(self):
         return chunks.take_chunk(self.store, self.router.touched, self.router.touched)

@@ -1,6 +1,6 @@
 """What a refused or delayed command must leave intact, and what ends a connection or its wait."""
 
-from pyraft_fast._server.clients import startup_guard, subscriptions
+from pyraft_fast._server.clients import startup_access, subscriptions
 from tests.unit.server.fake import eventually, running, service
 from tests.unit.server.removal import REFUSED, leave
 
@@ -64,8 +64,8 @@ def test_a_long_unsubscribe_keeps_its_place_among_the_answers(tmp_path, monkeypa
 def test_outdated_users_are_not_left_on_a_full_disk(tmp_path, monkeypatch):
     with running(tmp_path) as node, node.client() as client:
         client.ask("SET key 1")
-        path = service(node).startup_guard._path
-        assert startup_guard.read_small(path)
-        monkeypatch.setattr(startup_guard, "write_small", lambda *_: False)
+        path = service(node).startup_access._path
+        assert startup_access.read_small(path)
+        monkeypatch.setattr(startup_access, "write_small", lambda *_: False)
         assert client.ask("ACL SETUSER default >pw") == "OK"
-        assert startup_guard.read_small(path) is None
+        assert startup_access.read_small(path) is None

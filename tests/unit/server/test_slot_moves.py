@@ -13,8 +13,8 @@ from pyraft_fast._native._routing import CROSS_SLOT, NO_SLOT, slot_of
 from pyraft_fast._server.sharding import chunks, keys
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._server.sharding.edits import EditRecorder
-from pyraft_fast._server.sharding.guards import guarded
 from pyraft_fast._server.sharding.router import Router
+from pyraft_fast._server.sharding.slot_checks import slot_checked
 from pyraft_fast._server.sharding.slots import ALL, NONE, Slots
 from pyraft_fast._server.sharding.state import GroupMember, Listing
 from pyraft_fast._server.sharding.topology import Report
@@ -155,7 +155,7 @@ def test_a_backup_has_each_key_once_whenever_a_move_ends(moving, tmp_path):
 
 @pytest.mark.parametrize("handler", [lambda node, words: None, SPECS["set"].function])
 def test_handlers_that_a_program_adds_later_are_refused(moving, handler):
-    run = guarded(moving[0].router, spec_for("put", handler, WRITE, 2, 2), handler, True)
+    run = slot_checked(moving[0].router, spec_for("put", handler, WRITE, 2, 2), handler, True)
     with pytest.raises(CommandError, match="its keys are not known"):
         run(moving[0].node, ["put", "a", "1"])
 

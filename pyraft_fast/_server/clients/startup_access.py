@@ -23,7 +23,7 @@ CATCH_UP_WAIT_SECONDS: Final = 0.9
 LEADER_WAIT_SECONDS: Final = 1.6
 
 
-class StartupGuard:
+class StartupAccess:
     """Decides what clients may run while the users may be out of date. Loop thread only."""
 
     def __init__(self, shard: Shard, readiness: Readiness) -> None:

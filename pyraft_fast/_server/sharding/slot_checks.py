@@ -21,7 +21,7 @@ from pyraft_fast._server.sharding.state import ENTRY
 from pyraft_fast.errors import CommandError, TryAgain
 
 
-def guarded(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Handler:
+def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Handler:
     """Return what runs in place of `run`, which is the command's handler or stands in for it."""
     if router.state is None:
         return run
@@ -59,8 +59,8 @@ def guarded(router: Router, spec: CommandSpec, run: Handler, writes: bool) -> Ha
     )
 
 
-def guarded_entry(router: Router, name: str, handler: Handler | None) -> Handler | None:
-    """Like `guarded`, for an entry of the system's own."""
+def slot_checked_entry(router: Router, name: str, handler: Handler | None) -> Handler | None:
+    """Like `slot_checked`, for an entry of the system's own."""
     if name == ENTRY:
         return partial(apply_entry, router)
     if router.state is None or handler is None:

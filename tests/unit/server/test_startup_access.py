@@ -82,7 +82,7 @@ def test_a_crash_right_after_a_change_of_users_leaves_no_open_copy(tmp_path, mon
     log = FakeLog()
     with running(tmp_path, log) as node, node.client() as client:
         assert client.ask("ping") == "PONG"
-        monkeypatch.setattr(service(node).startup_guard, "save", lambda: None)
+        monkeypatch.setattr(service(node).startup_access, "save", lambda: None)
         assert client.ask(*LOCK) == ["OK", "OK"]
     withhold(log, CUT_OFF)
     with running(tmp_path, log) as node, node.client() as stranger:
