@@ -89,7 +89,7 @@ cdef class Poller:
         self.other_fd = other_fd
         self.on_error = on_error
         self.watchers = []
-        self.soon, self.spare = [], []
+        self.soon = []
         self.timers = []
         self.watch(other_fd, 0, EPOLLIN, None)
 
@@ -107,9 +107,12 @@ cdef class Poller:
 
     cpdef call_soon(self, callback):
         """Call back after the events that are ready now."""
-        self.soon.append(callback)
+        if self.soon_end == len(self.soon):
+            self.soon.append(None)
+        self.soon[self.soon_end] = callback
+        self.soon_end += 1
 
-    def call_at(self, double when, callback):
+    cpdef call_at(self, double when, callback):
         """Call back at that time, after the events that are ready then."""
         cdef Timer timer = Timer.__new__(Timer)
         timer.when, timer.callback = when, callback
@@ -136,7 +139,7 @@ cdef class Poller:
         cdef bint is_other_ready = False
         self.is_interrupted = False
         while True:
-            wait_ms = 0 if self.soon else self.wait_ms(until)
+            wait_ms = 0 if self.soon_end else self.wait_ms(until)
             with nogil:
                 count = epoll_wait(self.epoll, events, EVENTS_MAX, wait_ms)
             if count < 0:
@@ -200,12 +203,16 @@ cdef class Poller:
 
     cdef int run_soon(self) except -1:
         cdef int _round
+        cdef Py_ssize_t end
         for _round in range(ROUNDS_MAX):
-            if not self.soon:
-                break
-            self.soon, self.spare = self.spare, self.soon
-            while self.spare:
-                self.call(self.spare.pop(0))
+            end = self.soon_end
+            while self.soon_start < end:
+                callback, self.soon[self.soon_start] = self.soon[self.soon_start], None
+                self.soon_start += 1
+                self.call(callback)
+        if self.soon_start < self.soon_end:
+            del self.soon[: self.soon_start]
+        self.soon_start, self.soon_end = 0, self.soon_end - self.soon_start
         return 0
 
     cdef int call(self, callback) except -1:

@@ -194,7 +194,7 @@ class Driver:
         self._pass_time(self._due())
 
     def _rest_ticks(self) -> int:
-        return 1 if self._notice.is_wanted else self.raft.rest_ticks()
+        return 1 if self._notice.is_wanted() else self.raft.rest_ticks()
 
     def _due(self) -> int:
         """Read the clocks, and return the number of ticks since the last call."""
@@ -342,26 +342,27 @@ class Driver:
     def peer_frame(self, caller: Identity, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
         self._catch_up_ticks()
-        self.last_contact[caller.nid] = self._poller.time()
+        nid = caller.nid
+        self.last_contact[nid] = self._poller.time()
         if frame.type == _MESSAGE:
-            self.raft.step(decode_message(caller.nid, caller.incarnation, self.raft.nid, frame))
+            self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
         elif frame.type == FrameType.DIGESTS:
             note = read_note(frame)
-            if not self.readiness.received(caller.nid, note, self._poller.time()):
-                self._serving.digests(caller.nid, note)
+            if not self.readiness.received(nid, note, self._poller.time()):
+                self._serving.digests(nid, note)
         elif frame.type == FrameType.FORWARD:
-            self._forwarded(caller.nid, decode_forward(frame))
+            self._forwarded(nid, decode_forward(frame))
         elif frame.type == FrameType.FORWARD_REFUSED:
             self._resender.later()
         elif frame.type == FrameType.SNAPSHOT_OFFER:
-            self.receiver.offered(caller.nid, frame.header)
+            self.receiver.offered(nid, frame.header)
         elif frame.type == FrameType.SNAPSHOT_ACK:
-            self.sender.acknowledged(caller.nid, frame.header)
+            self.sender.acknowledged(nid, frame.header)
         elif frame.type == FrameType.SNAPSHOT_CHUNK:
-            self.receiver.chunk(caller.nid, frame)
+            self.receiver.chunk(nid, frame)
         elif frame.type == FrameType.SNAPSHOT_WANTED:
-            self.snapshot_fetcher.asked(caller.nid, frame.header)
+            self.snapshot_fetcher.asked(nid, frame.header)
         else:
             raise ProtocolError(f"unexpected frame of type {frame.type}")
 

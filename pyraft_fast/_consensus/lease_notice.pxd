@@ -9,6 +9,7 @@ cdef class LeaseNotice:
     cdef object _post, _shown
     cdef long long _ticks_left
 
+    cpdef bint is_wanted(self)
     cpdef asked(self, bint by_lease)
     cpdef tick(self, long long count)
     @cython.locals(raft=Raft)

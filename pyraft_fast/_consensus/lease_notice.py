@@ -29,7 +29,6 @@ class LeaseNotice:
         self._ticks_left = 0
         self._shown = NO_LEASE
 
-    @property
     def is_wanted(self) -> bool:
         """Whether a recent read could have used the lease."""
         return self._ticks_left > 0

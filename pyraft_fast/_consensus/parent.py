@@ -88,7 +88,7 @@ class ParentPipe(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         try:
             self._decoder.buffer_updated(nbytes)
-            for message in self._decoder.messages():
+            while (message := self._decoder.next_message()) is not None:
                 self._dispatch(message)
         except Exception as error:
             self.fatal(error)
@@ -98,7 +98,9 @@ class ParentPipe(asyncio.BufferedProtocol):
         if self._is_failing:
             return
         served = self._served
-        if isinstance(message, pipe.Start):
+        if served is not None and isinstance(message, pipe.ReadRequest):
+            served.read(message.context, message.by_lease)
+        elif isinstance(message, pipe.Start):
             if served is not None:
                 raise ProtocolError("the serving side starts twice")
             self._served = self._on_start(message.settings)
@@ -108,8 +110,6 @@ class ParentPipe(asyncio.BufferedProtocol):
             served.propose(message.start, message.batch, message.count, message.payload)
         elif isinstance(message, (pipe.Uncomputed, pipe.Computed)):
             served.pass_on(_proposal_of(message))
-        elif isinstance(message, pipe.ReadRequest):
-            served.read(message.context, message.by_lease)
         elif isinstance(message, pipe.AppliedIndex):
             served.applied(message.index)
         elif isinstance(message, pipe.SnapshotTaken):

@@ -1,8 +1,10 @@
 cimport cython
 
 from pyraft_fast._native._entry cimport Header, header, seal
+from pyraft_fast._native._wire cimport Entry
 
 cdef int KIND_COMMANDS, KIND_READ
+cdef long long LAZY_BYTES_MAX
 
 
 @cython.final
@@ -19,7 +21,7 @@ cdef class Publisher:
     cpdef add_read(self, long long context, long long index, long long clock_ms)
     cpdef pump(self, long long commit, source)
     cdef _wake_reader(self)
-    @cython.locals(published=cython.longlong)
+    @cython.locals(published=cython.longlong, entry=Entry)
     cdef _publish(self, long long commit, source)
     @cython.locals(head=Header)
     cdef bint _put(self, record)

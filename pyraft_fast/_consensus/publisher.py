@@ -33,6 +33,7 @@ from pyraft_fast._native._entry import (
     header,
     seal,
 )
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._serialization import packb
 from pyraft_fast.errors import broken, check
 
@@ -40,15 +41,6 @@ READ_BYTES_MAX: Final = 4 * 1024 * 1024  # entries fetched from the log at once
 LAZY_SECONDS: Final = 0.01  # how long non-urgent entries may wait in the ring
 LAZY_BYTES_MAX: Final = 256 * 1024  # how many bytes of them may accumulate
 CROWD_MIN: Final = 8  # an entry with this many commands indicates load
-
-
-class PublishedEntry(Protocol):
-    """The parts of an entry that the publisher needs."""
-
-    @property
-    def index(self) -> int: ...
-    @property
-    def record(self) -> bytes: ...
 
 
 class RingWriter(Protocol):
@@ -74,7 +66,7 @@ class EntrySource(Protocol):
         """Index of the oldest entry that can be read."""
         ...
 
-    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[PublishedEntry]:
+    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
         """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`."""
         ...
 

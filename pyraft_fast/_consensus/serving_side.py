@@ -52,13 +52,13 @@ class BatchIntake:
     def __init__(
         self, mailbox: MailboxReader, incarnation: int, propose: Callable[[Proposal], None]
     ) -> None:
-        self._mailbox = mailbox
+        self._take = mailbox.take
         self._incarnation = incarnation
         self._propose = propose
 
     def take(self) -> None:
         """Propose batches until the mailbox is empty."""
-        while (batch := self._mailbox.take()) is not None:
+        while (batch := self._take()) is not None:
             start, number, count, payload = batch
             self._offer(start, number, count, payload)
 

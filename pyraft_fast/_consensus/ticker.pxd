@@ -1,5 +1,8 @@
 cimport cython
 
+cdef long long TICKS_AT_ONCE_MAX
+cdef double ROUNDING
+
 
 @cython.final
 cdef class TickCounter:

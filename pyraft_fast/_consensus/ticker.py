@@ -35,7 +35,7 @@ class TickCounter:
     def due(self, now: float) -> int:
         """How many ticks to count at `now`, when the timer fires or another event arrives."""
         elapsed = int((now - self._counted_to) / self._tick_seconds + ROUNDING)
-        if elapsed < STALL_TICKS + self.slept:
+        if elapsed - self.slept < STALL_TICKS:
             self._counted_to += elapsed * self._tick_seconds
             self._was_stalled = False
             return min(elapsed, TICKS_AT_ONCE_MAX + self.slept)

@@ -2,10 +2,12 @@ cimport cython
 
 from pyraft_fast._native._wire cimport Message
 from pyraft_fast._raft.log cimport EntryLog
+from pyraft_fast._raft.work cimport ConfigFields
 
 
 cdef class BaseState:
-    cdef public object config, role
+    cdef public ConfigFields config
+    cdef public object role
     cdef public str nid, leader, transferee
     cdef public long long incarnation, term, clock_ms, ticks, steady_ms, term_start, delegated
     cdef public EntryLog log

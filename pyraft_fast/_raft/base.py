@@ -5,18 +5,20 @@ Leases and reads are parts of `State` that need to see these fields, so they are
 
 from __future__ import annotations
 
+from typing import cast
+
 from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import Progress
-from pyraft_fast._raft.work import UNKNOWN_SETTINGS, PeerSettings, RaftConfig, Role
+from pyraft_fast._raft.work import UNKNOWN_SETTINGS, ConfigFields, PeerSettings, RaftConfig, Role
 
 
 class BaseState:
     """A node's identity, log, clocks and peers. It starts as a follower without a leader."""
 
     def __init__(self, config: RaftConfig, log: EntryLog, term: int, clock_ms: int) -> None:
-        self.config = config
+        self.config = cast("RaftConfig", ConfigFields(config))
         self.nid = config.nid
         self.incarnation = config.incarnation
         self.log = log

@@ -130,6 +130,8 @@ class EntryLog:
             return UNKNOWN
         if index == self.first - 1:
             return self.base_term
+        if index >= self._run_starts[-1]:
+            return self._run_terms[-1]
         if index >= self._run_starts[0]:
             return self._run_terms[bisect_right(self._run_starts, index) - 1]
         return self._term_on_disk(index)
@@ -196,7 +198,9 @@ class EntryLog:
         if not ends:
             return 0
         place = self.commit - self._window_first
-        return ends[-1] - (ends[place] if place >= 0 else self._dropped_bytes)
+        before = ends[place] if place >= 0 else self._dropped_bytes
+        total = ends[-1]
+        return total - before
 
     # Writing
 
@@ -210,7 +214,8 @@ class EntryLog:
             self._begin_run(entry.index, term)
         self.last = entry.index
         ends = self._ends
-        ends.append((ends[-1] if ends else self._dropped_bytes) + entry.size)
+        before = ends[-1] if ends else self._dropped_bytes
+        ends.append(before + entry.size)
         self._window.append(entry)
         if entry.kind == KIND_CONFIG:
             self._append_config(entry)

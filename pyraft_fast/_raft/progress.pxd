@@ -13,4 +13,5 @@ cdef class Progress:
 
     cpdef measure(self, long long took_ms)
     cpdef sent(self, long long last, long long size)
+    @cython.locals(last=cython.longlong, size=cython.longlong)
     cpdef accepted(self, long long index)

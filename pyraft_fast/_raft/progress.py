@@ -108,7 +108,10 @@ class Progress:
         self.match = index
         if self.next <= index:
             self.next = index + 1
-        inflight = self._inflight
-        while inflight and inflight[0][0] <= index:
+        while self._inflight:
+            last, size = self._inflight[0]
+            if last > index:
+                return
+            del self._inflight[0]
             self.inflight -= 1
-            self.inflight_bytes -= inflight.pop(0)[1]
+            self.inflight_bytes -= size

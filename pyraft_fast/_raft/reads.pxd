@@ -38,7 +38,7 @@ cdef class Reads:
     cpdef answer_by_lease(self, BaseState raft)
     @cython.locals(until_ms=cython.longlong, commit=cython.longlong, clock_ms=cython.longlong)
     cpdef by_lease_now(self, BaseState raft)
-    @cython.locals(peer=Progress, clock_ms=cython.longlong, done=_Round)
+    @cython.locals(peer=Progress, clock_ms=cython.longlong, done=_Round, can_wait=bint)
     cpdef answer_voters(self, BaseState raft)
     @cython.locals(clock_ms=cython.longlong)
     cpdef bint begin_round(self, BaseState raft)

@@ -101,8 +101,9 @@ def _ask_majority(raft: RaftState) -> None:
 
 
 def _answers_sooner(peer: Progress, other: Progress) -> bool:
-    if (peer.state == REPLICATE) != (other.state == REPLICATE):
-        return peer.state == REPLICATE
+    keeps_up, other_keeps_up = peer.state == REPLICATE, other.state == REPLICATE
+    if keeps_up != other_keeps_up:
+        return keeps_up
     if peer.read_round != other.read_round:
         return peer.read_round > other.read_round
     if peer.round_trip_ms != other.round_trip_ms:

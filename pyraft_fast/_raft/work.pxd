@@ -1,5 +1,16 @@
 cimport cython
 
+cdef tuple NOTHING
+
+
+@cython.final
+cdef class ConfigFields:
+    cdef public object nid, incarnation, former_promise_ticks, promise_ticks_max, priority, lease_ms
+    cdef public long long heartbeat_ticks, election_ticks_min, election_ticks_max, tick_ms
+    cdef public long long append_bytes_max, inflight_messages_max, inflight_bytes_max
+    cdef public long long uncommitted_bytes_max
+    cdef public bint commit_at_once
+
 
 @cython.final
 cdef class ReadState:

@@ -91,6 +91,14 @@ class RaftConfig(NamedTuple):
         return max(0, (ticks - 3) * 8) * self.tick_ms // 10
 
 
+class ConfigFields:
+    """A copy of a RaftConfig, for compiled code, which reads a named tuple's fields slowly."""
+
+    def __init__(self, config: RaftConfig) -> None:
+        for name in (*config._fields, "lease_ms"):
+            setattr(self, name, getattr(config, name))
+
+
 class PeerSettings(NamedTuple):
     """What another node has said about its settings. The defaults stand for releases before 0.5.0.
 

@@ -8,7 +8,7 @@ from pyraft_fast._storage.write_groups cimport encode_group
 @cython.final
 cdef class Piece:
     cdef public long long fd, offset
-    cdef public object data
+    cdef public bytes data
 
 
 cdef class Wal:
@@ -24,7 +24,7 @@ cdef class Wal:
 
     @cython.locals(
         end=cython.longlong, size=cython.longlong, first_index=cython.longlong,
-        term=cython.longlong,
+        term=cython.longlong, group=bytes,
     )
     cpdef Piece stage(self, state, records, bint synced)
     cpdef landed(self, bint synced)

@@ -3,6 +3,8 @@ cimport cython
 from pyraft_fast._consensus.log.wal cimport Piece, Wal
 from pyraft_fast._native._poller cimport Poller
 
+cdef long long QUICK_US_MAX, QUICK_BYTES_MAX, SLOW_US
+
 
 @cython.final
 cdef class WriteJob:
@@ -37,9 +39,9 @@ cdef class LogWriter:
     cpdef submit(self, job)
     cpdef listen(self)
     cdef _advance(self)
-    @cython.locals(group=JobGroup)
+    @cython.locals(group=JobGroup, only=WriteJob)
     cdef JobGroup _gather(self)
-    @cython.locals(piece=Piece)
+    @cython.locals(piece=Piece, waits=bint)
     cdef _begin(self, JobGroup group)
     cdef bint _must_sync(self, state)
     cdef bint _is_landed(self, JobGroup group)

@@ -256,8 +256,9 @@ class LogWriter:
         if len(self._jobs) == 1:
             job = self._jobs.popleft()
             if isinstance(job, WriteJob):
-                group = JobGroup([job], job.state, job.records, job.may_wait)
-                group.is_quiet = job.is_quiet
+                only = job
+                group = JobGroup([only], only.state, only.records, only.may_wait)
+                group.is_quiet = only.is_quiet
                 return group
             return JobGroup([job], None, [])
         jobs: list[Job] = []

@@ -34,8 +34,12 @@ class Transfers:
     def tick(self) -> None:
         """Report the links that have sent part of a large message since the last tick."""
         for nid, peer in self._raft.progress.items():
-            queued, moved = self._links.queued_bytes(nid), self._links.moved_bytes(nid)
-            was_queued, had_moved = self._seen.get(nid, (0, 0))
+            queued = self._links.queued_bytes(nid)
+            if not queued and nid not in self._seen:
+                continue
+            moved = self._links.moved_bytes(nid)
+            was_queued, had_moved = self._seen.pop(nid, (0, 0))
             if was_queued >= LONG_BYTES_MIN and moved > had_moved:
                 on_partial_message(self._raft, nid, peer.incarnation)
-            self._seen[nid] = (queued, moved)
+            if queued:
+                self._seen[nid] = (queued, moved)

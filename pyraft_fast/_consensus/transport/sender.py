@@ -56,6 +56,8 @@ class FrameSender:
 
     def queued_bytes(self) -> int:
         """Bytes not yet taken by the kernel."""
+        if self._socket is not None:
+            return self._socket.get_write_buffer_size()
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     def moved_bytes(self) -> int:

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
 
 import pytest
 
-from pyraft_fast._consensus.publisher import CROWD_MIN, LAZY_BYTES_MAX, Publisher, SnapshotPlace
+from pyraft_fast._consensus.publisher import CROWD_MIN, Publisher, SnapshotPlace
 from pyraft_fast._native import _entry
+from pyraft_fast._native._wire import Entry
 from pyraft_fast.errors import InvariantError
 
 OWN = 9  # this node's incarnation
-
-
-class FakeEntry(NamedTuple):
-    index: int
-    record: bytes
 
 
 class FakeRing:
@@ -55,8 +50,8 @@ class FakeLog:
         self.first = first
         self.place = SnapshotPlace("/path", snapshot_index, 1)
         self.entries = {
-            i: FakeEntry(
-                i, _entry.seal(_entry.KIND_COMMANDS, i, 1, 0, incarnation, 0, 0, count, bytes(size))
+            i: Entry.from_record(
+                _entry.seal(_entry.KIND_COMMANDS, i, 1, 0, incarnation, 0, 0, count, bytes(size))
             )
             for i in range(first, last + 1)
         }
@@ -64,7 +59,7 @@ class FakeLog:
     def first_index(self) -> int:
         return self.first
 
-    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[FakeEntry]:
+    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
         return [self.entries[i] for i in range(lo, min(hi, lo + 2))]
 
     def snapshot_place(self) -> SnapshotPlace:
@@ -221,7 +216,7 @@ def test_large_entries_share_a_wakeup_after_the_first(
 
 def test_many_bytes_without_waiters_cause_a_wakeup_at_once(wakes: list[int]) -> None:
     publisher = make(FakeRing(99), wakes)
-    log = FakeLog(1, 9, incarnation=OWN + 1, size=LAZY_BYTES_MAX // 3)
+    log = FakeLog(1, 9, incarnation=OWN + 1, size=256 * 1024 // 3)  # LAZY_BYTES_MAX
     publisher.pump(2, log)
     assert wakes == []
     publisher.pump(3, log)
