@@ -16,12 +16,12 @@ import struct
 from collections.abc import Iterator
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 
-from msgspec import Struct, structs
+from msgspec import DecodeError, Struct, msgpack, structs
 
 from pyraft_fast._limits import KIB, PIPE_FRAME_BYTES_MAX
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import Unsigned, convert, one_of
-from pyraft_fast.errors import ProtocolError, check
+from pyraft_fast.errors import ProtocolError, broken
 
 PREFIX: Final = struct.Struct("<IB")
 PROPOSE_HEAD: Final = struct.Struct("<QQI")
@@ -307,6 +307,9 @@ _TYPES: Final[dict[int, type[Message]]] = {
 }
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
 READ_REQUEST: Final = _NUMBERS[ReadRequest]
+_PREFIX_BYTES: Final = PREFIX.size
+_unpack_prefix: Final = PREFIX.unpack_from
+_decode_read: Final = msgpack.Decoder(ReadRequest).decode
 
 
 def encode(message: Message) -> bytes:
@@ -340,7 +343,7 @@ class Decoder:
 
     def __init__(self, frame_bytes_max: int = PIPE_FRAME_BYTES_MAX) -> None:
         self._frame_bytes_max = frame_bytes_max
-        self._buffer = bytearray(READ_BYTES)
+        self._buffer = memoryview(bytearray(READ_BYTES))
         self._start = 0  # first byte not yet handed out
         self._end = 0  # first free byte
         self._wanted = 0  # full size of the incomplete frame
@@ -357,19 +360,20 @@ class Decoder:
         if used == 0:
             self._start = self._end = 0
             if size > KEEP_BYTES:
-                self._buffer = bytearray(READ_BYTES)
-        elif size - self._end < READ_BYTES // 4:
+                self._buffer = memoryview(bytearray(READ_BYTES))
+            return self._buffer
+        if size - self._end < READ_BYTES // 4:
             needed = self._wanted if self._wanted > used else 2 * used
-            fresh = bytearray(max(size, needed + READ_BYTES))
-            with memoryview(fresh) as new, memoryview(self._buffer) as old:
-                new[:used] = old[self._start : self._end]
+            fresh = memoryview(bytearray(max(size, needed + READ_BYTES)))
+            fresh[:used] = self._buffer[self._start : self._end]
             self._buffer, self._start, self._end = fresh, 0, used
-        return memoryview(self._buffer)[self._end :]
+        return self._buffer[self._end :]
 
     def buffer_updated(self, count: int) -> None:
         """Record that `count` bytes were written to the view from `get_buffer`."""
         self._end += count
-        check(self._end <= len(self._buffer), "read past the pipe's buffer", count)
+        if self._end > len(self._buffer):
+            raise broken("read past the pipe's buffer", count)
 
     def feed(self, data: bytes | bytearray | memoryview) -> None:
         """Add bytes that were received elsewhere."""
@@ -383,21 +387,21 @@ class Decoder:
 
     def messages(self) -> Iterator[Message]:
         """Complete messages received so far, each once. Raises ProtocolError at a bad frame."""
-        while (message := self._next()) is not None:
+        while (message := self.next_message()) is not None:
             yield message
 
-    def _next(self) -> Message | None:
-        if self._end - self._start < PREFIX.size:
+    def next_message(self) -> Message | None:
+        """The next of `messages`, if there is one."""
+        if self._end - self._start < _PREFIX_BYTES:
             return None
-        length, number = PREFIX.unpack_from(self._buffer, self._start)
+        length, number = _unpack_prefix(self._buffer, self._start)
         if length > self._frame_bytes_max or number not in _TYPES:
             raise ProtocolError(f"a pipe frame of type {number} claims {length} bytes")
-        begin = self._start + PREFIX.size
+        begin = self._start + _PREFIX_BYTES
         if self._end - begin < length:
-            self._wanted = PREFIX.size + length
+            self._wanted = _PREFIX_BYTES + length
             return None
-        with memoryview(self._buffer) as whole, whole[begin : begin + length] as payload:
-            message = _decode(number, payload)
+        message = _decode(number, self._buffer[begin : begin + length])
         self._start = begin + length
         self._wanted = 0
         return message
@@ -409,5 +413,10 @@ def _decode(number: int, payload: memoryview) -> Message:
             raise ProtocolError(f"a proposal of {len(payload)} bytes")
         start, batch, count = PROPOSE_HEAD.unpack_from(payload)
         return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
+    if number == READ_REQUEST:  # by far the most frequent message
+        try:
+            return _decode_read(payload)
+        except DecodeError as error:
+            raise ProtocolError(f"ReadRequest is malformed: {error}") from None
     kind = _TYPES[number]
     return convert(unpackb(payload), kind, kind.__name__)

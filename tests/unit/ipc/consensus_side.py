@@ -156,7 +156,7 @@ class Chief(Driver):
         quiet: Any = SimpleNamespace(
             asked=idle, show=idle, turn=idle, submit=idle, is_gathering=False, want=idle, log=idle,
             link_up=idle, indexes=list, callers=dict,
-            now=lambda: 0, serve=idle, arrived=idle, is_asleep=False,
+            now=lambda: 0, serve=idle, arrived=idle, slept=0, listen=idle,
             compact=idle, snapshots_kept=2, tail_bytes=0, tail_bytes_max=0,
             prune=process.files.prune, begin_of_last=lambda _, index: self._tail(index),
         )  # fmt: skip
@@ -168,7 +168,10 @@ class Chief(Driver):
         self.peer: Links = links
         self._loop = loop
         self._me = process.node.identity
-        self._steady_ms = lambda: 0
+        self._poller: Any = SimpleNamespace(
+            call_soon=loop.call_soon, time=loop.time, steady_ms=lambda: 0
+        )
+        self._turn_callback = self._turn
         self._host = self.disk = self.sender = self.receiver = self._wal = self._server = quiet
         self._notice = self._ticks = self.snapshot_fetcher = self.clock = self.disk_space = quiet
         self._serving = process.parent
@@ -298,6 +301,8 @@ class Half(ConsensusNode):
         self._applied = None
         self._identity = Identity(7, ME, "", OWN)
         self._settings: Any = SimpleNamespace(nid=ME)
+        self._poller: Any = SimpleNamespace(add_wakeup=idle)  # `Process` reads the wakeup itself
+        self._wakeup = -1
         self.dropped = False
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> None:
