@@ -58,6 +58,7 @@ class Scene:
 
     def transfer(self, target: Machine) -> None:
         leader = self.leader()
+        self.until(lambda: leader.raft.ready.get(target.nid, False))
         self.simulation.operator.ask(leader, "transfer", target.nid)
         self.until(lambda: self.simulation.leader() is target)
 

@@ -64,7 +64,7 @@ def test_a_node_that_moved_finds_a_leader_it_never_heard_of() -> None:
 
 def test_a_snapshot_beyond_the_known_commit_leaves_the_log_as_the_core_knows_it() -> None:
     """A new consensus process does not yet know that the applied entries are committed."""
-    with Scene(3, segment_bytes=4096, tail_entries=0) as scene:
+    with Scene(3, segment_bytes=4096, tail_entries=0, log_max=1000) as scene:
         leader, (node, other) = scene.leader(), scene.followers()
         leader.disk_delay = other.disk_delay = (0.5, 0.5)
         node.disk_delay = (0.0, 0.0)  # it writes all entries before any is committed
