@@ -370,7 +370,7 @@ cdef int refuse(object what) except -1:
     )
 
 
-class ReadOnlyList(list):
+class _ReadOnlyList(list):
     """A copy of a stored list, for code that may not change it."""
 
     __slots__ = ()
@@ -619,14 +619,14 @@ cdef class Keyspace(GrowingDict):
         if is_list and is_keeping:
             value = list(value)
             self.put(key, value)
-        return ReadOnlyList(value) if is_list and not is_keeping else value
+        return _ReadOnlyList(value) if is_list and not is_keeping else value
 
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
         value = self.held(key, found)
         given = self.handed(key, value)
         if self.tracker.noting():
-            self.tracker.fetch(key, value if type(given) is ReadOnlyList else given)
+            self.tracker.fetch(key, value if type(given) is _ReadOnlyList else given)
         return given
 
     def __getitem__(self, key, /):
