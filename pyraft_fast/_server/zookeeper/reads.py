@@ -84,8 +84,10 @@ def _multi_read(mirror: TreeMirror, client: Watcher, request: FieldReader) -> by
             raise Refused(Code.UNIMPLEMENTED)
         if len(reply) > MULTI_BYTES_MAX:
             raise Refused(Code.QUOTA_EXCEEDED)
+        part = FieldReader(pack_text(request.text()) + BOOL.pack(False))
+        request.number(BOOL)  # as in ZooKeeper, a part sets no watch even if it asks for one
         try:
-            reply += MULTI_HEADER.pack(op, False, Code.OK) + READS[op](mirror, client, request)
+            reply += MULTI_HEADER.pack(op, False, Code.OK) + READS[op](mirror, client, part)
         except Refused as refused:
             reply += pack_failure(refused.error)
 
