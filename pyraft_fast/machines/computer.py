@@ -38,7 +38,7 @@ class MachineComputer(Computer):
     """See the base class. `find_part` gives the part that stands for a store now, if any."""
 
     def __init__(self, work: Work, find_part: Callable[[str], Part | None]) -> None:
-        super().__init__()
+        Computer.__init__(self)
         self._work = work
         self._find_part = find_part
         self.writes: dict[str, Callable[[Any], Any]] = {}  # each finds its `CommandRun`
@@ -88,7 +88,7 @@ class MachineComputer(Computer):
             else:
                 answer = find(words).write(None, words)
             if type(answer) is Wait:
-                return Result(packb([WAIT, _pack_wait(answer), []]), [], 0, answer)
+                return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
             changes, deltas, size, kind = work.captured, [], 0, SAME
             for change in changes:
                 overlay = work.overlay_of(change[0])
@@ -107,10 +107,10 @@ class MachineComputer(Computer):
             error = failure(unpinned(name.lower()), raised)
         else:
             self._add(changes)
-            return Result(data, changes, size, answer)
+            return data, changes, size, answer
         finally:
             work.captured = None
-        return Result(_pack_any([ERROR, pack_error(error), []]), [], 0, error)
+        return _pack_any([ERROR, pack_error(error), []]), [], 0, error
 
     def _is_same(self, overlay: Overlay, change: Any) -> bool:
         for name, stored in change[1].items():
@@ -235,6 +235,8 @@ def _pack_answer(answer: Any) -> Any:
     """An answer in the log's types. It has more: tuples, any keys, and numbers of any size."""
     if answer is None or (type(answer) is int and answer.bit_length() < 64):
         return answer
+    if type(answer) is str and answer.isascii():
+        return _pack_any(answer)
     return msgpack.packb(
         answer, default=_extension, strict_types=True, unicode_errors="surrogatepass"
     )

@@ -9,7 +9,7 @@ So it does not matter who computed an entry, or how often.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._native._entry import Batch
@@ -73,13 +73,9 @@ def do_part(context: Context, words: list[Any]) -> None:
         parts.data[str(number)] = piece
 
 
-class Result(NamedTuple):
-    """What one call has come to on the node that ran it."""
-
-    data: bytes  # for the log
-    changes: list[Any]  # for the calls behind it; see `Computer.begin`
-    size: int  # how many items it changes
-    answer: Any  # of that node's own making, such as an error with its traceback
+# What a call has come to on the node that ran it: the bytes for the log, the changes for the calls
+# behind it, how many items it changes, and its answer or error as that node has made it.
+Result: TypeAlias = tuple[bytes, list[Any], int, Any]
 
 
 class Computer:

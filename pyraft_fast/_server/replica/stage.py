@@ -17,11 +17,10 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final, Protocol, TypeAlias
 
-import msgpack  # type: ignore[import-untyped, unused-ignore]
+from msgspec.msgpack import encode
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state import leases, rules
@@ -35,7 +34,7 @@ from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.calls import MachineCall, calls_in, changes_meaning
+from pyraft_fast._server.replica.calls import calls_in, changes_meaning
 from pyraft_fast._server.replica.propose import Proposer
 from pyraft_fast._server.replica.reader import Reader
 from pyraft_fast._server.replica.row import UNLIMITED, Row
@@ -51,6 +50,7 @@ RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+Calls: TypeAlias = dict[int, tuple[list[Any], Any]]  # words and their RAFT.ONCE, by position
 
 
 class StageOwner(Protocol):
@@ -69,26 +69,22 @@ class StageOwner(Protocol):
         """The program's code begins or stops to run."""
 
 
-@dataclass(slots=True)
 class Staged:
     """A batch on the stage, and what it has come to."""
 
-    batch: Uncomputed
-    misses: int = 0  # how often an item expired before the entry was stamped
-    took_ms: int = 0
-    heading: Heading | None = None  # None if there is nothing to compute
-    entry: Computed | None = None  # None until it may be proposed
-    parts: list[bytes] = field(default_factory=list)
-    parts_sent: int = 0
-    changes: list[Any] = field(default_factory=list)
-    size: int = 0
-    numbers: dict[str, int] = field(default_factory=dict)  # that it uses up, by RAFT.ONCE session
-    is_barrier: bool = False  # nothing can be computed until it is applied
-
-    @property
-    def key(self) -> Key:
-        """What identifies the batch."""
-        return self.batch.incarnation, self.batch.start, self.batch.batch
+    def __init__(self, batch: Uncomputed, misses: int = 0, took_ms: int = 0) -> None:
+        self.batch = batch
+        self.key: Key = batch.incarnation, batch.start, batch.batch
+        self.misses = misses  # how often an item expired before the entry was stamped
+        self.took_ms = took_ms
+        self.heading: Heading | None = None  # None if there is nothing to compute
+        self.entry: Computed | None = None  # None until it may be proposed
+        self.parts: list[bytes] = []
+        self.parts_sent = 0
+        self.changes: list[Any] = []
+        self.size = 0
+        self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
+        self.is_barrier = False  # nothing can be computed until it is applied
 
 
 class Stage:
@@ -176,9 +172,11 @@ class Stage:
             heading = flight.popleft().heading
             if heading is not None:
                 self._results.own_errors.pop(heading.id, None)
-        first = next((one.heading for one in flight if one.heading and one.heading.term), None)
-        if first is not None and first.base != self._results.state_id:
-            self._start_over()
+        for staged in flight:
+            if staged.heading is not None and staged.heading.term:
+                if staged.heading.base != self._results.state_id:
+                    self._start_over()
+                return
 
     def _skipped(self, head: Header, heading: Heading | None) -> None:
         """An entry has had no effect."""
@@ -235,7 +233,7 @@ class Stage:
             self._send_part(flight[-1])
         while self._queue and self._has_room():
             staged = next(iter(self._queue.values()))
-            is_known = self._ahead(staged) < 1 or any(one.key == staged.key for one in flight)
+            is_known = self._ahead(staged) < 1 or staged.key in [one.key for one in flight]
             if not (is_known or self._start(staged)):
                 break
             del self._queue[staged.key]
@@ -247,7 +245,7 @@ class Stage:
     def _has_room(self) -> bool:
         flight = self._flight
         if flight and (
-            flight[-1].is_barrier or sum(one.size for one in flight) > IN_FLIGHT_ITEMS_MAX
+            flight[-1].is_barrier or sum([one.size for one in flight]) > IN_FLIGHT_ITEMS_MAX
         ):
             return False
         if not leases.is_paused(self._host.store.databases):
@@ -262,24 +260,27 @@ class Stage:
         """Put a batch in flight. Returns False if it has to wait for those before it."""
         batch, codes = staged.batch, self._computer.codes
         commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
-        calls: dict[int, MachineCall] = {}
+        calls: Calls = {}
+        code = 1
         for position, (offset, words) in enumerate(commands):
             if not offset and words[0] in codes:
-                calls[position] = MachineCall(0, codes[words[0]], words, None)
+                calls[position] = words, None
+                code += codes[words[0]]
             elif changes_meaning(offset, words):
                 if self._flight:
                     return False
                 staged.is_barrier = True
                 if words[0] == COMPUTED_STEP:
-                    calls[position] = MachineCall(0, 0, words, None)
+                    calls[position] = words, None
             else:
                 for call in calls_in(offset, words, codes):
-                    calls[position | call.inside] = call
+                    calls[position | call.inside] = call.words, call.once
+                    code += call.code
                     staged.is_barrier |= call.inside > 0  # a watch decides whether it runs
         is_own = batch.incarnation == self._applier.incarnation
         if self._host.store.level < rules.COMPUTED_WRITES:
             self._seal(staged, None, 0)
-        elif not is_own and batch.code != 1 + sum(call.code for call in calls.values()):
+        elif not is_own and batch.code != code:
             self._return(staged)
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             self._compute(staged, calls)
@@ -309,7 +310,7 @@ class Stage:
         self._queue = {key: one for key, one in self._queue.items() if key[:2] != staged.key[:2]}
         self.soon()
 
-    def _compute(self, staged: Staged, calls: dict[int, MachineCall]) -> None:
+    def _compute(self, staged: Staged, calls: Calls) -> None:
         """Run a batch's calls, and propose it with their results."""
         store, reader, began = self._host.store, self._reader, self._loop.time()
         now_ms = reader.read_queue.clock_ms
@@ -329,13 +330,13 @@ class Stage:
                 self._owner.computing(False)
                 store.now_ms, reader.reading = before_ms, False
         staged.took_ms = int((self._loop.time() - began) * 1000)
-        data = msgpack.packb(results)
+        data = encode(results)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
         if len(staged.batch.payload) + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
             staged.parts.append(b"")
-        last = next((one.heading for one in reversed(self._flight) if one.heading), None)
+        ids = [one.heading.id for one in self._flight if one.heading is not None]
         heading = Heading(
-            self._new_id(), self._results.state_id if last is None else last.id, self._applier.term,
+            self._new_id(), ids[-1] if ids else self._results.state_id, self._applier.term,
             now_ms if is_timed else 0, min(filter(None, (until_ms, late_ms)), default=0),
             len(staged.changes), len(staged.parts) - 1, staged.parts.pop(),
         )  # fmt: skip
@@ -345,26 +346,26 @@ class Stage:
         self._seal(staged, heading, wait_ms)
 
     def _run_calls(
-        self, staged: Staged, calls: dict[int, MachineCall]
+        self, staged: Staged, calls: Calls
     ) -> tuple[dict[int, Any], dict[int, Any], int]:
         """Returns the results and the errors by position, and when a RAFT.ONCE is too late."""
         results, errors, ends, stopwatch = {}, {}, [], self._reader.stopwatch
-        for position, (_, _, words, once) in calls.items():
+        for position, (words, once) in calls.items():
             if once is not None and not self._is_first(staged, once):
                 continue
             began_ns = monotonic_ns()
-            result = self._computer.run(words, self.failure)
+            data, changes, size, answer = self._computer.run(words, self.failure)
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
-            results[position] = len(staged.changes), result.data
-            if result.changes:
-                staged.changes.append(result.changes)
-                staged.size += result.size
-            if isinstance(result.answer, RaftException):
-                errors[position] = result.answer
+            results[position] = len(staged.changes), data
+            if changes:
+                staged.changes.append(changes)
+                staged.size += size
+            if isinstance(answer, RaftException):
+                errors[position] = answer
             if once is not None:
                 ends.append(integer(once[3]) + 1)
-                if not isinstance(result.answer, (Wait, *SURELY_NOT)):
+                if not isinstance(answer, (Wait, *SURELY_NOT)):
                     staged.numbers[str(once[1])] = integer(once[2])
         return results, errors, min(ends, default=0)
 

@@ -193,9 +193,9 @@ class Registry(MachineVersions):
         level = self._work.store.level
         if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
             self.computer.begin([])
-            result = self.computer.run(words, lambda name, error: CommandError(repr(error)))
+            data = self.computer.run(words, lambda name, error: CommandError(repr(error)))[0]
             self.computer.end()
-            self.computer.apply(words, result.data, None, False)
+            self.computer.apply(words, data, None, False)
         elif level >= rules.MACHINE_CATALOG:
             kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
             kind(self._work, words[1], self.lineages).apply(*words[2:])

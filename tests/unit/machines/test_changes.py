@@ -47,11 +47,11 @@ def run(bench: Bench, calls: list[list[Any]]) -> list[Any]:
     """Compute all calls before any is stored, each behind the others in flight."""
     computer, results = bench.versions.computer, []
     for words in calls:
-        computer.begin([one.changes for one in results])
+        computer.begin([changes for _, changes, _, _ in results])
         results.append(computer.run(words, lambda name, error: ValueError()))
         computer.end()
     pairs = zip(calls, results, strict=True)
-    return [computer.apply(words, one.data, "failed", False)[0] for words, one in pairs]
+    return [computer.apply(words, one[0], "failed", False)[0] for words, one in pairs]
 
 
 @pytest.mark.parametrize("seed", range(10))

@@ -1,0 +1,40 @@
+cimport cython
+
+from pyraft_fast._commands.state.computed cimport Computer
+from pyraft_fast._native._entry cimport seal
+from pyraft_fast._native._system cimport monotonic_ns
+from pyraft_fast._server.replica.apply cimport Applier
+
+
+cdef class Staged:
+    cdef public object batch, heading, entry, took_ms
+    cdef public tuple key
+    cdef public list parts, changes
+    cdef public dict numbers
+    cdef public Py_ssize_t misses, parts_sent, size
+    cdef public bint is_barrier
+
+
+cdef class Stage:
+    cdef public object failure, soon, _owner, _flight
+    cdef public bint is_busy
+    cdef public dict _queue
+    cdef Applier _applier
+    cdef readonly Computer _computer
+    cdef object _host, _loop, _results, _reader, _proposer, _serials, _resumed_term
+    cdef bint _leads
+    cdef double _paused_until
+
+    @cython.locals(staged=Staged)
+    cdef _retire(self)
+    @cython.locals(staged=Staged, one=Staged)
+    cdef _run(self)
+    @cython.locals(one=Staged)
+    cdef bint _has_room(self) except -1
+    @cython.locals(calls=dict)
+    cdef bint _start(self, Staged staged) except -1
+    @cython.locals(one=Staged)
+    cdef _compute(self, Staged staged, dict calls)
+    cdef tuple _run_calls(self, Staged staged, dict calls)
+    cdef _seal(self, Staged staged, heading, wait_ms)
+    cdef _propose(self, Staged staged)
