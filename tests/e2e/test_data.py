@@ -35,7 +35,9 @@ from tests.e2e.redis_source import source as source
 from tests.support.certificates import Authority
 
 PAGE = (ROOT / "docs" / "data.md").read_text()
-BLOCKS = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
+# The commands for archives need a history, which `test_archive.py` makes for them.
+PARTS = [one for one in PAGE.split("\n#") if not re.match("#+ (Keep an archive|Undo a)", one)]
+BLOCKS = re.findall(r"```sh\n(.*?)```", "\n#".join(PARTS), re.DOTALL)
 PRODUCT = [sys.executable, "-m", "pyraft_fast"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
 

@@ -208,7 +208,9 @@ class Versions:
                 with contextlib.suppress(TypeError, ValueError):
                     meaning = {str(name): read_value(value) for name, value in commands.items()}
                     self._before = {
-                        name: one for name, one in meaning.items() if isinstance(one, Meaning)
+                        name: one
+                        for name, one in meaning.items()
+                        if isinstance(one, Meaning) and not self.machines.machine_of(name)
                     }
         self.find_foreign()
 
@@ -434,6 +436,8 @@ class Versions:
         """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
         self._leads, self._is_young = leads, is_young
         self._keep()
+        if self.mine.machines:
+            self.find_foreign()  # the log may have filled a field that this class cannot read
         if leads and not self._others and self.machines.is_due:
             # The agreement that the migration needs is proposed last, and so goes in front of it.
             self.machines.drive(True)
