@@ -34,7 +34,6 @@ cdef class Proposer:
     cdef public bint _turn_scheduled
     cdef public Py_ssize_t _seen
     cdef public Py_ssize_t _still
-    cdef object _send_later
     cdef public CommandStats refused
     cdef public Times commits
     cdef public unsigned long long _timed

@@ -32,7 +32,6 @@ from pyraft_fast._limits import (
 from pyraft_fast._native._entry import Batch, add_command
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._system import monotonic_ns
-from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.replica.batches import OpenBatch, Ops, PiggybackedRead, SentBatch
 from pyraft_fast._server.replica.bounds import bounds
 from pyraft_fast._server.replica.calls import calls_in, changes_meaning
@@ -94,7 +93,6 @@ class Proposer:
         self._loop = loop
         self._sink: Any = None  # ProposalSink; None without consensus
         self.dirty = dirty
-        self._send_later = DeferredCall(loop, self._schedule, GROW_SECONDS_MAX)
         self._resume = resume  # called when `full` has become false again
         self._arm = arm  # schedules `sweep`
         self.batches_max = PENDING_BATCHES_MAX  # sent and not applied
@@ -323,9 +321,7 @@ class Proposer:
         if self._may_grow(batch):
             self._schedule()
             return
-        if batch.calls and self._sent and self._loop.time() - batch.born < GROW_SECONDS_MAX:
-            self._send_later()  # a batch with calls cannot grow in the mailbox, so it does here
-        elif batch.ops and (
+        if batch.ops and (
             self._has_space(batch) or self._loop.time() - batch.born >= GATHER_SECONDS
         ):
             self._close()
@@ -557,12 +553,7 @@ class Proposer:
         if batch.number == self._timed:
             self._timed = 0
             self.commits.add(monotonic_ns() - self._timed_ns, 1)
-        if (
-            self._unsent
-            or self.full
-            or self.open.calls
-            or (self._returned_number and self.open.ops)
-        ):
+        if self._unsent or self.full or (self._returned_number and self.open.ops):
             self._schedule()
         if number > self._returned_number:
             self._returned_number = 0
