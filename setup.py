@@ -67,8 +67,8 @@ FLAGS += [] if TRACE else [f"-Wno-{name}" for name in QUIET]
 FLAGS += ["-DPYRAFT_FAST_POSIX"] if os.environ.get("PYRAFT_FAST_POSIX") else []
 HEADERS = sorted(glob("ext/*/*.h"))
 SHARED = sorted(HEADERS + glob("ext/*/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
-# Each of these modules has a .pxd file that declares its C types.
-TYPED = sorted(path[:-4] for path in glob("pyraft_fast/**/[!_]*.pxd", recursive=True))
+# Each of these modules has a .pxd file that declares its C types. Those in _native belong to `ext`.
+TYPED = [path[:-4] for path in SHARED if path.endswith(".pxd") and "_native" not in path]
 CONSENSUS = {"_consensus", "_ipc", "_raft", "_storage"}
 HANDLERS = [
     "pyraft_fast/_rdb/packed.py",
@@ -106,7 +106,7 @@ HOT = {
     "_ahead", "_borrow", "_lua", "_quorum", "_rdb", "_resp", "_routing", "_wire",
     "apply", "connection", "gate", "origin", "reader", "row",
     "driver", "follower", "log", "raft", "reads", "replication",
-    "engine", "runner", "scripts", "store", "strings", "words",
+    "_runner", "engine", "scripts", "store", "strings", "words",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 

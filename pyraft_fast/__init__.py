@@ -33,6 +33,7 @@ A name is public if the API reference (docs/api.md) lists it. All others may cha
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from pyraft_fast import _moved
 from pyraft_fast._version import VERSION as __version__
 
 if TYPE_CHECKING:
@@ -41,13 +42,13 @@ if TYPE_CHECKING:
     from pyraft_fast._server.tasks.services import Service
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
-    from pyraft_fast.machines.dict_changes import DictChange
-    from pyraft_fast.machines.feed import Position
-    from pyraft_fast.machines.followers import Change, Changes
-    from pyraft_fast.machines.index import Index, Page
-    from pyraft_fast.machines.machine import Machine, converts, read, write
-    from pyraft_fast.machines.table import Leases, Table
-    from pyraft_fast.machines.timers import Timer, Timers
+    from pyraft_fast.machines._dict_changes import DictChange
+    from pyraft_fast.machines._feed import Position
+    from pyraft_fast.machines._followers import Change, Changes
+    from pyraft_fast.machines._index import Index, Page
+    from pyraft_fast.machines._machine import Machine, converts, read, write
+    from pyraft_fast.machines._table import Leases, Table
+    from pyraft_fast.machines._timers import Timer, Timers
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
@@ -64,19 +65,21 @@ _EXPORTS = {
     "_server.tasks.services": ["Service"],
     "errors": ["RaftException"],
     "future": ["Future"],
-    "machines.dict_changes": ["DictChange"],
-    "machines.feed": ["Position"],
-    "machines.followers": ["Change", "Changes"],
-    "machines.index": ["Index", "Page"],
-    "machines.machine": ["Machine", "converts", "read", "write"],
-    "machines.table": ["Leases", "Table"],
-    "machines.timers": ["Timer", "Timers"],
+    "machines._dict_changes": ["DictChange"],
+    "machines._feed": ["Position"],
+    "machines._followers": ["Change", "Changes"],
+    "machines._index": ["Index", "Page"],
+    "machines._machine": ["Machine", "converts", "read", "write"],
+    "machines._table": ["Leases", "Table"],
+    "machines._timers": ["Timer", "Timers"],
     "node": ["Node", "RaftNode"],
     "raft": ["make_default_node", "parse_default_args"],
 }
 _HOMES = {name: home for home, names in _EXPORTS.items() for name in names}
 _NAMES = {"Node": "RaftNode"}  # aliases
 _MODULES = ("raft", "resp")
+
+_moved.install()
 
 if not TYPE_CHECKING:  # hidden from type checkers, so that they catch misspelled names
 

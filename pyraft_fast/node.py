@@ -33,17 +33,17 @@ from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.restore import import_snapshot, locate
 from pyraft_fast._server.tasks.lease import Lease
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
-from pyraft_fast.client.retrier import Retrier, RetryingCalls
-from pyraft_fast.client.rules import TIMEOUT_SECONDS
+from pyraft_fast.client._retrier import Retrier, RetryingCalls
+from pyraft_fast.client._rules import TIMEOUT_SECONDS
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, WrongPass, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
-from pyraft_fast.machines.calls import Calls, MachineCalls, Waiting  # noqa: F401  # a released name
-from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.feed import Position, read_position
-from pyraft_fast.machines.followers import Changes, Condition, until
-from pyraft_fast.machines.machine import Machine
-from pyraft_fast.machines.ordered import OrderedSender
+from pyraft_fast.machines._calls import Calls, MachineCalls, Waiting  # noqa: F401  # was released
+from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._feed import Position, read_position
+from pyraft_fast.machines._followers import Changes, Condition, until
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._ordered import OrderedSender
 from pyraft_fast.read_level import ReadLevel, parse_level
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker

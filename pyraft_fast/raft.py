@@ -57,7 +57,7 @@ from pyraft_fast.common import (
     intcast,
 )
 from pyraft_fast.errors import ConfigError, printable
-from pyraft_fast.machines.machine import Machine
+from pyraft_fast.machines._machine import Machine
 from pyraft_fast.node import RaftNode
 
 __all__ = [

@@ -1,6 +1,6 @@
 """The interface between typed machines and the nodes' agreement on versions.
 
-`machines.versions` and `_server.upgrades` each implement one side, and neither imports the other.
+`machines._versions` and `_server.upgrades` each implement one side, and neither imports the other.
 """
 
 from __future__ import annotations

@@ -27,8 +27,8 @@ from pyraft_fast._server.replica.roles import LETTERS
 from pyraft_fast._server.tasks.services import Services
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
-from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.feed import Feed
+from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._feed import Feed
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from pyraft_fast._tools.data.connection_flags import (
 from pyraft_fast._tools.data.download import fetch, write_file
 from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast._tools.replay.program import ReplayProgram
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import RaftException
 
 DESCRIPTION: Final = """\

@@ -4,13 +4,13 @@ with Client("127.0.0.1:5010,127.0.0.1:5020") as client:
     client.command("INCR", "n")
     client[Orders].add("a", "pen", 3)
 
-The modules inside are internal. `rules` decides what to send where and what a reply means, without
-doing any I/O. `threads` and `coroutines` manage the connections.
+`_rules` decides what to send where and what a reply means, without doing any I/O. `_threads` and
+`_coroutines` manage the connections.
 """
 
 from __future__ import annotations
 
-from pyraft_fast.client.coroutines import AsyncClient
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._coroutines import AsyncClient
+from pyraft_fast.client._threads import Client
 
 __all__ = ["AsyncClient", "Client"]

@@ -21,8 +21,8 @@ from typing import Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.machine import Machine, read, write
-from pyraft_fast.machines.table import Table
+from pyraft_fast.machines._machine import Machine, read, write
+from pyraft_fast.machines._table import Table
 
 SLOTS: Final = 10  # per second
 PART_NAMES_MAX: Final = 100  # in one item of `slots`, which each new name rewrites

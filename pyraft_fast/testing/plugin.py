@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 if TYPE_CHECKING:
-    from pyraft_fast.testing.cluster import Cluster
+    from pyraft_fast.testing._cluster import Cluster
 
 
 @pytest.fixture
@@ -21,7 +21,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
     After the test all of them are compared. See docs/testing-programs.md of pyraft-fast.
     """
-    from pyraft_fast.testing.comparison import watch
+    from pyraft_fast.testing._comparison import watch
 
     with watch(request.config.pluginmanager, request.node) as found:
         yield found

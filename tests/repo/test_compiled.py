@@ -28,7 +28,9 @@ from tests.support.sources import nodes_of
 
 SUFFIX: Final = sysconfig.get_config_var("EXT_SUFFIX")  # other Pythons may have built here too
 SOURCES: Final = sorted(tests.BY_MYPYC)
-TYPED: Final = sorted((ROOT / "pyraft_fast").glob("**/[!_]*.pxd"))  # one per Cython module
+TYPED: Final = sorted(  # one per Cython module
+    path for path in (ROOT / "pyraft_fast").rglob("*.pxd") if path.parent.name != "_native"
+)
 REPLACED: Final = {  # tests that lower limits or replace parts, by the start of their names
     "tests/unit/raft/test_uncommitted.py": ["test_the_number_of_entries_is_bounded_too"],
     "tests/sim/scenarios/test_laggards.py": [

@@ -24,21 +24,21 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "blind-to-flight",
         "a call does not see the changes of the entries in flight",
-        ("machines.computer:MachineComputer.begin", "self._add(changes)", "pass"),
+        ("machines._computer:MachineComputer.begin", "self._add(changes)", "pass"),
         seeds=20,
         kinds=_KINDS,
     ),
     bug(
         "index-blind-to-flight",
         "an index does not show the changes in flight",
-        ("machines.overlay:Overlay.add", "self.unindexed.extend(changes)", "pass"),
+        ("machines._overlay:Overlay.add", "self.unindexed.extend(changes)", "pass"),
         seeds=20,
         kinds=_KINDS,
     ),
     bug(
         "reads-see-flight",
         "reads find changes in an index that are not committed",
-        ("machines.computer:MachineComputer.end", "if overlay.indexed:", "if False:"),
+        ("machines._computer:MachineComputer.end", "if overlay.indexed:", "if False:"),
     ),
     bug(
         "refused-call-counts",
@@ -54,7 +54,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "unknown-field-dropped",
         "older code stores an item without the fields that it does not know",
-        ("machines.unknown_fields:UnknownFields.restore", "if has_grown", "if False"),
+        ("machines._unknown_fields:UnknownFields.restore", "if has_grown", "if False"),
     ),
     bug(
         "parts-without-check",

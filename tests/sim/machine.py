@@ -22,7 +22,7 @@ from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.process import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._storage import snapshot as snapshot_module
-from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines._commands import Machines
 from tests import SHIPPED_SIZES
 from tests.sim.disk import FakeDisk, Trap
 from tests.sim.ledgers import RELEASES

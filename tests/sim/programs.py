@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._commands.versions import version
-from pyraft_fast.testing.programs import BuiltIn
+from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
 

@@ -14,9 +14,9 @@ from pyraft_fast import converts
 from pyraft_fast._server.replica.shard import Shard
 from pyraft_fast.errors import Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.versions import driver, migration
-from pyraft_fast.testing.programs import BuiltIn
+from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._versions import driver, migration
+from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
 from tests.sim.scene import Scene, call

@@ -17,7 +17,7 @@ the deadline has not passed, the write cannot have happened. Digests cover seque
 answers, because handlers may answer differently on each node.
 
 Of an exception, only the error line is stored. Every node saw the exception itself, and keeps the
-details of the latest ones in its own memory (`protocol.failures`).
+details of the latest ones in its own memory (`protocol._failures`).
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from pyraft_fast.errors import (
     TooLate,
     TryAgain,
 )
-from pyraft_fast.protocol.failures import Failure, details_of
+from pyraft_fast.protocol._failures import Failure, details_of
 from pyraft_fast.protocol.replies import Status
 
 if TYPE_CHECKING:

@@ -15,10 +15,10 @@ from typing import Any, Final
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._elements import HashOrder
-from pyraft_fast.machines.shape import FieldMigration
-from pyraft_fast.machines.state import StoredDict
-from pyraft_fast.machines.versions.conversion import converted
-from pyraft_fast.machines.views import END, READ_NAMES
+from pyraft_fast.machines._shape import FieldMigration
+from pyraft_fast.machines._state import StoredDict
+from pyraft_fast.machines._versions.conversion import converted
+from pyraft_fast.machines._views import END, READ_NAMES
 
 PAGE_NAMES: Final = 128
 

@@ -40,7 +40,7 @@ from pyraft_fast._server.replica.rounds import ReadGroup
 from pyraft_fast._server.replica.row import NOWHERE, Row
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.protocol.failures import with_details
+from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol.replies import NO_REPLY
 
 logger = logging.getLogger(__name__)
@@ -68,7 +68,7 @@ class Connection(Origin):
         self.socket: socket.socket | None = None
         self.proto = 2
         self.mute = SPEAK
-        self.wants_details = False  # about the program's exceptions; see `protocol.failures`
+        self.wants_details = False  # about the program's exceptions; see `protocol._failures`
         self.held: list[list[str]] = []  # taken from the parser, not yet dispatched
         self.late: deque[tuple[int, Any]] = deque()  # (number of earlier answers, value)
         self.late_at = 0  # the value of `answered` at which the first late answer is due

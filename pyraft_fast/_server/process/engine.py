@@ -598,7 +598,7 @@ class Engine:
         return self._in_loop_soon(future, read)
 
     def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
-        """Run a function of this program as a read; see `machines.followers`."""
+        """Run a function of this program as a read; see `machines._followers`."""
         remote = self._elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 

@@ -28,10 +28,10 @@ from typing import Any, Final
 
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.relay.values import pack, unpack
-from pyraft_fast.client.failures import OURS, failure_of
-from pyraft_fast.client.retrier import answer_of
+from pyraft_fast.client._failures import OURS, failure_of
+from pyraft_fast.client._retrier import answer_of
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError
-from pyraft_fast.protocol.failures import with_details
+from pyraft_fast.protocol._failures import with_details
 
 LENGTH: Final = struct.Struct("!Q")
 PLAIN, RESP, ERROR = range(3)  # kinds of answers

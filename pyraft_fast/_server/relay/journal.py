@@ -19,9 +19,9 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.state import Part
-from pyraft_fast.machines.versions import catalog
+from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._state import Part
+from pyraft_fast.machines._versions import catalog
 
 FRAME_ITEMS_MAX: Final = 1000
 FRAME_BYTES: Final = 1 * MIB  # a frame ends with the item that exceeds this

@@ -14,9 +14,9 @@ from pyraft_fast._commands.state.agreement import read_agreement
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.replica.row import UNLIMITED, Row
-from pyraft_fast.machines.commands import Machines
-from pyraft_fast.machines.feed import BufferedChange
-from pyraft_fast.machines.state import Part
+from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._feed import BufferedChange
+from pyraft_fast.machines._state import Part
 
 
 class Mirror:

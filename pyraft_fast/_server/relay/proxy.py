@@ -26,11 +26,11 @@ from pyraft_fast._server.relay.channel import soon
 from pyraft_fast._server.relay.links import Link, OwnerLink, value_of
 from pyraft_fast._server.relay.mirror import Mirror
 from pyraft_fast._server.relay.values import pack
-from pyraft_fast.client.retrier import answer_of
-from pyraft_fast.client.rules import ENDED_AT_ONCE, ClientSession
+from pyraft_fast.client._retrier import answer_of
+from pyraft_fast.client._rules import ENDED_AT_ONCE, ClientSession
 from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines._commands import Machines
 from pyraft_fast.protocol.replies import NilArray
 
 TAKEOVER_SECONDS_MAX: Final = 8.0  # that a call waits for a node; less than `Answer.get` does

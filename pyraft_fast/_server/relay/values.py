@@ -19,7 +19,7 @@ import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
 
 from pyraft_fast.errors import CommandError
-from pyraft_fast.protocol.failures import imported_class
+from pyraft_fast.protocol._failures import imported_class
 
 SCALARS: Final = (date, datetime, time, timedelta, Decimal, UUID)
 ANY_TEXT: Final = "surrogatepass"

@@ -1,4 +1,4 @@
-"""Calls the timers of machines when they are due; see `machines.timers`.
+"""Calls the timers of machines when they are due; see `machines._timers`.
 
 The leader does that. Another node steps in if the same timer stays overdue, as it does when the
 leader's program is too old to have it. Nothing here is needed for safety: a call for a timer that

@@ -18,8 +18,8 @@ from pyraft_fast._server.sharding.codec import decode, encode
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.state import FIRST, Claim
 from pyraft_fast._server.sharding.trust import Trust
-from pyraft_fast.client.coroutines import AsyncLine
-from pyraft_fast.client.failures import OURS, failure_of
+from pyraft_fast.client._coroutines import AsyncLine
+from pyraft_fast.client._failures import OURS, failure_of
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pyraft_fast.machines.machine import Machine, write
-from pyraft_fast.machines.table import Table
+from pyraft_fast.machines._machine import Machine, write
+from pyraft_fast.machines._table import Table
 
 
 @dataclass(frozen=True)

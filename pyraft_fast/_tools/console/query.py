@@ -10,8 +10,8 @@ from typing import Any, Final
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import client_options, explained
-from pyraft_fast.client.addresses import ParsedAddresses, read_members
-from pyraft_fast.client.line import Line
+from pyraft_fast.client._addresses import ParsedAddresses, read_members
+from pyraft_fast.client._line import Line
 from pyraft_fast.errors import NoAnswer, NoAuth, ProtocolError, RaftException, ReplyError
 
 DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed

@@ -26,7 +26,7 @@ from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_
 from pyraft_fast._tools.data.download import download, replacing, shown, write_file
 from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast._tools.data.timeline import missing, system_commands
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import RaftException, StartError, StorageError, Unavailable
 
 POLL_SECONDS: Final = 0.5

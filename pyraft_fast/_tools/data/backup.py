@@ -32,7 +32,7 @@ from pyraft_fast._tools.data.download import fetch, shown, write_file
 from pyraft_fast._tools.data.inputs import unpacked
 from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast._tools.data.progress import ProgressLine
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import ConfigError
 
 ROUNDS_MAX: Final = 10  # of fetching snapshots, while slots move

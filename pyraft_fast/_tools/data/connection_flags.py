@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._config.passwords import read_password_file, read_password_variable
-from pyraft_fast.client.addresses import read_members
+from pyraft_fast.client._addresses import read_members
 from pyraft_fast.errors import ConfigError, NoAuth
 
 PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli

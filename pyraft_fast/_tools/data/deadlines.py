@@ -10,7 +10,7 @@ import time
 from typing import Any, Final
 
 from pyraft_fast._tools.data.source import ImportSource
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import NoPerm, ReplyError
 
 NEVER: Final = 0

@@ -13,7 +13,7 @@ from pyraft_fast._storage.disk import OsDisk, failed, replacing_file
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._tools.data.progress import ProgressLine, size_of
 from pyraft_fast._tools.data.timeline import wall_ms_of
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import RaftException, StorageError
 
 POLL_SECONDS: Final = 0.05  # while the node writes its snapshot

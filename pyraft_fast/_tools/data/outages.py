@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain, Uncertain
 
 POLL_SECONDS: Final = 1.0

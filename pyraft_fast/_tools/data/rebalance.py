@@ -22,7 +22,7 @@ from pyraft_fast._tools.data.connection_flags import (
 )
 from pyraft_fast._tools.data.outages import Outages
 from pyraft_fast._tools.data.progress import ProgressLine
-from pyraft_fast.client.threads import Client
+from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import CommandError, ConfigError
 
 POLL_SECONDS: Final = 0.1

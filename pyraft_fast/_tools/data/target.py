@@ -22,7 +22,7 @@ from pyraft_fast._rdb.values import STRING, Value
 from pyraft_fast._rdb.writer import FORMS
 from pyraft_fast._tools.data.pieces import COUNTING, length_of, lifetimes_of, pieces_of, words_in
 from pyraft_fast._tools.data.progress import size_of
-from pyraft_fast.client.batches import Batches
+from pyraft_fast.client._batches import Batches
 from pyraft_fast.errors import CommandError, NoPerm, OutOfMemory, RaftException
 
 BATCH_BYTES: Final = MIB

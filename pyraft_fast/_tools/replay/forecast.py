@@ -9,9 +9,9 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import is_converting
 from pyraft_fast._server.upgrades.agreement import Offers, can
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.versions.lineage import Lineage
-from pyraft_fast.machines.versions.migration import Migration
-from pyraft_fast.machines.versions.registry import Registry
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.registry import Registry
 
 
 def forecast(store: Store, machines: Registry, offers: Offers) -> dict[str, list[str]]:

@@ -35,7 +35,7 @@ from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.states import blocks, words_of
 from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
 from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
-from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.machines._shape import shape_of
 
 READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block

@@ -16,7 +16,7 @@ from pyraft_fast._limits import RECORD_BYTES_MAX
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.replica import stage
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncertain
-from pyraft_fast.protocol.failures import RemoteTraceback
+from pyraft_fast.protocol._failures import RemoteTraceback
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 

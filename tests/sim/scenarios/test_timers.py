@@ -10,7 +10,8 @@ import pytest
 
 from pyraft_fast import Index, Machine, Timers, read, write
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.machines import indexer, views
+from pyraft_fast.machines import _indexer as indexer
+from pyraft_fast.machines import _views as views
 from tests.sim.cluster import Cluster
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyraft_fast.client.addresses import read_members
+from pyraft_fast.client._addresses import read_members
 from pyraft_fast.errors import ConfigError
 
 

@@ -15,7 +15,8 @@ import pytest
 
 from pyraft_fast._commands.data import once
 from pyraft_fast._server.clients import connection_commands
-from pyraft_fast.client import rules, threads
+from pyraft_fast.client import _rules as rules
+from pyraft_fast.client import _threads as threads
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,

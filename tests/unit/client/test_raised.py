@@ -18,11 +18,11 @@ from pyraft_fast import Node, errors
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client import Client
-from pyraft_fast.client.failures import OURS, failure_of, failures_with
-from pyraft_fast.client.line import Line
-from pyraft_fast.client.rules import DETAILS
+from pyraft_fast.client._failures import OURS, failure_of, failures_with
+from pyraft_fast.client._line import Line
+from pyraft_fast.client._rules import DETAILS
 from pyraft_fast.errors import CommandError, HandlerError, ReplyError, Unavailable
-from pyraft_fast.protocol.failures import CODE
+from pyraft_fast.protocol._failures import CODE
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port
 from tests.unit.client.raising import Closed, Final, Frozen, Full, Overdrawn, Raiser, fail

@@ -18,7 +18,8 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Future, Machine, Node, read, write
-from pyraft_fast.client import retrier, timers
+from pyraft_fast.client import _retrier as retrier
+from pyraft_fast.client import _timers as timers
 from pyraft_fast.errors import ClusterDown, ConfigError, TryAgain, Unavailable, Uncertain
 from pyraft_fast.testing import Cluster
 from tests.e2e.cluster import free_port

@@ -9,8 +9,8 @@ import pytest
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import Parser
-from pyraft_fast.client import rules
-from pyraft_fast.client.rules import READ, ClusterState, CommandKind, Operation
+from pyraft_fast.client import _rules as rules
+from pyraft_fast.client._rules import READ, ClusterState, CommandKind, Operation
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,

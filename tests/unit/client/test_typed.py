@@ -12,10 +12,10 @@ import pytest
 
 from pyraft_fast import Machine, RaftNode, write
 from pyraft_fast._native._resp import Parser, ReplyParser, encode, encode_command
-from pyraft_fast.client.typed import asking
+from pyraft_fast.client._typed import asking
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
-from pyraft_fast.machines.calls import Waiting
+from pyraft_fast.machines._calls import Waiting
 from tests.unit.machines.log_runner import Bench
 
 

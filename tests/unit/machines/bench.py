@@ -7,7 +7,7 @@ from typing import Any
 
 from pyraft_fast import Machine, RaftNode, read
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
-from pyraft_fast.testing.programs import BuiltIn
+from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
-from pyraft_fast.machines.versions.catalog import CatalogEntry
-from pyraft_fast.machines.versions.migration import Migration
-from pyraft_fast.machines.versions.steps import step_words
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.steps import step_words
 from tests.unit.machines.bench import Bench
 from tests.unit.machines.seats import First
 

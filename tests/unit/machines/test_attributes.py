@@ -15,7 +15,7 @@ import pytest
 from pyraft_fast import Machine, read, write
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.machines._shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.library import Library, Stats

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast import Index, Machine, Table, write
-from pyraft_fast.machines.patches import apply_patch, make_patch
+from pyraft_fast.machines._patches import apply_patch, make_patch
 from tests.unit.machines.bench import Bench
 
 

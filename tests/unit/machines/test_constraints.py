@@ -19,9 +19,9 @@ from fastapi import FastAPI
 from pydantic import BaseModel, ConfigDict, Field, PositiveInt
 
 from pyraft_fast import Index, Machine, converts, read, write
-from pyraft_fast.client.typed import check_arguments, written
+from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.shape import Method, shape_of
+from pyraft_fast.machines._shape import Method, shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 

@@ -13,10 +13,10 @@ from msgspec import Meta
 
 from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines.records import varies
-from pyraft_fast.machines.versions.completion import fills
-from pyraft_fast.machines.versions.migration import Migration
-from pyraft_fast.machines.versions.steps import step_words
+from pyraft_fast.machines._records import varies
+from pyraft_fast.machines._versions.completion import fills
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.steps import step_words
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 

@@ -17,10 +17,10 @@ from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast.errors import ConfigError, TryAgain
-from pyraft_fast.machines import feed as feeds
-from pyraft_fast.machines.feed import Feed, Position, read_position
-from pyraft_fast.machines.followers import Change, Changes
-from pyraft_fast.machines.table import Table
+from pyraft_fast.machines import _feed as feeds
+from pyraft_fast.machines._feed import Feed, Position, read_position
+from pyraft_fast.machines._followers import Change, Changes
+from pyraft_fast.machines._table import Table
 
 CLUSTER = 0xABCDEF
 

@@ -12,11 +12,11 @@ import pytest
 
 from pyraft_fast import Index, Table, converts, write
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines.followers import state_of
-from pyraft_fast.machines.versions.catalog import CatalogEntry
-from pyraft_fast.machines.versions.driver import MigrationDriver
-from pyraft_fast.machines.versions.migration import Migration
-from pyraft_fast.machines.views import END
+from pyraft_fast.machines._followers import state_of
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._views import END
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text
 from tests.unit.machines.seats import First, OldSeat, Second

@@ -19,10 +19,11 @@ from pyraft_fast import Index, Machine, Page, Table, read, write
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines import indexer, views
-from pyraft_fast.machines.entries import write_cursor
-from pyraft_fast.machines.forms import Form
-from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.machines import _indexer as indexer
+from pyraft_fast.machines import _views as views
+from pyraft_fast.machines._entries import write_cursor
+from pyraft_fast.machines._forms import Form
+from pyraft_fast.machines._shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.seats import Seat, Second

@@ -24,11 +24,11 @@ from pydantic_core import core_schema
 
 from pyraft_fast import Machine, read, write
 from pyraft_fast._native._resp import ReplyParser, encode
-from pyraft_fast.client.typed import check_arguments, written
+from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines.forms import Form
-from pyraft_fast.machines.shape import shape_of
-from pyraft_fast.machines.unknown_fields import known_fetcher
+from pyraft_fast.machines._forms import Form
+from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._unknown_fields import known_fetcher
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -124,7 +124,7 @@ VALIDATED = [
 ]  # fmt: skip
 
 
-@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.cluster.NotCompared")
+@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.NotCompared")
 @pytest.mark.parametrize(("kind", "given"), PLAIN + VALIDATED)
 def test_a_value_comes_back_as_it_was(kind: Any, given: Any) -> None:
     model = pydantic.create_model("Holder", value=(kind, ...))

@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 
 from pyraft_fast import Machine, converts, read, write
 from pyraft_fast._native._resp import ReplyParser, encode
-from pyraft_fast.client.typed import written
+from pyraft_fast.client._typed import written
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.shape import shape_of
+from pyraft_fast.machines._shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.support.samples import examples
 from tests.unit.machines.bench import Bench, machine
@@ -182,7 +182,7 @@ def test_values_survive_commands_and_connections(key: Typed, item: Typed, data: 
     assert is_flattened(over_the_wire(answer, 2), over_the_wire(answer, 3))
 
 
-@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.cluster.NotCompared")
+@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.NotCompared")
 @settings(max_examples=examples(150), **PROPERTY)
 @given(KEYS, TYPES, st.data())
 def test_values_survive_restarts_and_a_migration(key: Typed, item: Typed, data: Any) -> None:
@@ -214,7 +214,7 @@ def echoed(kind: Any, key: Any) -> str:
     return answer
 
 
-@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.cluster.NotCompared")
+@pytest.mark.filterwarnings("ignore::pyraft_fast.testing.NotCompared")
 @pytest.mark.parametrize(
     ("kind", "key"),
     [

@@ -14,7 +14,7 @@ from pydantic import PositiveInt
 from pyraft_fast import Machine, Timers, read, write
 from pyraft_fast._server.replica.timers import BATCH_TIMERS_MAX
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines.timers import Timer
+from pyraft_fast.machines._timers import Timer
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench
 

@@ -16,7 +16,7 @@ from pyraft_fast import converts
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines.views import END
+from pyraft_fast.machines._views import END
 from pyraft_fast.testing import Cluster
 from tests import ROOT
 from tests.unit.machines.bench import Bench, machine

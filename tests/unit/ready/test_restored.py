@@ -16,9 +16,9 @@ from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._server.process.restore import put_beside
 from pyraft_fast._server.tasks.lease import Lease
 from pyraft_fast._storage import names, snapshot
-from pyraft_fast.machines.shape import shape_of
-from pyraft_fast.machines.versions.catalog import CatalogEntry
-from pyraft_fast.machines.versions.schema import schema_of
+from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.schema import schema_of
 from pyraft_fast.ready import Config, Locks, Queue
 from pyraft_fast.testing import Cluster
 from tests.unit.ready.started import started

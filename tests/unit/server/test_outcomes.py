@@ -23,7 +23,7 @@ from pyraft_fast._server.divergence.running_digest import SAMPLED, Sum
 from pyraft_fast._server.process.shutdown import ShutdownSequence
 from pyraft_fast._server.upgrades.programs import Functions
 from pyraft_fast._storage.outcomes import RECORD_BYTES
-from pyraft_fast.machines.commands import Machines
+from pyraft_fast.machines._commands import Machines
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
 from tests.unit.server.fake_peers import of_three, receive
 

@@ -16,7 +16,7 @@ from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.tree import Copy, NoSession, Session, Tree
 from pyraft_fast._server.zookeeper.znodes import BUILT_IN, Znode, check_path
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines.followers import Change
+from pyraft_fast.machines._followers import Change
 from tests.e2e.zookeeper import protocol as zk
 from tests.fuzz.fuzz_zookeeper import difference
 

@@ -19,7 +19,8 @@ from pyraft_fast._server.zookeeper.tree import Session, Tree
 from pyraft_fast._server.zookeeper.wire import Code
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines import feed, followers
+from pyraft_fast.machines import _feed as feed
+from pyraft_fast.machines import _followers as followers
 from pyraft_fast.testing import Cluster
 from tests.e2e.zookeeper import protocol as zk
 

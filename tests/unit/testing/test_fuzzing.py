@@ -15,8 +15,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast.testing import Cluster, Fails, commands, fuzz
-from pyraft_fast.testing.steps import Step, code_of
-from pyraft_fast.testing.values import values_of
+from pyraft_fast.testing._steps import Step, code_of
+from pyraft_fast.testing._values import values_of
 from tests.support.samples import examples
 from tests.unit.machines.library import Library
 from tests.unit.testing.mistakes import Anything

@@ -1,0 +1,47 @@
+"""Keeps the paths that internal modules had before 0.5.0, when they got their underscore.
+
+`import pyraft_fast.machines.table` gives the very module `pyraft_fast.machines._table`. A second
+copy would define a second `Table`, which no machine would recognize.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from types import ModuleType
+from typing import Any
+
+OLD_PATH = re.compile(r"(pyraft_fast\.(?:client|machines|protocol|testing)\.)([a-z]\w*)")
+
+
+class MovedModules:
+    """An import finder and loader for those paths."""
+
+    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
+        """The spec of an alias, or None if `name` is not an old path."""
+        old = OLD_PATH.fullmatch(name)
+        if old is None or find_spec(new := f"{old[1]}_{old[2]}") is None:
+            return None
+        loader: Any = self
+        return ModuleSpec(name, loader, loader_state=new)
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python create a placeholder. It would overwrite the `__spec__` of the real module."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Replace the placeholder. An import returns whatever is then in `sys.modules`."""
+        from pkgutil import iter_modules
+
+        spec: Any = module.__spec__
+        moved = sys.modules[spec.name] = import_module(spec.loader_state)
+        # Otherwise Python would find `versions.catalog` in `_versions/`, and load it again.
+        for _, name, _ in iter_modules(getattr(moved, "__path__", [])):
+            sys.modules[f"{spec.name}.{name}"] = import_module(f"{moved.__name__}.{name}")
+
+
+def install() -> None:
+    """Have Python ask us for the modules that it finds nowhere else."""
+    sys.meta_path.append(MovedModules())

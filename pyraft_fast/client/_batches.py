@@ -1,0 +1,79 @@
+"""Many commands in one round trip, for tools that copy data."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from pyraft_fast.client._failures import failure_of
+from pyraft_fast.client._groups import guess_slot
+from pyraft_fast.client._rules import READ, ClusterState, Operation, encode_checked
+from pyraft_fast.client._threads import Client
+from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, ReplyError, Uncertain
+
+
+class Batches(Client):
+    """A client whose `batch` may run each command more than once.
+
+    Use it only for idempotent commands, such as RESTORE with REPLACE. A command's first
+    argument, if it has one, must be its key.
+    """
+
+    def batch(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
+        """Run commands of one kind and return their replies, including error replies.
+
+        Raises RaftException if some did not run in time, or if no member accepts the client.
+        """
+        answers: list[Any] = [None] * len(commands)
+        left = list(range(len(commands)))
+        operation = Operation(self._cluster, commands[0][:1], READ, time.monotonic(), self.timeout)
+        while left:
+            group, chosen = self._next_group(commands, left, operation)
+            member = group.current
+            failure: BaseException | None = None
+            try:
+                replies = self._exchange(group, [commands[at] for at in chosen], operation)
+            except (OSError, RaftException) as error:
+                failure = error
+            else:
+                done = set(chosen)
+                for at, reply in zip(chosen, replies, strict=True):
+                    answers[at] = reply
+                    if isinstance(reply, ReplyError):
+                        answers[at] = raised = failure_of(reply, self._cluster.failures)
+                        if isinstance(raised, Moved):
+                            self._cluster.map.moved(str(raised))
+                        if isinstance(raised, (*SURELY_NOT, Moved, Uncertain)):
+                            failure = raised
+                            done.remove(at)
+                left = [at for at in left if at not in done]
+            if failure is not None:
+                time.sleep(operation.refused(failure, member, time.monotonic()))
+        return answers
+
+    def _next_group(
+        self, commands: Sequence[Sequence[Any]], left: list[int], operation: Operation
+    ) -> tuple[ClusterState, list[int]]:
+        """Choose the group of the first command that is left, and all commands for that group."""
+        known = self._cluster.map
+        if not known.is_needed:
+            return operation.route(), left
+        operation.slot = guess_slot(commands[left[0]], 1)
+        group = operation.route()
+        owners = {at: known.group_of("", guess_slot(commands[at], 1)) for at in left}
+        return group, [at for at in left if owners[at] == group.number]
+
+    def _exchange(
+        self, group: ClusterState, commands: Sequence[Sequence[Any]], operation: Operation
+    ) -> list[Any]:
+        line = self._line(group, operation.left(time.monotonic()))
+        try:
+            line.limit(min(self.silence, operation.left(time.monotonic())))
+            line.send(b"".join(map(encode_checked, commands)))
+            replies = line.receive(len(commands))
+        except BaseException:
+            self._drop(line)
+            raise
+        self._free[group].append(line)
+        return replies

@@ -1,0 +1,137 @@
+"""Maps error replies to exception classes: ours, or the program's own."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import sys
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from pyraft_fast import errors
+from pyraft_fast.errors import (
+    CommandError,
+    ConfigError,
+    HandlerError,
+    RaftException,
+    ReplyError,
+    add_origin,
+    blend,
+)
+from pyraft_fast.protocol._failures import Details, imported_class, read_details, subclasses_of
+from pyraft_fast.protocol._failures import RemoteTraceback as RemoteTraceback
+
+Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
+FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")  # as `Row.failure` puts it
+
+
+class HandlerFailed(HandlerError, CommandError):
+    """A handler's exception as a client gets it. Any other ERR reply is a CommandError, too."""
+
+
+def _ours() -> dict[str, type[RaftException]]:
+    """Our classes that have a code word of their own."""
+    known: dict[str, type[RaftException]] = {}
+    for one in vars(errors).values():
+        if isinstance(one, type) and issubclass(one, RaftException) and "code" in vars(one):
+            known[one.code] = one
+    del known[errors.Ask.code], known[errors.Moved.code]  # programs may use these codes, too
+    return {**known, RaftException.code: CommandError}
+
+
+OURS: Final = _ours()
+
+
+def failures_with(own: Iterable[type[Exception]]) -> Failures:
+    """Our classes and the given ones. Raises ConfigError if one reuses a code of ours."""
+    failures: dict[str, type[Exception]] = dict(OURS)
+    for one in own:
+        if not (isinstance(one, type) and issubclass(one, Exception)):
+            raise ConfigError(f"{one!r} is not a subclass of Exception")
+        if not issubclass(one, RaftException):
+            failures[f"class {one.__name__}"] = one
+        elif one.code in OURS:
+            raise ConfigError(
+                f"{one.__name__} needs a code of its own: {one.code!r} is one of ours"
+            )
+        else:
+            failures[one.code] = one
+    return failures
+
+
+def failure_of(
+    reply: ReplyError,
+    known: Failures,
+    module: str = "",
+    failed_as: type[HandlerError] = HandlerFailed,
+) -> RaftException:
+    """Turn an error reply into an exception. Without a class for its code it stays a ReplyError.
+
+    `module` is where the machine that replied is defined. A handler's exception is also a
+    `failed_as`.
+    """
+    reply, details = read_details(reply)
+    message = str(reply)[len(reply.code) + 1 :]
+    kind: Any = known.get(reply.code) or _find_class(reply.code, module)
+    if kind is None:
+        return ReplyError(str(reply))
+    failed = FAILED.fullmatch(message) if kind is CommandError else None
+    kinds = [] if details is None else _classes(details.classes, known, module)
+    if failed is not None and details is None:  # only the name of the class is known
+        kinds = _classes([("builtins", failed[1])], known, module)
+        error = blend(failed_as, message, kinds, [failed[2]], failed[2])
+    elif details is not None and failed is not None:
+        text = failed[2] if details.text is None else details.text
+        error = blend(failed_as, message, kinds, details.args, text)
+    elif details is not None and kinds and not issubclass(kind, kinds[0]) and kind.code in OURS:
+        error = blend(kind, message, kinds, details.args)  # the program's, with a code of ours
+    else:
+        if kind.__str__ is not RaftException.__str__:  # it may need attributes that were not sent
+            kind = type(kind.__name__, (kind,), {"__str__": RaftException.__str__})
+        error = kind.__new__(kind, message)  # skip `__init__`, which may take other arguments
+    if details is not None:
+        _restore(error, details)
+    add_origin(error)
+    return error
+
+
+def _restore(error: RaftException, details: Details) -> None:
+    """Give an error the attributes and the traceback that it had on the node."""
+    for name, value in details.attributes.items():
+        if not name.startswith(("__", "_blend")) and not callable(getattr(type(error), name, None)):
+            with contextlib.suppress(AttributeError, TypeError):  # read-only here
+                BaseException.__setattr__(error, name, value)
+    notes = details.attributes.get("__notes__")
+    if isinstance(notes, list):
+        vars(error)["__notes__"] = [*map(str, notes)]
+    if details.frames:
+        error.__cause__ = RemoteTraceback.at(details.frames)
+
+
+def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> list[type]:
+    """The exception classes among these (module, name) that the program has imported.
+
+    Nothing is imported here. The machine's module stands in for one that goes by another name in
+    the node's process, as `__main__` does.
+    """
+    found = []
+    for home, name in names:
+        choices = known.get(f"class {name}"), _lookup(home, name), _lookup(module, name)
+        found += [one for one in choices if one is not None][:1]
+    return found
+
+
+def _lookup(module: str, name: str) -> type | None:
+    found = imported_class(module, name)
+    return found if found is not None and issubclass(found, Exception) else None
+
+
+def _find_class(code: str, module: str) -> type[RaftException] | None:
+    """The imported class that declares this code. If there are several, the one in `module`."""
+    found = {one for one in subclasses_of(RaftException) if vars(one).get("code") == code}
+    if len(found) > 1:
+        found -= {errors.Ask, errors.Moved}
+    if len(found) > 1:
+        home = sys.modules.get(module)
+        found = {one for one in found if getattr(home, one.__name__, None) is one}
+    return found.pop() if len(found) == 1 else None

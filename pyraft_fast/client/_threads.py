@@ -1,0 +1,264 @@
+"""The blocking client. Any number of threads may share it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import ssl
+import time
+import traceback
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from pyraft_fast._config.address import Address
+from pyraft_fast.client._line import Line
+from pyraft_fast.client._rules import (
+    CONNECT_SECONDS,
+    GROUPS,
+    READ,
+    SILENCE_SECONDS,
+    TIMEOUT_SECONDS,
+    ClusterState,
+    CommandKind,
+    Operation,
+)
+from pyraft_fast.client._typed import asking
+from pyraft_fast.errors import RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.machines._calls import Waiting
+from pyraft_fast.machines._machine import Machine
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+M = TypeVar("M", bound=Machine)
+
+
+def _raise_if_signalled(error: BaseException) -> None:
+    """A time limit's signal handler may raise TimeoutError, which is not a silent node."""
+    handlers = {getattr(signal.getsignal(one), "__code__", None) for one in signal.Signals}
+    if any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__)):
+        raise error
+
+
+class Client:
+    """Sends commands to a cluster, and fails over when a node goes down.
+
+    - `members`: some members, as "host:port,host:port" or a list; the others are discovered. URLs
+      such as rediss://host:port?ssl_ca_certs=FILE work too.
+    - `timeout`: seconds per command. A write can take effect only in the first three quarters.
+    - `silence`: seconds without a reply before the client tries another member.
+    - `reads`: a read level as for `--reads`. The default is the node's.
+    - `errors`: the classes to raise for the program's errors, where a code or name is ambiguous.
+    - `tls`: a file of CA certificates or an SSL context, for nodes that use TLS.
+    - `group`: in a cluster of several groups, the one that gets commands without keys.
+    """
+
+    def __init__(
+        self,
+        members: str | Iterable[str],
+        *,
+        timeout: float = TIMEOUT_SECONDS,
+        silence: float = SILENCE_SECONDS,
+        user: str = "default",
+        password: str | None = None,
+        database: int = 0,
+        reads: str | None = None,
+        errors: Iterable[type[Exception]] = (),
+        tls: ssl.SSLContext | str | None = None,
+        group: int | None = None,
+    ) -> None:
+        self.timeout = timeout
+        self.silence = silence
+        self._cluster = ClusterState(
+            members,
+            user=user,
+            password=password,
+            database=database,
+            reads=reads,
+            errors=errors,
+            tls=tls,
+            group=group,
+        )
+        self._lines: set[Line] = set()  # all connections
+        self._free: defaultdict[ClusterState, list[Line]] = defaultdict(list)  # idle ones, by group
+        self._calls: dict[type[Machine], Any] = {}
+        self._only: Address | None = None  # set by `stay`
+        self._is_closed = False
+        self._pid = os.getpid()
+
+    def command(self, name: str, *words: Any, timeout: float | None = None) -> Any:
+        """Run any command and return its reply. Error replies are raised.
+
+        A write takes effect at most once. TooLate, TryAgain and ClusterDown mean that it did not,
+        and Uncertain that it may have.
+        """
+        kind = self._cluster.kind_of(name)
+        if kind is None:
+            kind = self._cluster.learn(name, self._run(("COMMAND", "INFO", name), READ, timeout))
+        return self._run((name, *words), kind, timeout)
+
+    def __getitem__(self, machine: type[M]) -> M:
+        """The commands of a machine: `client[Orders].add("a", "pen", 3)`."""
+        calls = self._calls.get(machine)
+        if calls is None:
+            calls = self._calls[machine] = self._calls_of(machine)
+        return calls
+
+    def _calls_of(self, machine: type[M]) -> M:
+        def send(words: list[Any], kind: CommandKind, read: Callable[[Any], Any]) -> Future:
+            answer = Future(words)
+            answer.set(read(self._run(words, kind, None)))
+            return answer
+
+        return Waiting(lambda kind: None, asking(machine, send))[machine]
+
+    def groups(self) -> list[int]:
+        """The numbers of the cluster's groups; empty if it is not divided into groups."""
+        self._run(("RAFT.CLOCK",), READ, None)
+        if not self._cluster.map.is_needed:
+            return []
+        return [one["group"] for one in self._run(GROUPS, READ, None)]
+
+    def stay(self) -> None:
+        """Stop failing over: send all further commands, and retries, to the current member."""
+        self._cluster.map.stays_home = True
+        self._only = self._cluster.group("", None).current
+
+    def close(self) -> None:
+        """End all sessions and connections. Writes in flight may still take effect."""
+        if self._is_closed or self._pid != os.getpid():
+            return
+        with contextlib.suppress(OSError, RaftException):  # sessions also expire on their own
+            for group, farewell in self._cluster.farewells():
+                line = self._line(group, CONNECT_SECONDS)
+                try:
+                    line.limit(CONNECT_SECONDS)
+                    line.send(farewell)
+                    line.receive(1)
+                finally:
+                    self._drop(line)
+        self._is_closed = True
+        for line in list(self._lines):
+            line.end()
+        for free in list(self._free.values()):
+            while free:
+                self._drop(free.pop())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        at: TracebackType | None,
+    ) -> None:
+        self.close()
+
+    # One command
+
+    def _run(self, words: Any, kind: CommandKind, timeout: float | None) -> Any:
+        if self._pid != os.getpid():
+            self._start_anew()
+        seconds = self.timeout if timeout is None else timeout
+        operation = Operation(self._cluster, words, kind, time.monotonic(), seconds)
+        try:
+            while not self._is_closed:
+                pause = self._try(operation)
+                if pause is None:
+                    break
+                time.sleep(pause)
+            else:
+                raise operation.closed()
+        finally:
+            operation.end()
+        return operation.answer
+
+    def _try(self, operation: Operation) -> float | None:
+        """Make one attempt. Returns None when done, or the seconds to wait before the next."""
+        group = operation.route()
+        member = self._only or group.current
+        try:
+            line = self._line(group, operation.left(time.monotonic()))
+        except (OSError, RaftException) as error:
+            _raise_if_signalled(error)
+            return operation.refused(error, member, time.monotonic())
+        try:
+            line.limit(min(self.silence, operation.left(time.monotonic())))
+            line.send(operation.frame(time.monotonic()))
+            reply = self._receive(group, line, operation)
+        except OSError as error:
+            self._drop(line)
+            _raise_if_signalled(error)
+            return operation.lost(error, line.member, time.monotonic())
+        except BaseException:
+            self._drop(line)
+            raise
+        if self._is_closed:
+            self._drop(line)
+        else:
+            self._free[group].append(line)
+        return operation.took(reply, line.member, time.monotonic())
+
+    def _receive(self, group: ClusterState, line: Line, operation: Operation) -> Any:
+        while True:
+            try:
+                return line.receive(1)[0]
+            except TimeoutError as error:
+                _raise_if_signalled(error)
+                if not (operation.kind.waits and self._is_well(group, line.member)):
+                    raise
+                operation.goes_on(time.monotonic())
+
+    # Connections
+
+    def _line(self, group: ClusterState, seconds: float) -> Line:
+        """An idle or new connection to the current member."""
+        member = self._only or group.current
+        with contextlib.suppress(IndexError):
+            while True:
+                line = self._free[group].pop()
+                if line.member == member and line.is_quiet():
+                    return line
+                self._drop(line)
+        return self._connect(group, member, seconds)
+
+    def _connect(self, group: ClusterState, member: Address, seconds: float) -> Line:
+        line = Line(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
+        self._lines.add(line)
+        try:
+            line.limit(min(self.silence, seconds))
+            greeting, count = group.greeting
+            sent = time.monotonic()
+            line.send(greeting)
+            replies = line.receive(count)
+            group.greeted(replies, sent, time.monotonic())
+        except BaseException:
+            self._drop(line)
+            raise
+        return line
+
+    def _is_well(self, group: ClusterState, member: Address) -> bool:
+        """Whether a silent node still serves new connections."""
+        try:
+            self._drop(self._connect(group, member, self.silence))
+        except (OSError, RaftException) as error:
+            _raise_if_signalled(error)
+            return False
+        return True
+
+    def _drop(self, line: Line) -> None:
+        self._lines.discard(line)
+        line.close()
+
+    def _start_anew(self) -> None:
+        """After a fork, drop the sessions and connections that belong to the parent."""
+        for line in self._lines:
+            line.close()
+        self._lines, self._free = set(), defaultdict(list)
+        self._cluster = self._cluster.twin()
+        self._pid = os.getpid()

@@ -1,0 +1,120 @@
+"""How a program calls the commands of its machines: `await node[Orders].add("a", "pen", 3)`.
+
+Each command has an ordinary signature, so frameworks can inspect it. For example,
+`app.put("/orders/{id}")(node[Orders].add)` makes it a FastAPI route.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from pyraft_fast.future import Future
+from pyraft_fast.machines._answer import Answer
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._shape import Method, shape_of
+
+M = TypeVar("M", bound=Machine)
+Ask = Callable[[list[Any]], Future]  # sends the words of a command
+
+
+class Calls:
+    """The commands of one machine. A type checker sees the machine's class in its place."""
+
+    def __init__(self, kind: type[Machine], ask: Ask) -> None:
+        self._kind = kind
+        self._ask = ask
+
+    def __dir__(self) -> list[str]:
+        return [*shape_of(self._kind).methods]
+
+    def __getattr__(self, name: str) -> Callable[..., Answer[Any]]:
+        method = shape_of(self._kind).methods.get(name)
+        if method is None:
+            raise AttributeError(
+                f"{self._kind.__name__} has no command {name!r}: only methods marked @write or "
+                "@read can be called from outside"
+            )
+        call = _call(method, self._ask)
+        vars(self)[name] = call
+        return call
+
+
+def _call(method: Method, ask: Ask) -> Callable[..., Answer[Any]]:
+    name, answer = method.name, method.answer
+    plains = [one.form.plain for one in method.parameters]
+    count = -1 if method.keywords else len(plains)
+
+    def call(*args: Any, **kwargs: Any) -> Answer[Any]:
+        if kwargs or len(args) != count:
+            return Answer(ask(method.words(args, kwargs)), answer)
+        words = [name]
+        for at in range(count):
+            words.append(plains[at](args[at]))
+        return Answer(ask(words), answer)
+
+    call.__name__, call.__doc__ = method.function.__name__, method.function.__doc__
+    call.__signature__ = method.signature  # type: ignore[attr-defined]
+    return _awaited(call)
+
+
+def _awaited(call: Callable[..., Answer[Any]]) -> Callable[..., Answer[Any]]:
+    """Mark a function as a coroutine function, so that frameworks await its result."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(call)
+    else:
+        call._is_coroutine = asyncio.coroutines._is_coroutine  # type: ignore[attr-defined]
+    return call
+
+
+class Waiting:
+    """Blocking calls for threads: `node.sync[Orders].add(...)` returns the result itself."""
+
+    def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
+        self._find = find  # raises if there is no such machine
+        self._ask = ask
+        self._made: dict[type[Machine], Any] = {}
+
+    def __getitem__(self, kind: type[M]) -> M:
+        self._find(kind)
+        if kind not in self._made:
+            self._made[kind] = _WaitingCalls(Calls(kind, self._ask))
+        return self._made[kind]  # type: ignore[no-any-return]
+
+
+class MachineCalls:
+    """A node's machines: `calls[Orders]` for coroutines, and `calls.sync[Orders]` for threads."""
+
+    def __init__(self, find: Callable[[type[Any]], object], ask: Ask) -> None:
+        self._find = find  # raises if there is no such machine
+        self._ask = ask
+        self._made: dict[type[Machine], Any] = {}
+        self.sync = Waiting(find, ask)
+
+    def __getitem__(self, kind: type[M]) -> type[M]:
+        self._find(kind)
+        if kind not in self._made:
+            self._made[kind] = Calls(kind, self._ask)
+        return self._made[kind]  # type: ignore[no-any-return]
+
+
+class _WaitingCalls:
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+
+    def __dir__(self) -> list[str]:
+        return dir(self._calls)
+
+    def __getattr__(self, name: str) -> Callable[..., Any]:
+        call = getattr(self._calls, name)
+
+        def wait(*args: Any, **kwargs: Any) -> Any:
+            return call(*args, **kwargs).get(None)
+
+        wait.__name__, wait.__doc__ = call.__name__, call.__doc__
+        wait.__signature__ = call.__signature__  # type: ignore[attr-defined]
+        vars(self)[name] = wait
+        return wait

@@ -1,0 +1,70 @@
+"""The catalog: a replicated store that holds the version and schema of each machine's state."""
+
+from __future__ import annotations
+
+import zlib
+from typing import Any
+
+import msgspec
+
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast.machines._shape import VERSION
+from pyraft_fast.machines._versions.schema import Labels, Schema
+
+
+class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the catalog says about one machine."""
+
+    version: int = 0
+    schema: Schema = {}
+    serial: int = 0  # counts changes; a step takes effect only at the serial it was made for
+    converting: dict[str, int] = {}  # tables that are being converted, with their cursors
+    is_frozen: bool = False  # writes are refused while the leader runs `migrate`
+    spare: list[str] = []  # stores that hold no live data and are to be emptied
+    needs: dict[str, int] = {}  # the versions of other machines that this version came with
+    backup: str = ""  # where the snapshot from before the last migration is
+    problem: str = ""  # why the last step failed
+    # From agreement level 4 on:
+    labels: dict[str, Labels] = {}  # by field
+    defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
+    complete: list[str] = []  # the fields whose values are known to have every default stored
+    # From level 5 on:
+    is_computed: bool = False  # the tables that are being converted have their values in a store
+    former: list[int] = []  # checksums of the other schemas that this version has had
+
+    def but(self, **changes: Any) -> CatalogEntry:
+        """A copy with some fields changed."""
+        return msgspec.structs.replace(self, **changes)
+
+    def encode(self) -> bytes:
+        """For the store and for log entries."""
+        return msgspec.json.encode(self, order="deterministic")
+
+
+def decode(data: bytes | None) -> CatalogEntry:
+    """What `encode` wrote; an empty entry for None."""
+    return CatalogEntry() if data is None else msgspec.json.decode(data, type=CatalogEntry)
+
+
+def checksum(value: Any) -> int:
+    """A number for plain data that is the same in every process."""
+    return zlib.crc32(msgspec.json.encode(value, order="deterministic"))
+
+
+def entry_of(databases: Databases, machine: str) -> CatalogEntry:
+    """The entry of a machine."""
+    return decode(databases.enter(MACHINES).data.get(machine))
+
+
+def stores_of(databases: Databases, machine: str) -> list[Store]:
+    """The stores with a machine's fields and tables, whichever class wrote them."""
+    titled = ((str(store.number), store) for store in databases.others())
+    return [store for title, store in titled if title.split(".")[0] == machine and "@" not in title]
+
+
+def stored_version(databases: Databases, machine: str) -> int:
+    """The version of a machine's state, with or without an entry; 0 if it has no state yet."""
+    stated = entry_of(databases, machine).version or databases.enter(machine).data.get(VERSION)
+    return stated or int(any(store.data for store in stores_of(databases, machine)))

@@ -1,0 +1,53 @@
+"""Stores the defaults that a machine's values lack, so that a later default cannot change them.
+
+A release that adds `currency: str = "EUR"` to a dataclass finds accounts without that field. The
+leader goes through them between commands, and sends the completed values through the log. So even a
+default like `uuid4` is made once. Commands store complete values, and one pass is enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast._limits import KIB
+from pyraft_fast.machines._forms import Form
+from pyraft_fast.machines._unknown_fields import UnknownFields
+from pyraft_fast.machines._versions.lineage import Release
+
+PAGE_NAMES: Final = 1000  # a few milliseconds
+PAGE_BYTES: Final = 128 * KIB
+
+
+def _completed(form: Form, stored: bytes) -> Any:
+    completed = form.completed(stored)
+    if completed != stored:
+        value, unknown = form.fetch(stored), UnknownFields()
+        unknown.note((), form, stored, value)
+        completed = unknown.restore((), form, completed, value)
+    return completed
+
+
+def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
+    """Pages for the step `fill`: a store's title, and the name, old and new value of some items.
+
+    A page may be empty. The state may change between two pages.
+    """
+    part = release.part_of(field)
+    items: list[Any] = []
+    size = 0
+    names = list(dict.keys(part.data)) if field in release.tables else [field]
+    for count, name in enumerate(names, 1):
+        stored = part.data.get(name)
+        try:
+            completed = stored and _completed(part.form_of(name), stored)
+        except MemoryError:
+            raise
+        except Exception:  # commands that fetch this item report the error
+            completed = stored
+        if completed != stored:
+            items += [name, stored, completed]
+            size += len(name) + len(stored) + len(completed)
+        if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
+            yield part.title, items
+            items, size = [], 0

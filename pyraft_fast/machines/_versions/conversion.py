@@ -1,0 +1,121 @@
+"""Converts the items of a table to a new type while commands go on using them.
+
+A converter may be any Python, so only the leader runs it. Before the switch it sends the new values
+through the log into the table's spare store, again for each item that is written meanwhile. After
+the switch, an item's value is the one in the spare store, until a step moves it into the table or a
+command writes the item. So items keep their position and expiry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._forms import Form, explained
+from pyraft_fast.machines._shape import FieldMigration
+from pyraft_fast.machines._state import StoredDict
+
+SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
+
+
+def converted(step: FieldMigration, form: Form, stored: Any, title: str, name: str) -> Any:
+    """What is stored in place of an old value. Raises CommandError."""
+    try:
+        return form.keep(step.function(step.old.fetch(stored)))
+    except MemoryError:
+        raise
+    except Exception as error:
+        raise CommandError(
+            f"{step.function.__name__} cannot convert {title}[{name!r}]: "
+            f"{type(error).__name__}: {explained(error)}"
+        ) from None
+
+
+class Conversion:
+    """A table after the switch, while some of its values are still in the spare store."""
+
+    def __init__(self, table: StoredDict) -> None:
+        self.spare = table.work.databases.enter(table.title + SPARE)
+
+    def current(self, name: str, stored: Any) -> Any:
+        """A stored value as the new version stores it."""
+        found = get_untracked(self.spare.data, name)
+        return stored if found is None else found
+
+    def written(self, names: Iterable[str]) -> None:
+        """A command of the new version has written these items."""
+        for name in names:
+            self.spare.delete(name)
+
+
+class Converter(Conversion):
+    """The leader's work on a table before the switch. It follows the old table like a view."""
+
+    table = None  # as a view, it belongs to no class
+
+    def __init__(self, table: StoredDict, step: FieldMigration, source: str) -> None:
+        super().__init__(table)
+        self._form, self._step, self._source = table.form, step, source
+        self._work = table.work
+        self._old = table.work.databases.enter(source).data
+        self._todo: list[str] | None = None  # None until it follows the table
+        self.dirty: dict[str, None] = {}  # written since their value was sent
+        self.values: dict[str, Any] = {}  # that `migrate` has seen, and that are not sent
+        self._written: set[str] = set()  # by `migrate`
+
+    def follow(self) -> None:
+        """Begin to convert ahead of the switch."""
+        self._todo = list(dict.keys(self._old))
+        self._work.views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
+
+    def close(self) -> None:
+        """The migration is over, or is given up."""
+        self._work.views[self._source].remove(self)  # type: ignore[arg-type]
+
+    def update(self, names: Iterable[str]) -> None:
+        """See `View`."""
+        self.dirty.update(dict.fromkeys(names))
+
+    def stop(self) -> None:
+        """See `View`."""
+
+    @property
+    def left(self) -> int:
+        """How many items may still need converting."""
+        return len(self._old if self._todo is None else self._todo) + len(self.dirty)
+
+    def take(self) -> tuple[str, Any]:
+        """The name and new value of the next item, which is None if it is gone."""
+        name = self._todo.pop() if self._todo else self.dirty.popitem()[0]
+        self.dirty.pop(name, None)
+        stored = get_untracked(self._old, name)
+        return name, None if stored is None else self._convert(name, stored)
+
+    def begin_switch(self) -> None:
+        """Convert the remaining items into `values`."""
+        self.values = {}
+        for name in self._old if self._todo is None else (*self._todo, *self.dirty):
+            if (stored := get_untracked(self._old, name)) is not None:
+                self.values[name] = self._convert(name, stored)
+
+    def _convert(self, name: str, stored: Any) -> Any:
+        return converted(self._step, self._form, stored, self._source, name)
+
+    def current(self, name: str, stored: Any) -> Any:
+        """See the base class. An item is converted once, however often `migrate` fetches it."""
+        if name in self._written:
+            return stored
+        if name in self.values:
+            return self.values[name]
+        if self._todo is not None:
+            return super().current(name, stored)
+        value = self._convert(name, stored)
+        if self._work.is_open:
+            self.values[name] = value
+        return value
+
+    def written(self, names: Iterable[str]) -> None:
+        """See the base class. Only a forked copy stores what `migrate` has written."""
+        self._written.update(names)

@@ -1,0 +1,280 @@
+"""What the leader does to bring one machine to the version that all nodes have.
+
+1. It rehearses the migration, on a forked copy unless the state is small.
+2. It writes a snapshot to go back to.
+3. It converts the items ahead, a few per log entry, while the old version serves.
+4. One entry switches the version. Further entries move the converted items into place.
+
+A `migrate` that walks a large table cannot be cut into steps. The machine is then frozen, a forked
+copy runs `migrate`, and the result goes through the log in chunks.
+
+Before and after a migration it records the class in charge, and completes the values for it.
+
+Progress is in the catalog, so a new leader carries on. The jobs here are generators that yield the
+seconds they want to wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable, Generator, Iterable
+from contextlib import ExitStack, closing
+from typing import Any, Final, TypeAlias
+from urllib.parse import quote
+
+from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
+from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
+from pyraft_fast.future import Future
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.completion import fills
+from pyraft_fast.machines._versions.conversion import Converter
+from pyraft_fast.machines._versions.forked import ForkedJob
+from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.migration import CHUNK_BYTES, ITEMS_MAX, Migration, size_of
+from pyraft_fast.machines._versions.steps import step_words
+
+Job: TypeAlias = Generator[float, None, None]
+POLL_SECONDS: Final = 0.005
+STEP_SECONDS: Final = 0.005  # of converting per entry
+LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
+RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
+CURSOR_ITEMS: Final = 256  # per entry, below level 5
+SWITCH_ITEMS: Final = 100  # that are left for the switch to convert
+PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
+
+
+class MigrationDriver:
+    """Drives one machine. `needs` has the newest version of each machine of the program."""
+
+    def __init__(self, lineage: Lineage, cluster: MigrationHost, needs: dict[str, int]) -> None:
+        self._lineage = lineage
+        self._cluster = cluster
+        self._needs = needs
+        self._job: Job | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._retry_at = 0.0
+        self.is_switching = False
+
+    def start(self) -> None:
+        """Do whatever is due, unless a job is running."""
+        if self._job is None and self._cluster.loop.time() >= self._retry_at:
+            self._job = self._run()
+            self._resume()
+
+    def stop(self) -> None:
+        """This node no longer leads."""
+        if self._job is not None and self._timer is not None:
+            self._timer.cancel()
+            self._job.close()
+            self._job = None
+
+    def _resume(self) -> None:
+        seconds = self._timer = None
+        try:
+            with self._cluster.host.data_lock:
+                seconds = None if self._job is None else next(self._job, None)
+        except TryAgain:
+            pass  # the next tick starts over from what the catalog says
+        finally:
+            if seconds is None:
+                self._job = None
+            else:
+                self._timer = self._cluster.loop.call_later(seconds, self._resume)
+
+    def is_shared(self, release: Release) -> bool:
+        """Whether all nodes have this very class."""
+        notes = self._cluster.machine_offers()
+        offers = [note.get(self._lineage.name, {}).get(release.version) for note in notes.values()]
+        return all(offer is not None and offer.code == release.code for offer in offers)
+
+    def _run(self) -> Job:
+        lineage, loop = self._lineage, self._cluster.loop
+        while (job := self._due()) is not None:
+            began = loop.time()
+            try:
+                yield from job
+            except (CommandError, StorageError, OSError) as error:
+                self._retry_at = loop.time() + RETRY_SECONDS + 10 * (loop.time() - began)
+                problem = f"its migration failed: {error}".encode(errors="replace").decode()[:1000]
+                if problem != lineage.entry.problem or lineage.entry.is_frozen:
+                    self._cluster.host.log_error(f"{lineage.name}: {problem}")
+                    yield from self._note(problem=problem, is_frozen=False)
+                return
+
+    def _due(self) -> Job | None:
+        lineage = self._lineage
+        entry, following = lineage.entry, lineage.next
+        release = lineage.releases.get(lineage.active)
+        if entry.is_frozen:  # by a job that was interrupted
+            return self._note(is_frozen=False)
+        if entry.spare:
+            return self._submit(MIGRATE, "discard")
+        if entry.converting and entry.is_computed:
+            return self._submit(MIGRATE, "move", min(entry.converting), 2 * ITEMS_MAX)
+        if lineage.conflict or (release is not None and not self.is_shared(release)):
+            release = None
+            if entry.complete and lineage.is_computed and self._has_older_class():
+                return self._note(complete=[])  # it may store values without the newer fields
+        if entry.converting:
+            return None if release is None else self._convert(release, min(entry.converting))
+        is_due = following is not None and self.is_shared(following)
+        if release and (lineage.has_complete_values or not is_due):
+            if not lineage.is_recorded(release):
+                return self._note(**lineage.record(release))
+            for field in lineage.incomplete(release):
+                return self._complete(release, field)
+        if following is not None and is_due and lineage.is_computed:
+            return self._migrate(Migration(lineage, following))
+        return self._note(problem="") if entry.problem else None
+
+    def _has_older_class(self) -> bool:
+        """Whether the nodes have different classes for the version in charge."""
+        notes, name = self._cluster.machine_offers().values(), self._lineage.name
+        offers = (note.get(name, {}).get(self._lineage.version) for note in notes)
+        return len({offer.code for offer in offers if offer is not None}) > 1
+
+    def _complete(self, release: Release, field: str) -> Job:
+        serial = self._lineage.entry.serial
+        yield from self._fill(release, field)
+        is_news = field in release.with_generated and self._lineage.entry.serial != serial
+        yield from self._submit(MIGRATE, "filled", field, is_news)
+
+    def _fill(self, release: Release, field: str) -> Job:
+        schema = self._lineage.entry.schema
+        for title, items in fills(release, field):
+            if items:
+                yield from self._submit(MIGRATE, "fill", title, items)
+            else:
+                yield POLL_SECONDS
+            if not self.is_shared(release) or self._lineage.entry.schema != schema:
+                raise TryAgain
+
+    def _note(self, **changes: Any) -> Job:
+        entry = self._lineage.entry.but(**{"version": self._lineage.version, **changes})
+        return self._submit(MIGRATE, "note", entry.encode())
+
+    def _submit(self, name: str, step: str, *arguments: Any) -> Job:
+        """Propose a step and wait until it is applied."""
+        serial, loop = self._lineage.entry.serial, self._cluster.loop
+        self._cluster.propose(step_words(self._lineage, name, step, *arguments))
+        lost_at = loop.time() + LOST_SECONDS
+        while self._lineage.entry.serial == serial and loop.time() < lost_at:
+            yield POLL_SECONDS
+        if self._lineage.entry.serial != serial + 1:
+            raise TryAgain
+
+    def _convert(self, release: Release, name: str) -> Job:
+        """Finish a conversion that began below level 5."""
+        while name in self._lineage.entry.converting and self.is_shared(release):
+            conversion = release.tables[name].conversion
+            if not conversion.prepare():
+                cursor = conversion.next_cursor(CURSOR_ITEMS)
+                yield from self._submit(release.step_name, "convert", name, cursor)
+            yield POLL_SECONDS
+
+    def _convert_ahead(self, migration: Migration) -> Job:
+        """Send converted values until few are left. The switch takes along the rest."""
+        converters: dict[str, Converter] = migration.conversions
+        budget = PASSES_MAX * sum(one.left for one in converters.values())
+        while budget > 0 and sum(one.left for one in converters.values()) > SWITCH_ITEMS:
+            name = max(converters, key=lambda name: converters[name].left)
+            converter, size = converters[name], 0
+            items: list[Any] = []
+            until = time.thread_time() + STEP_SECONDS
+            while (
+                converter.left and size < CHUNK_BYTES and not (items and time.thread_time() > until)
+            ):
+                key, stored = converter.take()
+                budget -= 1
+                if stored is not None:
+                    items += [key, stored, None]
+                    size += len(key) + size_of(stored)
+            yield from self._submit(MIGRATE, "load", migration.release.tables[name].title, items)
+            if not self.is_shared(migration.release):
+                raise TryAgain
+
+    def _migrate(self, migration: Migration) -> Job:
+        lineage, release, is_small = self._lineage, migration.release, migration.is_small
+        if is_small:
+            fits = Migration(lineage, release).rehearse()
+        else:
+            with closing(self._fork(lambda: [migration.rehearse()])) as child:
+                yield from _until(lambda: not child.is_running)
+                (fits,) = child.results()
+        nid = self._cluster.host.nid
+        name = f"before-{lineage.name}-v{release.version}-{quote(nid, safe='')}.dat"
+        path = os.path.abspath(os.path.join(self._cluster.folder, name))
+        # A node alone switches before it serves anybody, while the snapshot is still being written.
+        yield from self._save(path, waits=not is_small or len(self._cluster.machine_offers()) > 1)
+        needs = {other: at for other, at in self._needs.items() if other != lineage.name and at > 1}
+        entry = CatalogEntry(**lineage.record(release), needs=needs, backup=f"{path} on node {nid}")
+        if fits:
+            with ExitStack() as stack:
+                for converter in () if is_small else migration.conversions.values():
+                    converter.follow()
+                    stack.callback(converter.close)
+                yield from self._convert_ahead(migration) if not is_small else ()
+                lineage.migration = migration
+                stack.callback(setattr, lineage, "migration", None)
+                yield from self._switch(
+                    release, COMPUTED_STEP, *migration.switch_step(entry, is_small)
+                )
+        else:
+            yield from self._rebuild(migration)
+            yield from self._switch(release, MIGRATE, "replace", entry.encode(), {})
+        self._cluster.host.log_info(
+            f"{lineage.name} has version {release.version} now; the snapshot from before is {path}"
+        )
+
+    def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
+        def detached() -> Iterable[Any]:
+            work = self._lineage.work  # the child has no event loop and no readers to wake
+            work.store.background_jobs.wake = work.feed = None
+            return function()
+
+        return ForkedJob(detached, self._cluster.folder)
+
+    def _save(self, path: str, waits: bool) -> Job:
+        saved = Future(("snapshot",))
+        has_begun = self._cluster.save(saved, path)
+        if waits or not has_begun:
+            yield from _until(saved.done)
+        if isinstance(saved.value, RaftException):
+            saved.get()
+
+    def _rebuild(self, migration: Migration) -> Job:
+        self._cluster.host.log_warn(
+            f"{self._lineage.name} is read-only until its `migrate` has walked all items; a "
+            "migration with @converts would keep it writable"
+        )
+        yield from self._note(is_frozen=True, problem="")
+        if not self._lineage.entry.is_frozen:  # a step of an earlier job came first
+            raise TryAgain
+        for field in migration.prefilled:
+            yield from self._fill(migration.release, field)
+        with closing(self._fork(migration.export)) as child:
+            yield from _until(lambda: not child.is_running or not self.is_shared(migration.release))
+            if child.is_running:
+                raise TryAgain
+            for title, items in child.results():
+                yield from self._submit(MIGRATE, "load", title, items)
+
+    def _switch(self, release: Release, name: str, *step: Any) -> Job:
+        lineage = self._lineage
+        if not self.is_shared(release):
+            raise TryAgain
+        self.is_switching = True
+        try:
+            yield from self._submit(name, *step)
+        finally:
+            self.is_switching = False
+            self._cluster.switched()
+        if lineage.entry.version != release.version:
+            raise TryAgain
+
+
+def _until(condition: Callable[[], bool]) -> Job:
+    while not condition():
+        yield POLL_SECONDS

@@ -1,0 +1,430 @@
+"""The classes that a program has for one machine, and which of them may touch its state."""
+
+from __future__ import annotations
+
+import ast
+from functools import cached_property
+from typing import Any, Final
+
+from pyraft_fast._commands.fingerprint import fingerprint, module_tree
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import MACHINES, Meaning
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._legacy.machines.conversion import CursorConversion
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._shape import VERSION, Method, shape_of
+from pyraft_fast.machines._state import Part, StoredDict, Work
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.conversion import Conversion
+from pyraft_fast.machines._versions.schema import (
+    TABLE,
+    Labels,
+    Schema,
+    describe,
+    labels_of,
+    losses,
+    relabelings,
+    schema_of,
+)
+
+FORMER_MAX: Final = 32  # releases to which a program can go back
+
+
+def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
+    """A class, its earlier classes and theirs, by version. Raises ConfigError."""
+    version, found = kind.machine_version or 1, {}
+    for one in kind.machine_earlier:
+        if getattr(one, "machine_name", None) != kind.machine_name:
+            raise ConfigError(
+                f"{kind.__name__}: its earlier class {one!r} must be a machine of the same name; "
+                f"give it name={kind.machine_name!r}"
+            )
+        if (one.machine_version or 1) >= version:
+            raise ConfigError(f"{kind.__name__} needs a higher version than {one.__name__}")
+        found.update(classes_of(one))
+    found.update((one.machine_version or 1, one) for one in (*kind.machine_earlier, kind))
+    return dict(sorted(found.items()))
+
+
+class Release:
+    """One version of a machine on one node."""
+
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        self.shape = shape_of(type(machine))
+        self.version = self.shape.version
+        methods = (*self.shape.methods.values(), *self.shape.timers.values())
+        self.methods = {method.name: method for method in methods}
+        self.tables: dict[str, StoredDict] = {
+            name: vars(machine)[name] for name in self.shape.tables
+        }
+        self.has_migrate = self.shape.kind.migrate is not Machine.migrate
+        # The version that `migrate` was written for; 0 if it comes from a general base class.
+        owner = next(vars(one) for one in self.shape.kind.__mro__ if "migrate" in vars(one))
+        stated = owner.get("machine_version", 0)
+        is_own = owner.get("machine_name") == machine.machine_name and stated > 1
+        self._migrate_version: int = stated if is_own else 0
+        self.level = self.shape.level
+        forms = {**self.shape.fields, **{name: one.form for name, one in self.tables.items()}}
+        # The fields whose values may lack a default, and those where it is a generated one.
+        self.with_defaults = [name for name, form in forms.items() if form.gaps]
+        self.with_generated = [name for name, form in forms.items() if form.generated_gaps]
+
+    def part_of(self, field: str) -> Part:
+        """Where a field is stored."""
+        return self.tables.get(field, self.machine._fields)
+
+    def runs_migrate(self, source: int) -> bool:
+        """Whether `migrate` is due for a state of version `source`.
+
+        Version 3 may inherit the `migrate` of version 2, which must not run a second time.
+        """
+        return self.has_migrate and not 0 < self._migrate_version <= source
+
+    @cached_property
+    def schema(self) -> Schema:
+        """What this class stores."""
+        return schema_of(self.shape)
+
+    @cached_property
+    def labels(self) -> dict[str, Labels]:
+        """What the names in its types stand for, by field."""
+        return labels_of(self.shape)
+
+    def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
+        """Why this class cannot read a field that was stored as an entry describes it."""
+        return losses(field, stored.schema[field], self.schema.get(field), may_grow) or relabelings(
+            field, stored.labels.get(field, {}), self.labels.get(field, {})
+        )
+
+    @cached_property
+    def step_name(self) -> str:
+        """The name of the log entries that run this class's migration.
+
+        It stays the same when the class is renamed or moved, but not when it loses a converter.
+        """
+        kind = self.shape.kind
+        sources = {name: step.source for name, step in self.shape.steps.items()}
+        migrates = self.runs_migrate(self.version - 1)
+        outline = catalog.checksum([self.schema, sources, kind.machine_drops, migrates])
+        return f"{MIGRATE} {kind.machine_name} {self.version} {outline:08x}"
+
+    @cached_property
+    def code(self) -> int:
+        """A fingerprint of the schema and the migration's code."""
+        codes = [fingerprint(step.function) for step in self.shape.steps.values()]
+        codes += [fingerprint(self.shape.kind.migrate)] if self.has_migrate else []
+        return catalog.checksum([self.step_name, codes])
+
+    @cached_property
+    def types(self) -> dict[str, Any]:
+        """What a node must know to run each write without losing a part of a value."""
+        return {
+            name: [
+                self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
+                [describe(one.form.codec) for one in (*method.parameters, method.more) if one],
+            ]
+            for name, method in self.methods.items()
+        }  # fmt: skip
+
+    @cached_property
+    def may_call_others(self) -> bool:
+        """Whether `self.other` may be used, judging by the modules that define the class."""
+        bases = [one for one in self.shape.kind.__mro__ if issubclass(one, Machine)]
+        trees = [module_tree(one.__module__) for one in bases if one is not Machine]
+        return any(
+            tree is None or any(getattr(node, "attr", "") == "other" for node in ast.walk(tree))
+            for tree in trees
+        )
+
+
+class Lineage:
+    """All versions of one machine on one node."""
+
+    def __init__(self, work: Work, machines: list[Machine]) -> None:
+        self.work = work
+        self.releases = {release.version: release for release in map(Release, machines)}
+        self.newest = self.releases[max(self.releases)]
+        self.name = self.newest.machine.machine_name
+        self.version_key = ("version", self.name)  # wakes callers who wait for a migration
+        self.conflict = ""  # why this program cannot use the state; see `examine`
+        self._catalog = work.databases.enter(MACHINES).data
+        self._fields = work.databases.enter(self.name).data
+        self.migration: Any = None  # that this node has prepared as the leader
+        self._stored: bytes | None = None
+        self._entry = catalog.CatalogEntry()
+        self.follow_catalog()
+
+    # The state
+
+    @property
+    def entry(self) -> catalog.CatalogEntry:
+        """The machine's entry in the catalog."""
+        if self._catalog.get(self.name) is not self._stored:
+            self.follow_catalog()
+        return self._entry
+
+    def follow_catalog(self) -> None:
+        """Set up the defaults and conversions that the catalog names, and end all others."""
+        self._stored = self._catalog.get(self.name)
+        entry = self._entry = catalog.decode(self._stored)
+        for release in self.releases.values():
+            release.machine._fields.defaults = release.shape.defaults | self._kept_defaults(release)
+            lacking = {*release.with_generated} - self._complete(release)
+            release.machine._fields.is_incomplete = bool(lacking - release.tables.keys())
+            for name, table in release.tables.items():
+                table.is_incomplete = name in lacking
+            for name in release.shape.steps.keys() & release.tables.keys():
+                table = release.tables[name]
+                if release.version != entry.version or name not in entry.converting:
+                    table.conversion = None
+                    continue
+                if entry.is_computed:
+                    table.conversion = Conversion(table)
+                    continue
+                step = release.shape.steps[name]
+                table.conversion = table.conversion or CursorConversion(table, step)
+                table.conversion.cursor = entry.converting[name]
+                table.store.background_jobs.add(table.conversion.prepare)
+
+    def _kept_fields(self, release: Release) -> set[str]:
+        """The fields that a class takes over from the catalog's entry without a converter."""
+        entry, shape = self._entry, release.shape
+        replaced = {*shape.steps, *shape.kind.machine_drops}
+        names = entry.schema.keys() - (replaced if release.version != entry.version else ())
+        return {name for name in names if not release.losses(name, entry)}
+
+    def _kept_defaults(self, release: Release) -> dict[str, Any]:
+        """The stored form of the defaults that a class cannot change any more."""
+        defaults = self._entry.defaults
+        names = defaults and self._kept_fields(release)
+        return {name: unpackb(one) for name, one in defaults.items() if name in names}
+
+    def _complete(self, release: Release) -> set[str]:
+        """The fields whose values lack none of the defaults of a class."""
+        entry = self._entry
+        names = entry.complete and self._kept_fields(release).intersection(entry.complete)
+        return {name for name in names if entry.schema[name] == release.schema[name]}
+
+    @property
+    def has_complete_values(self) -> bool:
+        """Whether the agreement level lets the catalog record labels and defaults."""
+        return self.work.store.level >= rules.COMPLETE_VALUES
+
+    @property
+    def is_computed(self) -> bool:
+        """Whether the agreement level has writes that only one node runs."""
+        return self.work.store.level >= rules.COMPUTED_WRITES
+
+    def record(self, release: Release) -> dict[str, Any]:
+        """What the catalog's entry says while a class is in charge."""
+        found: dict[str, Any] = {"version": release.version, "schema": release.schema}
+        if self.has_complete_values:
+            self.follow_catalog()
+            fields = release.machine._fields
+            found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
+            found["defaults"] = {
+                name: packb(fields.forms[name].completed(stored))
+                for name, stored in fields.defaults.items()
+            }
+        entry = self._entry
+        if self.is_computed and entry.version == release.version and entry.schema:
+            former = dict.fromkeys([*entry.former, catalog.checksum([entry.schema, entry.labels])])
+            found["former"] = [*former][-FORMER_MAX:]
+        return found
+
+    def is_recorded(self, release: Release) -> bool:
+        """Whether the catalog describes this very class."""
+        entry = self.entry
+        if (entry.version, entry.schema) != (release.version, release.schema):
+            return False
+        has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
+        return not self.has_complete_values or (has_defaults and entry.labels == release.labels)
+
+    def incomplete(self, release: Release) -> list[str]:
+        """The fields that are due to be completed for the class in charge; see `completion`."""
+        complete = self.entry.complete
+        names = release.with_defaults if self.has_complete_values else ()
+        return [name for name in names if name not in complete]
+
+    def overruled_defaults(self) -> list[str]:
+        """The single values that were never set, and keep another default than their class has."""
+        release = self.releases.get(self.entry.version)
+        if release is None or self.conflict:
+            return []
+        fields = release.machine._fields
+        return [
+            name
+            for name, stored in release.shape.defaults.items()
+            if name not in fields.data and packb(stored) != packb(fields.defaults[name])
+            and fields.forms[name].generated_gaps is None
+            and fields.forms[name].fetch(stored) != fields.forms[name].fetch(fields.defaults[name])
+        ]  # fmt: skip
+
+    def stop_views(self) -> None:
+        """The contents of the tables are being replaced."""
+        for release in self.releases.values():
+            for table in release.tables.values():
+                for view in table.views:
+                    view.stop()
+
+    def start_views(self) -> None:
+        """Build the indexes of the class that is in charge."""
+        release = self.releases.get(self.entry.version)
+        for table in release.tables.values() if release and not self.conflict else ():
+            for view in table.views:
+                if view.table is table:
+                    view.start()
+
+    @property
+    def version(self) -> int:
+        """The version of the state; 0 if there is no state yet."""
+        stated = self.entry.version or self._fields.get(VERSION)
+        if stated or self._fields or any(table.data for table in self.newest.tables.values()):
+            return stated or 1
+        return catalog.stored_version(self.work.databases, self.name)
+
+    @property
+    def active(self) -> int:
+        """The version whose commands run now."""
+        if self.newest.version == 1:
+            return self.entry.version or self._fields.get(VERSION) or 1
+        version, store = self.version, self.work.store
+        if version < self.newest.version and (not version or store.level < rules.MACHINE_CATALOG):
+            names = (name for one in self.releases.values() for name in one.methods)
+            agreed = map(store.agreement.commands.get, names)
+            version = max([version, *(one.version for one in agreed if isinstance(one, Meaning))])
+        return version or self.newest.version
+
+    @property
+    def next(self) -> Release | None:
+        """The class that the next migration leads to."""
+        version = self.version
+        return next((one for one in self.releases.values() if 0 < version < one.version), None)
+
+    @property
+    def schema(self) -> Schema:
+        """What the state was stored with, as far as that is known."""
+        release = self.releases.get(self.version)
+        return self.entry.schema or (release.schema if release else {})
+
+    @property
+    def described(self) -> catalog.CatalogEntry:
+        """The version, schema and labels of the state, as far as they are known."""
+        release = self.releases.get(self.version)
+        labels = self.entry.labels or (release.labels if release else {})
+        return catalog.CatalogEntry(self.version, self.schema, labels=labels)
+
+    def holds(self, field: str, schema: Schema) -> bool:
+        """Whether anything is stored for a field of the schema."""
+        if TABLE in schema[field]:
+            return bool(self.work.databases.enter(f"{self.name}.{field}").data)
+        return field in self._fields
+
+    def examine(self) -> None:
+        """Compare the program with the state, and set `conflict`."""
+        version, entry = self.version, self.entry
+        release = self.releases.get(version)
+        self.conflict = self._unknown(version) if version and release is None else ""
+        if release is None:
+            return
+        found = [f"{name} is still being converted" for name in entry.converting
+                 if name not in release.shape.steps]  # fmt: skip
+        # Where every node runs a write, they trust a stated version, and would run a grown class
+        # next to the old one.
+        may_grow = self.is_computed or not release.shape.kind.machine_version
+        is_former = catalog.checksum([release.schema, release.labels]) in entry.former
+        for name in () if is_former else entry.schema:
+            if self.holds(name, entry.schema) or (name in release.schema and not may_grow):
+                found += release.losses(name, entry, may_grow)
+        if found:
+            self.conflict = (
+                f"{self.name} was stored with other fields than this program's version {version} "
+                f"has: {'; '.join(found[:3])}. Undo the change, or make it version {version + 1} "
+                "with a migration"
+            )
+
+    def _unknown(self, version: int) -> str:
+        known = ", ".join(map(str, self.releases))
+        return f"{self.name} has version {version}; this program knows {known}"
+
+    # Commands
+
+    def refusal(self, name: str, version: int = 0) -> RaftException | None:
+        """Why this node cannot run a command now, in `version` if one is given."""
+        active = self.active
+        if self.conflict and (active == self.version or active not in self.releases):
+            return TryAgain(f"'{name}' was not executed: {self.conflict}")
+        if active not in self.releases:
+            return TryAgain(f"'{name}' was not executed: {self._unknown(active)}")
+        if name not in self.releases[active].methods:
+            having = [one.version for one in self.releases.values() if name in one.methods]
+            return self.mismatch(name, having[-1], active)
+        return self.mismatch(name, version, active) if 0 < version < active else None
+
+    def mismatch(self, name: str, wanted: int, active: int) -> RaftException:
+        """The error for a call that belongs to another version than the state."""
+        text = f"'{name}' of version {wanted} was not executed: {self.name} has version {active}"
+        if wanted < active:
+            return CommandError(f"{text}; upgrade the caller")
+        reason = self.entry.problem or "it is migrated once all nodes have the new version"
+        return TryAgain(f"{text}; {reason}")
+
+    def admit(self, release: Release, method: Method, called: str) -> bool:
+        """Raise unless a call may run `method` now; see `Run`.
+
+        For a write the verdict depends on replicated data alone, so all nodes reach the same one.
+        """
+        if self.work.is_exact:
+            version = self.version or release.version
+            if version != release.version:
+                raise self.mismatch(method.name, release.version, version)
+            if method.is_write:
+                self.check_writable(method.name)
+        elif release.level >= rules.MACHINE_CATALOG and not (
+            method.is_write and self._can_replay(release)
+        ):
+            raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
+        if "@" in called:
+            wanted = int(called.partition("@")[2])
+            if not method.since <= wanted <= release.version:
+                raise self.mismatch(method.name, wanted, release.version)
+        return self.stamp(release)
+
+    def _can_replay(self, release: Release) -> bool:
+        """Whether a class that needs level 3 can run a write that was logged below it.
+
+        A class may gain an index and keep its version. Its earlier writes must still take effect.
+        """
+        converts = release.shape.steps or release.shape.kind.machine_drops
+        return not converts or self.version in (0, release.version)
+
+    def check_writable(self, name: str) -> None:
+        """Raise TryAgain while the leader migrates a copy of the state."""
+        if self.entry.is_frozen:
+            raise TryAgain(
+                f"'{name}' was not executed: {self.name} is read-only while it is migrated from "
+                f"version {self.entry.version}"
+            )
+
+    def stamp(self, release: Release) -> bool:
+        """Note the version among the fields of a machine that has no catalog entry.
+
+        Below agreement level 3 this also runs `migrate` as part of the command, as release 0.2
+        does. Returns whether anything changed.
+        """
+        machine = release.machine
+        fields, now = machine._fields, machine.machine_version
+        if not now or (self.work.is_exact and self.entry.version):
+            return False
+        before = fields.before(VERSION)
+        if before is None:
+            before = 1 if any(part.data for part in (fields, *release.tables.values())) else now
+        elif before == now:
+            return False
+        if before < now:
+            machine.migrate(before)
+        fields.assign(VERSION, now)
+        return True

@@ -1,0 +1,260 @@
+"""Carries the state of a machine over to its next version: on the stage, or as a rehearsal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from msgspec import ValidationError
+
+from pyraft_fast._commands.state.databases import Databases
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._limits import KIB, MIB
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._forms import explained
+from pyraft_fast.machines._machine import NothingYet
+from pyraft_fast.machines._shape import VERSION
+from pyraft_fast.machines._state import Part, TooManyItems
+from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
+from pyraft_fast.machines._versions.conversion import Converter, converted
+from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.schema import TABLE, labels, losses, relabelings, stored_type
+
+ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
+SMALL_BYTES_MAX: Final = MIB
+CHUNK_BYTES: Final = 128 * KIB
+
+
+def swap(databases: Databases, one: str, other: str) -> None:
+    """Exchange the contents of two stores in constant time."""
+    if databases.enter(one).data or databases.enter(other).data:
+        databases.change(
+            one, MIGRATE, lambda store: databases.change(other, MIGRATE, store.exchange)
+        )
+
+
+def size_of(stored: Any) -> int:
+    """About how many bytes a stored value takes."""
+    return len(stored) if isinstance(stored, str | bytes) else 8
+
+
+def _is_replaced(part: Part, name: str) -> bool:
+    """Whether an item was set or removed. Merely fetching it as a new type also changes it."""
+    return name in part.set_names or (name in part.changes and name not in part.held)
+
+
+class Migration:
+    """The step from the stored version to `release`. Failures raise CommandError.
+
+    `stored` describes the stored version. Below level 5, the log supplies it.
+    """
+
+    def __init__(
+        self, lineage: Lineage, release: Release, stored: CatalogEntry | None = None
+    ) -> None:
+        self._lineage = lineage
+        self._work = lineage.work
+        self._steps = release.shape.steps
+        self._drops = release.shape.kind.machine_drops
+        self._stored = lineage.described if stored is None else stored
+        self._schema = self._stored.schema
+        self.release = release
+        self.source = lineage.version
+        self.converting = sorted(self._steps.keys() & release.tables.keys())
+        self.dropped = [self._title(name) for name in self._drops]
+        sources = {name: self._title(self._steps[name].source) for name in self.converting}
+        self.renames = [
+            [self._title(name), old] for name, old in sources.items() if old != self._title(name)
+        ]
+        self.conversions: dict[str, Any] = {
+            name: Converter(release.tables[name], self._steps[name], old)
+            for name, old in sources.items()
+        }
+
+    def _title(self, field: str) -> str:
+        return f"{self._lineage.name}.{field}"
+
+    def _holds(self, field: str) -> bool:
+        return field in self._schema and self._lineage.holds(field, self._schema)
+
+    @property
+    def prefilled(self) -> list[str]:
+        """The fields whose generated defaults must be stored before `migrate` may read them."""
+        release = self.release
+        if not release.runs_migrate(self.source):
+            return []
+        return [name for name in self._kept_fields() if name in release.with_generated]
+
+    def _kept_fields(self) -> list[str]:
+        """The fields that the new class takes over as they are."""
+        names = sorted(self._schema.keys() - {*self._steps, *self._drops})
+        return [name for name in names if not self.release.losses(name, self._stored)]
+
+    @property
+    def is_small(self) -> bool:
+        """Whether the whole migration fits into one log entry."""
+        tables = [store.data for store in stores_of(self._work.databases, self._lineage.name)]
+        if sum(map(len, tables)) > ITEMS_MAX:
+            return False
+        return sum(size_of(one) for data in tables for _, one in data.pairs()) <= SMALL_BYTES_MAX
+
+    def rehearse(self, items_max: int = ITEMS_MAX) -> bool:
+        """Try it without changing anything; False if `migrate` is too large for one entry."""
+        self._check_plan()
+        self._check_limits()
+        for name in self.converting:
+            step, form = self._steps[name], self.release.tables[name].form
+            title = self._title(step.source)
+            for key, stored in self._work.databases.enter(title).data.pairs():
+                converted(step, form, stored, title, key)
+        try:
+            self.run(items_max, commits=False)
+        except TooManyItems:
+            return False
+        return True
+
+    def _check_limits(self) -> None:
+        """Refuse a stricter `msgspec.Meta`, if stored values could not be read with it."""
+        for field in self._kept_fields():
+            part = self.release.part_of(field)
+            form = part.form_of(field)
+            names = part.data if field in self.release.tables else {field} & part.data.keys()
+            for name in () if form.check is None else names:
+                try:
+                    form.fetch(part.data[name])
+                except ValidationError as error:
+                    raise CommandError(
+                        f"{part.title}[{name!r}] does not fit {form.title}: {explained(error)}; "
+                        f"change it first, or convert {field} with @converts"
+                    ) from None
+
+    def _check_plan(self) -> None:
+        if self.source != self.release.version - 1 and self.source not in (
+            one.machine_version or 1 for one in self.release.shape.kind.machine_earlier
+        ):
+            raise CommandError(
+                f"this program lacks version {self.release.version - 1}; deploy that first, or "
+                "name the class of the stored version in earlier=[...]"
+            )
+        for name, step in self._steps.items() if self._schema else ():
+            if step.source not in self._schema:
+                raise CommandError(f"version {self.source} has no field {step.source!r} to convert")
+            taken = stored_type(step.old)
+            if name in self.converting:
+                taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
+            names = labels(step.old.codec, "[]" if name in self.converting else "")
+            names |= {path: one for path, one in self.release.labels.get(name, {}).items()
+                      if path.startswith(".keys()") and name in self.converting}  # fmt: skip
+            found = losses(step.source, self._schema[step.source], taken)
+            old = self._stored.labels.get(step.source, {})
+            for loss in found or relabelings(step.source, old, names):
+                raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
+
+    def run(self, items_max: int, commits: bool = True, is_alone: bool = False) -> None:
+        """Rename tables, convert single values and call `migrate`, all or nothing.
+
+        The items of tables are left to their conversions. Raises TooManyItems beyond `items_max`,
+        unless that is 0. With `is_alone`, other machines must stay unchanged.
+        """
+        for name, step in self._steps.items():
+            if step.source != name and self._holds(name):
+                raise CommandError(f"converting {step.source} would overwrite the data in {name}")
+        work, is_done = self._work, False
+        self._rename()
+        for name in self.converting:
+            self.release.tables[name].conversion = self.conversions[name]
+        work.begin(f"{self._lineage.name}.migrate", True, False)
+        work.is_exact, work.walk_max = True, items_max
+        try:
+            self._change()
+            if 0 < 3 * items_max < sum(len(part.changes) for part in work.parts):
+                raise TooManyItems
+            own = self.release.machine._fields.key
+            if is_alone and any(part.changes and part.key != own for part in work.parts):
+                raise CommandError("`migrate` cannot walk a large table and change other machines")
+            self._check_losses()  # every time: a table may have been empty at the rehearsal
+            if commits:
+                work.commit()
+                is_done = work.captured is None
+        finally:
+            work.end()
+            work.walk_max = 0
+            if not is_done:
+                self._rename()
+                self._lineage.follow_catalog()
+
+    def _rename(self) -> None:
+        """Move renamed tables to their new stores, or back again."""
+        self._lineage.stop_views()
+        for one, other in self.renames:
+            swap(self._work.databases, one, other)
+
+    def _change(self) -> None:
+        machine = self.release.machine
+        fields = machine._fields
+        fields.assign(VERSION, self.release.version)
+        for name, step in self._steps.items():
+            stored = fields.data.get(step.source)
+            if name in fields.forms and stored is not None:
+                fields.remove(step.source)
+                form = fields.forms[name]
+                fields.changes[name] = converted(step, form, stored, fields.title, step.source)
+        try:
+            if self.release.runs_migrate(self.source):
+                machine.migrate(self.source)
+        except MemoryError:
+            raise
+        except (Exception, NothingYet) as error:
+            raise CommandError(f"`migrate` raised {type(error).__name__}: {error}") from None
+        for name in self._drops:
+            fields.remove(name)
+        self._work.settle()
+
+    def _check_losses(self) -> None:
+        """Refuse to leave data behind that the new class cannot read."""
+        handled = {*self._drops, *self._steps, *(step.source for step in self._steps.values())}
+        fields = self.release.machine._fields
+        for name, stored in self._schema.items():
+            if name in handled or not self._holds(name):
+                continue
+            for loss in self.release.losses(name, self._stored):
+                if TABLE in stored:
+                    table = self.release.tables.get(name)
+                    is_replaced = table is not None and all(
+                        _is_replaced(table, key) for key in table.store.live_keys()
+                    )
+                else:
+                    is_replaced = _is_replaced(fields, name)
+                if not is_replaced:
+                    raise CommandError(
+                        f"{loss}; carry it over with @converts, or delete it with drops=[{name!r}]"
+                    )
+
+    def compute(self, items_max: int) -> dict[str, Any]:
+        """`run` on the stage. Returns the converted values that were not sent yet, by table."""
+        for converter in self.conversions.values():
+            converter.begin_switch()
+        self.run(items_max)
+        return {self._title(name): one.values for name, one in self.conversions.items()}
+
+    def switch_step(self, entry: CatalogEntry, is_all: bool) -> list[Any]:
+        """The step that leads to `entry`, with its arguments."""
+        converting = dict.fromkeys(self.converting, 0)
+        entry = entry.but(converting=converting, spare=self.dropped, is_computed=True)
+        return ["switched", entry.encode(), self.renames, is_all]
+
+    def export(self) -> Iterator[tuple[str, list[Any]]]:
+        """Migrate everything, which only a forked copy may do, and yield the stores in chunks."""
+        self.run(0, is_alone=True)
+        conversions = {table.title: table.conversion for table in self.release.tables.values()}
+        for store in stores_of(self._work.databases, self._lineage.name):
+            title, chunk, size = str(store.number), [], 0
+            conversion = conversions.get(title)
+            for name, stored in () if title in self.dropped else store.data.pairs():
+                value = stored if conversion is None else conversion.current(name, stored)
+                chunk += [name, value, store.deadlines.get(name)]
+                size += len(name) + size_of(value)
+                if len(chunk) == 3 * ITEMS_MAX or size > CHUNK_BYTES:
+                    yield title, chunk
+                    chunk, size = [], 0
+            yield title, chunk

@@ -1,0 +1,293 @@
+"""The versions of all machines of one node, as its serving side and its tools use them."""
+
+from __future__ import annotations
+
+import decimal
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.computed import Computer
+from pyraft_fast._commands.upgrades import (
+    COMPUTED_STEP,
+    MIGRATE,
+    MachineOffer,
+    MachineVersions,
+    MigrationHost,
+    NodeOffers,
+)
+from pyraft_fast._legacy.machines.steps import EarlierSteps
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.machines._state import Work
+from pyraft_fast.machines._versions import catalog
+from pyraft_fast.machines._versions.completion import fills
+from pyraft_fast.machines._versions.driver import MigrationDriver
+from pyraft_fast.machines._versions.lineage import Lineage, Release
+from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
+from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
+from pyraft_fast.machines._views import END
+
+OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
+
+
+class Registry(MachineVersions):
+    """See the base class for what its methods mean."""
+
+    def __init__(self, work: Work, computer: Computer) -> None:
+        self.computer = computer
+        self._work = work
+        self.lineages: dict[str, Lineage] = {}
+        self._owners: dict[str, Lineage] = {}  # by command
+        self._drivers: dict[str, MigrationDriver] = {}
+
+    def add(self, lineage: Lineage) -> None:
+        """Register a machine. The dicts are replaced, since the serving thread may walk them."""
+        names = [name for release in lineage.releases.values() for name in release.methods]
+        self.lineages = {**self.lineages, lineage.name: lineage}
+        self._owners = {**self._owners, **dict.fromkeys(names, lineage)}
+
+    def attach(self, cluster: MigrationHost) -> None:
+        self.cluster = cluster
+        self._work.decimals = decimal.getcontext().copy()
+        self._drivers = {}
+
+    def _driver(self, lineage: Lineage) -> MigrationDriver:
+        if lineage.name not in self._drivers:
+            needs = {name: one.newest.version for name, one in self.lineages.items()}
+            self._drivers[lineage.name] = MigrationDriver(lineage, self.cluster, needs)
+        return self._drivers[lineage.name]
+
+    def examine(self) -> NodeOffers:
+        for lineage in self.lineages.values():
+            lineage.examine()
+            if (
+                self._work.store.level < rules.MACHINE_CATALOG
+            ):  # as it is while a snapshot is loaded
+                lineage.stop_views()
+            else:
+                lineage.start_views()
+        return {
+            name: {
+                number: MachineOffer(release.code, not self._obstacle(lineage, number))
+                for number, release in lineage.releases.items()
+            }
+            for name, lineage in self.lineages.items()
+        }
+
+    def _obstacle(self, lineage: Lineage, version: int) -> str:
+        """Why this node must not run a version's writes, though other nodes may."""
+        if lineage.conflict and version == lineage.version:
+            return lineage.conflict
+        for other in () if lineage.is_computed else self.lineages.values():
+            is_in_the_way = other.conflict and other is not lineage
+            if is_in_the_way and lineage.releases[version].may_call_others:
+                return other.conflict
+        return ""
+
+    def conflicts(self) -> list[str]:
+        return [one.conflict for one in self.lineages.values() if one.conflict and not one.next]
+
+    def warnings(self) -> list[str]:
+        databases = self._work.databases
+        unclaimed = databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*OURS}
+        found = [
+            f"this node holds the state of a machine {name!r}, which this program does not have; "
+            f"if its class was renamed, keep the name, as in class New(Machine, name={name!r})"
+            for name in sorted(unclaimed)
+            if any(store.data for store in catalog.stores_of(databases, name))
+        ]
+        return found + [
+            f"{name}.{field} keeps the default that it has had so far; to give it the new one, "
+            "assign it in a write or in `migrate`"
+            for name, lineage in self.lineages.items()
+            for field in lineage.overruled_defaults()
+        ]
+
+    def watch_timers(self, changed: Callable[[], object]) -> None:
+        self._work.on_timers = changed
+
+    def _read_timers(self, look: Callable[[Any], Iterable[Any]]) -> list[tuple[str, Any]]:
+        """What `look` finds in each field of timers, with the name of the field's hidden write."""
+        found: list[tuple[str, Any]] = []
+        for lineage in self.lineages.values():
+            if not any(one.shape.timers for one in lineage.releases.values()):
+                continue
+            release = None if lineage.conflict else lineage.releases.get(lineage.active)
+            if release is None:
+                continue
+            for field, method in release.shape.timers.items():
+                self._work.begin(method.name, False, False)
+                try:
+                    found += [(method.name, one) for one in look(release.tables[field])]
+                except TryAgain:  # they are still being indexed
+                    continue
+                finally:
+                    self._work.end()
+        return found
+
+    def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
+        found = self._read_timers(lambda table: table.earliest(now_ms, count))
+        return [[name, *timer] for name, timer in found]
+
+    def orphaned_timers(self) -> dict[str, str]:
+        return {
+            f"{name} {command}": f"{name} has {count:,} waiting for {command!r}, which is no write "
+            "of this program; they fail and are kept until it is back or they are cancelled"
+            for name, (command, count) in self._read_timers(lambda table: table.orphans())
+        }
+
+    def machine_of(self, command: str) -> str:
+        return self._owners[command].name if command in self._owners else ""
+
+    def stored_version(self, machine: str) -> int:
+        return catalog.stored_version(self._work.databases, machine)
+
+    def active_version(self, command: str) -> int:
+        return self._owners[command].active
+
+    def is_built_in(self, command: str) -> bool:
+        method = (
+            self._owners[command].newest.methods.get(command) if command in self._owners else None
+        )
+        return method is not None and method.function.__module__.startswith("pyraft_fast.")
+
+    def refusal(self, command: str, version: int = 0) -> RaftException | None:
+        lineage = self._owners.get(command)
+        if lineage is None:
+            return None
+        error = lineage.refusal(command, version)
+        if error is None and self._work.store.level >= rules.MACHINE_CATALOG:
+            obstacle = self._obstacle(lineage, lineage.active)
+            return TryAgain(f"'{command}' was not executed: {obstacle}") if obstacle else None
+        return error
+
+    @property
+    def is_due(self) -> bool:
+        return self.cluster.is_known(rules.COMPUTED_WRITES) and any(
+            one.next and not one.entry.problem and self._driver(one).is_shared(one.next)
+            for one in self.lineages.values()
+        )
+
+    @property
+    def is_switching(self) -> bool:
+        return any(driver.is_switching for driver in self._drivers.values())
+
+    def drive(self, leads: bool) -> None:
+        for driver in map(self._driver, self.lineages.values()):
+            if leads:
+                driver.start()
+            else:
+                driver.stop()
+
+    def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
+        known = [one.step_name for each in self.lineages.values() for one in each.releases.values()]
+        count = 3 if is_lenient else 4  # words of the name; the last is the class's checksum
+        if any(name.split()[:count] == one.split()[:count] for one in (MIGRATE, *known)):
+            return self.apply
+        return None
+
+    def apply(self, node: Any, words: list[Any]) -> None:
+        """Apply one of the log entries of `steps`."""
+        level = self._work.store.level
+        if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
+            self.computer.begin([])
+            data = self.computer.run(words, lambda name, error: CommandError(repr(error)))[0]
+            self.computer.end()
+            self.computer.apply(words, data, None, False)
+        elif level >= rules.MACHINE_CATALOG:
+            kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
+            kind(self._work, words[1], self.lineages).apply(*words[2:])
+
+    def compute_switch(self, words: list[Any]) -> dict[str, Any]:
+        """Run the program's part of the step `switched`, unless another node has prepared it."""
+        lineage = self.lineages[words[1]]
+        if lineage.migration is None or lineage.entry.serial != words[2]:
+            raise TryAgain("another step came first")
+        values: dict[str, Any] = lineage.migration.compute(0 if words[-1] else 2 * ITEMS_MAX)
+        return values
+
+    def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:
+        """Apply that step with its result."""
+        MigrationSteps(self._work, words[1], self.lineages).apply(*words[2:], values, store_changes)
+
+    def entries_at_once(self, lineage: Lineage) -> Iterator[list[Any]]:
+        """The entries that bring a machine to its newest version, where pauses do not matter.
+
+        Apply each before taking the next. Raises CommandError if a cluster would refuse.
+        """
+        while True:
+            lineage.examine()
+            entry, release, serial = lineage.entry, lineage.next, lineage.entry.serial
+            current = None if lineage.conflict else lineage.releases.get(lineage.active)
+            if lineage.conflict and (entry.converting or release is None):
+                raise CommandError(lineage.conflict)
+            if entry.converting and entry.is_computed:
+                yield step_words(lineage, MIGRATE, "move", min(entry.converting), sys.maxsize)
+            elif entry.converting:
+                release, table = lineage.releases[entry.version], min(entry.converting)
+                release.tables[table].conversion.values(END)
+                yield step_words(lineage, release.step_name, "convert", table, END)
+            elif entry.spare:
+                yield step_words(lineage, MIGRATE, "discard")
+            elif current is not None and not lineage.is_recorded(current):
+                data = catalog.CatalogEntry(**lineage.record(current)).encode()
+                yield step_words(lineage, MIGRATE, "note", data)
+            elif current is not None and lineage.incomplete(current):
+                field = lineage.incomplete(current)[0]
+                yield from _fill_entries(lineage, current, field)
+                yield step_words(lineage, MIGRATE, "filled", field, lineage.entry.serial != serial)
+            elif release is not None:
+                migration = Migration(lineage, release)
+                for field in migration.prefilled:
+                    yield from _fill_entries(lineage, release, field)
+                migration.rehearse(0)
+                lineage.migration, entry = (
+                    migration,
+                    catalog.CatalogEntry(**lineage.record(release)),
+                )
+                yield step_words(lineage, COMPUTED_STEP, *migration.switch_step(entry, True))
+                if lineage.entry.version != release.version:
+                    raise CommandError(f"{lineage.name}: the migration did not take effect")
+            else:
+                return
+            if lineage.entry.serial == serial:
+                raise CommandError(f"{lineage.name}: no majority took the migration")
+
+    def report(self) -> dict[str, Any]:
+        """What RAFT.VERSIONS answers."""
+        databases, notes = self._work.databases, self.cluster.machine_offers()
+        machines = {}
+        for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
+            entry, version = catalog.entry_of(databases, name), self.stored_version(name)
+            offers = {nid: note.get(name, {}) for nid, note in sorted(notes.items())}
+            usable = {
+                nid: [number for number, offer in known.items() if offer.is_usable]
+                for nid, known in offers.items()
+            }
+            shared = set.intersection(
+                *({(at, one.code) for at, one in known.items()} for known in offers.values())
+            )
+            doing = [f"converting {one}: {at / END:.0%}" for one, at in entry.converting.items()]
+            doing += ["freeing old data"] if entry.spare else []
+            conflict = self.lineages[name].conflict if name in self.lineages else ""
+            machines[name] = {
+                "version": version,
+                "possible": max([version, *(at for at, _ in shared)]),
+                "items": sum(
+                    len(store.data) for store in catalog.stores_of(databases, name)
+                    if store.number != name
+                ),
+                "nodes": usable,
+                "migration": "read-only while it runs" if entry.is_frozen else ", ".join(doing),
+                "problem": entry.problem or conflict,
+                "backup": entry.backup,
+            }  # fmt: skip
+        return {**self.cluster.overview(), "machines": machines}
+
+
+def _fill_entries(lineage: Lineage, release: Release, field: str) -> Iterator[list[Any]]:
+    for title, items in fills(release, field):
+        if items:
+            yield step_words(lineage, MIGRATE, "fill", title, items)

@@ -1,0 +1,174 @@
+"""The types that a machine's state was stored with, and how a class differs from them.
+
+A type is described as JSON: an object with one entry per alternative of the type. `int | None` is
+`{"int": {}, "None": {}}`, and a dataclass is `{"record": {".price": {"int": {}}}}`. Names of
+classes appear only where they are stored, so classes can be renamed and moved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from msgspec import inspect as kinds
+
+from pyraft_fast.machines._codecs import (
+    Choice,
+    Codec,
+    Deque,
+    ItemsCodec,
+    MapCodec,
+    RecordCodec,
+    Scalar,
+    TupleCodec,
+)
+from pyraft_fast.machines._forms import Form
+from pyraft_fast.machines._shape import VERSION, Shape
+
+Type = dict[str, Any]
+Schema = dict[str, Type]  # by field of the machine
+# What the names in a program stand for in the data, by path and name: {"[].state": {"PAID": "2"}}.
+Labels = dict[str, dict[str, str]]
+KEY_FIELDS: Final = "the list of fields"
+TABLE: Final = "table"
+OPTIONAL: Final = "?"  # ends the name of a field that has a default
+
+
+def schema_of(shape: Shape) -> Schema:
+    """The schema that a class stores."""
+    schema = {name: stored_type(form) for name, form in shape.fields.items() if name != VERSION}
+    for name, (keys, values) in shape.tables.items():
+        schema[name] = {TABLE: {".keys()": describe(keys.codec), "[]": stored_type(values)}}
+    return schema
+
+
+def stored_type(form: Form) -> Type:
+    """The type of a whole value.
+
+    An `int` is stored as it is, but as msgpack if a NewType, alias or type variable stands for it.
+    """
+    found = describe(form.codec)
+    is_wrapped = _is_bare(found) and not form.is_simple
+    return {f"NewType of {name}": {} for name in found} if is_wrapped else found
+
+
+def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:
+    """One type; `outer` are the records that contain it."""
+    match codec:
+        case Scalar():
+            return {name: {} for info in codec.infos for name in _names(info)}
+        case ItemsCodec():
+            name = "set" if codec.cls in (set, frozenset) else "list"
+            name = "deque" if isinstance(codec, Deque) else name
+            return {name: {"[]": describe(codec.item, outer)}}
+        case TupleCodec():
+            return {
+                "tuple": {f"[{at}]": describe(one, outer) for at, one in enumerate(codec.items)}
+            }
+        case MapCodec():
+            keys, values = describe(codec.key, outer), describe(codec.item, outer)
+            return {"dict": {".keys()": keys, "[]": values}}
+        case Choice():
+            return {
+                " ".join([name, *map(str, codec.tags.get(one, {}).values())]): parts
+                for one in codec.members
+                for name, parts in describe(one, outer).items()
+            }
+        case RecordCodec() if codec not in outer:
+            fields = {}
+            for at, (field, inner) in enumerate(codec.fields):
+                name = f"[{at}]" * codec.is_array + f".{field.stored_name}"
+                fields[name + OPTIONAL * (not field.is_required)] = describe(inner, (*outer, codec))
+            return {"record": fields}
+    return {f"enclosing record {outer.index(codec)}": {}}
+
+
+def _names(info: Any) -> list[str]:
+    if isinstance(info, kinds.EnumType):
+        return [repr(member.value) for member in info.cls.__members__.values()]
+    if isinstance(info, kinds.LiteralType):
+        return [*map(repr, info.values)]
+    name = type(info).__name__.removesuffix("Type")
+    return [name if name in ("None", "Any", "Decimal", "UUID") else name.lower()]
+
+
+def labels_of(shape: Shape) -> dict[str, Labels]:
+    """The labels of each field of a class that has any."""
+    found = {name: labels(form.codec) for name, form in shape.fields.items()}
+    for name, (keys, values) in shape.tables.items():
+        found[name] = labels(keys.codec, ".keys()") | labels(values.codec, "[]")
+    return {name: one for name, one in found.items() if one}
+
+
+def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Labels:
+    """The members of the enums in a type, and the fields that are stored under another name."""
+    own: dict[str, str] = {}
+    inner: list[tuple[str, Codec]] = []
+    match codec:
+        case Scalar():
+            enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
+            own = {name: repr(one.value) for cls in enums for name, one in cls.__members__.items()}
+        case ItemsCodec():
+            inner = [("[]", codec.item)]
+        case TupleCodec():
+            inner = [(f"[{at}]", one) for at, one in enumerate(codec.items)]
+        case MapCodec():
+            inner = [(".keys()", codec.key), ("[]", codec.item)]
+        case Choice():
+            tags = {one: "".join(f"({tag})" for tag in codec.tags[one].values())
+                    for one in codec.tags}  # fmt: skip
+            inner = [(tags.get(one, ""), one) for one in codec.members]
+        case RecordCodec() if codec not in outer:
+            slots, outer = [field for field, _ in codec.fields], (*outer, codec)
+            inner = [(f".{field.stored_name}", one) for field, one in codec.fields]
+            own = {one.name: one.stored_name for one in slots if one.name != one.stored_name}
+            if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
+                own[KEY_FIELDS] = f"({', '.join(one.stored_name for one in slots)})"
+    found = {path: own} if own else {}
+    for step, one in inner:
+        for place, names in labels(one, path + step, outer).items():
+            found[place] = found.get(place, {}) | names
+    return found
+
+
+def relabelings(where: str, old: Labels, new: Labels) -> list[str]:
+    """The names that would stand for other data. Renaming a member of an enum changes none."""
+    return [
+        f"{where}{path} has {name} stored as {stored}, but declared as {new[path][name]}"
+        for path, names in old.items()
+        for name, stored in names.items()
+        if new.get(path, {}).get(name, stored) != stored
+    ]
+
+
+def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) -> Iterator[str]:
+    """Why values stored as `old` cannot be used as `new`.
+
+    With `may_grow`, new alternatives and new fields with a default do not count.
+    """
+    if new is None:
+        yield f"{where} is stored, but no longer declared"
+    elif old.keys() - new.keys() or (not may_grow and new.keys() - old.keys()):
+        yield f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
+    else:
+        for name, parts in old.items():
+            stored = {part.removesuffix(OPTIONAL): one for part, one in parts.items()}
+            declared = {part.removesuffix(OPTIONAL): one for part, one in new[name].items()}
+            for part, one in stored.items():
+                yield from differences(where + part, one, declared.get(part), may_grow)
+            for part in declared:
+                if part not in stored and not (may_grow and part + OPTIONAL in new[name]):
+                    yield f"{where}{part} is declared, but not stored"
+
+
+def losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> list[str]:
+    """`differences` for a whole field, where an `int` is not stored like an `int | None`."""
+    found = list(differences(where, old, new, may_grow))
+    if not found and new is not None and _is_bare(old) != _is_bare(new):
+        return list(differences(where, old, new, may_grow=False))
+    return found
+
+
+def _is_bare(field: Type) -> bool:
+    values = field[TABLE]["[]"] if TABLE in field else field
+    return " ".join(values) in ("str", "int", "float", "bool", "bytes")

@@ -1,0 +1,185 @@
+"""The log entries that change a machine's catalog entry, as every node applies them.
+
+An entry is `[name, machine, serial, step, *arguments]`, and `step` is a method of `MigrationSteps`.
+It takes effect only if the catalog entry still has that serial, so a step that is proposed twice,
+or by two leaders, runs once.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import MACHINES, read_value
+from pyraft_fast._commands.state.computed import outdate
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast.machines._state import Work
+from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
+from pyraft_fast.machines._versions.conversion import SPARE
+from pyraft_fast.machines._versions.lineage import Lineage
+from pyraft_fast.machines._versions.migration import ITEMS_MAX, swap
+from pyraft_fast.machines._views import END
+
+
+def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
+    """The entry for a machine's next step. `name` says which code a node needs for it."""
+    return [name, lineage.name, lineage.entry.serial, step, *arguments]
+
+
+def _description(entry: CatalogEntry) -> tuple[Any, ...]:
+    return entry.version, entry.schema, entry.labels
+
+
+class MigrationSteps:
+    """Applies one entry. Each step returns the new catalog entry."""
+
+    def __init__(self, work: Work, machine: str, lineages: dict[str, Lineage]) -> None:
+        self._work = work
+        self._databases = work.databases
+        self._machine = machine
+        self._lineages = lineages
+        self._entry = entry_of(work.databases, machine)
+        self._commands: dict[str, Any] | None = None  # their new meanings, after a switch
+
+    def apply(self, serial: int, step: str, *arguments: Any) -> None:
+        """Run a step, unless another one came first."""
+        before, store = self._entry, self._work.store
+        if serial != before.serial or not hasattr(self, step):  # or it was made for another level
+            return
+        if store.level >= rules.COMPUTED_WRITES:
+            outdate(store)
+        after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
+        store.outcome.add([after.version, after.converting])  # whether the step took effect
+        self._databases.change(
+            MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
+        )
+        lineage = self._lineages.get(self._machine)
+        if lineage is not None:
+            lineage.follow_catalog()
+        if self._commands is not None:
+            if lineage is not None:
+                lineage.stop_views()
+                store.tracker.touch(lineage.version_key)
+            if self._work.feed is not None:
+                self._work.feed.replaced()
+            commands = {**store.agreement.commands}
+            for name, meaning in self._commands.items():
+                commands.pop(name, None)
+                if meaning:
+                    commands[name] = read_value(meaning)
+            store.agree(store.agreement._replace(commands=commands, index=store.version))
+        elif _description(before) != _description(after):
+            store.agree(store.agreement)  # nodes compare their programs with it again
+
+    def note(self, data: bytes) -> CatalogEntry:
+        """Record a schema, a problem, or that the machine is frozen."""
+        entry = decode(data).but(converting=self._entry.converting)  # cursors follow the items
+        is_current = stored_version(self._databases, self._machine) in (0, entry.version)
+        return entry if is_current else self._entry
+
+    # Storing defaults; see `completion`
+
+    def fill(self, title: str, items: list[Any]) -> CatalogEntry:
+        """Replace values by their complete form, unless a command has written them since."""
+
+        def put(store: Store) -> None:
+            for name, old, new in zip(items[::3], items[1::3], items[2::3], strict=True):
+                if store.data.get(name) == old:
+                    store.data.keep(name, new)
+
+        self._databases.change(title, MIGRATE, put)
+        for view in self._work.views.get(title, ()):
+            view.update(items[::3])
+        return self._entry
+
+    def filled(self, field: str, has_generated: bool) -> CatalogEntry:
+        """Record that a field is complete. Readers of changes have yet to see generated values."""
+        if has_generated and self._work.feed is not None:
+            self._work.feed.replaced()
+        return self._entry.but(complete=sorted({*self._entry.complete, field}))
+
+    # Converting in place; see `conversion`
+
+    def switched(
+        self, data: bytes, renames: list[list[str]], is_all: bool, values: dict[str, Any] | None,
+        store_changes: Callable[[], None],
+    ) -> CatalogEntry:  # fmt: skip
+        """Put the new version in charge. With `is_all`, move its values right away.
+
+        The stage adds the last two arguments: the converted values that were not sent before, or
+        None if the migration has failed, and a function that stores what `migrate` has changed.
+        """
+        if values is None:
+            return self._entry
+        entry = self._entry = decode(data)
+        if self._machine in self._lineages:
+            self._lineages[self._machine].stop_views()
+        for title, items in values.items():
+            self._databases.enter(title + SPARE).data.update(items)
+        for one, other in renames:
+            swap(self._databases, one, other)
+        store_changes()
+        for title in entry.spare:
+            swap(self._databases, title, title + SPARE)
+        self._commands = {}
+        for table in entry.converting if is_all else ():
+            self._entry = self.move(table, sys.maxsize)
+        return self._entry
+
+    def move(self, table: str, count: int) -> CatalogEntry:
+        """Move some converted values from the spare store into their table."""
+        title = f"{self._machine}.{table}"
+        spare = self._databases.enter(title + SPARE)
+
+        def put(store: Store) -> int:
+            for _ in range(min(len(spare.data), count)):
+                name, stored = spare.data.popitem()
+                if name in store.data:
+                    store.data.keep(name, stored)
+            return END - END * len(spare.data) // max(len(store.data), len(spare.data), 1)
+
+        cursors = {**self._entry.converting, table: self._databases.change(title, MIGRATE, put)}
+        if not spare.data:
+            spare.flush()
+        return self._entry.but(converting={name: at for name, at in cursors.items() if at < END})
+
+    # Replacing the state by one that the leader has computed
+
+    def load(self, title: str, items: list[Any]) -> CatalogEntry:
+        """Add items to the next contents of a store.
+
+        They come as one flat list, because a list for each would set off full garbage collections.
+        """
+
+        def put(store: Store) -> None:
+            for name, stored, deadline in zip(items[::3], items[1::3], items[2::3], strict=True):
+                store.load_thawed(name, stored, deadline)
+
+        self._databases.change(title + SPARE, MIGRATE, put)
+        return self._entry.but(spare=sorted({*self._entry.spare, title}))
+
+    def replace(self, data: bytes, commands: dict[str, Any]) -> CatalogEntry:
+        """Put the loaded contents and the new version in charge."""
+        if not self._entry.is_frozen:  # another leader has called the migration off
+            return self._entry
+        for title in self._entry.spare:
+            swap(self._databases, title, title + SPARE)
+        self._commands = commands
+        return decode(data).but(spare=self._entry.spare)
+
+    def discard(self) -> CatalogEntry:
+        """Delete some items of a spare store."""
+
+        def delete(store: Store) -> bool:
+            for _ in range(min(len(store.data), 4 * ITEMS_MAX)):
+                store.clear_ttl(store.data.popitem()[0])
+            if not store.data:
+                store.flush()
+            return not store.data
+
+        spare = self._entry.spare
+        is_empty = self._databases.change(spare[0] + SPARE, MIGRATE, delete)
+        return self._entry.but(spare=spare[1:]) if is_empty else self._entry

@@ -1,0 +1,122 @@
+"""Replays a log in the twin: a process with a different hash seed, clock and environment.
+
+All tests in a process share one twin. It starts on first use, imports the program's modules by
+name, and exits with this process.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from multiprocessing.connection import Connection
+from typing import Any, Final
+
+from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._storage.parts import hashable
+from pyraft_fast._tools.replay.differences import Held
+from pyraft_fast.errors import RaftException
+from pyraft_fast.testing._entries import RecordedEntries
+from pyraft_fast.testing._history import CommandResult
+from pyraft_fast.testing._programs import Places
+from pyraft_fast.testing._twin import END, FAILED, blocks, parts_of
+
+ANSWER_SECONDS: Final = 60.0  # for the next part of an answer
+IN_TWIN: Final = "PYRAFT_FAST_IN_TWIN"  # set in the environment of the twin and its children
+
+
+class NotRun(RaftException):
+    """The log could not be run in another process; the message says why."""
+
+
+class TwinProcess:
+    """A handle on the twin process. Not thread-safe."""
+
+    def __init__(self) -> None:
+        self.pid = os.getpid()  # a forked process needs its own twin
+        theirs, mine = os.pipe()
+        back, answers = os.pipe()
+        self._line, self._answers = Connection(mine, readable=False), Connection(back)
+        hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
+        self._process = subprocess.Popen(
+            [sys.executable, "-m", "pyraft_fast.testing._twin", str(theirs), str(answers)],
+            env={**os.environ, "PYTHONHASHSEED": hash_seed, "TZ": other_zone(), IN_TWIN: "1",
+                 "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
+            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            pass_fds=(theirs, answers),
+        )  # fmt: skip
+        os.close(theirs)
+        os.close(answers)
+
+    def begin(self, places: Places, entries: RecordedEntries) -> None:
+        """Send the twin a log to replay; `done` fetches the results. Raises NotRun."""
+        try:
+            self._line.send_bytes(packb([sys.path, *places, entries.base]))
+            for block in blocks(entries.records):
+                self._line.send_bytes(block)
+        except OSError:
+            raise self._ended() from None
+
+    def done(self) -> Iterator[CommandResult]:
+        """What each command did in the twin. Raises NotRun."""
+        for part in parts_of(iter(self._receive, END)):
+            name, answer, held, added = unpackb(part)
+            found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}
+            yield CommandResult(name, answer, found, [hashable(key) for key in added])
+
+    def _receive(self) -> bytes:
+        try:
+            if not self._answers.poll(ANSWER_SECONDS):
+                self.close()
+                raise NotRun(f"the replay process did not finish within {ANSWER_SECONDS:.0f} s")
+            block = self._answers.recv_bytes()
+            if block == FAILED:
+                raise NotRun(self._answers.recv_bytes().decode())
+            return block
+        except (EOFError, OSError):
+            raise self._ended() from None
+
+    def _ended(self) -> NotRun:
+        self.close()
+        return NotRun(f"the replay process exited with status {self._process.returncode}")
+
+    def close(self) -> None:
+        """Stop the twin."""
+        self._line.close()
+        self._answers.close()
+        with contextlib.suppress(OSError):
+            self._process.kill()
+        self._process.wait()
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether it has ended."""
+        return self._line.closed
+
+
+def other_zone() -> str:
+    """A time zone whose date and hour both differ from ours."""
+    ahead = -time.timezone // 3600 + (13 if time.localtime().tm_hour >= 12 else -13)
+    return f"TWIN{-ahead:+d}"
+
+
+_running: list[TwinProcess] = []
+
+
+def elsewhere() -> TwinProcess:
+    """Return the twin, starting it if necessary. Raises NotRun inside a twin."""
+    if IN_TWIN in os.environ:  # or each twin would import the program and start another
+        raise NotRun("the twin process does not start a twin of its own")
+    if not _running or _running[0].pid != os.getpid() or _running[0].is_closed:
+        _running[:] = [TwinProcess()]
+    return _running[0]
+
+
+@atexit.register
+def _end() -> None:
+    if _running and _running[0].pid == os.getpid():
+        _running.pop().close()

@@ -1,0 +1,163 @@
+"""Generates command sequences with hypothesis, and shrinks the ones that fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import chain
+from typing import Annotated, Any, Final, get_origin
+
+from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
+from hypothesis import strategies as st
+
+from pyraft_fast.errors import CommandError, HandlerError, RaftException
+from pyraft_fast.machines._answer import Answer
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._shape import Method, Parameter, shape_of
+from pyraft_fast.testing._cluster import Cluster
+from pyraft_fast.testing._steps import ClusterEvent, CommandStep, Step, test_of
+from pyraft_fast.testing._values import Own, Strategy, values_of
+
+EXAMPLES: Final = 100
+STEPS_MAX: Final = 30
+WRITES_FOR_ONE: Final = 3  # weight of each write, relative to a read or an event
+PARTS: Final = 3  # lists that are joined into one sequence
+MORE_MAX: Final = 3  # values for `*args`
+EVENTS: Final = (
+    ClusterEvent("change_leader"), ClusterEvent("restart"), ClusterEvent("pass_time", (1,)),
+    ClusterEvent("pass_time", (3600,)),
+)  # fmt: skip
+ANSWERS: Final = (LookupError, ValueError)  # allowed exceptions: clients get them as errors
+
+
+class Fails(AssertionError):
+    """A command sequence failed. The message contains a test that reproduces it."""
+
+
+def commands(
+    *machines: type[Machine], values: Own | None = None, steps_max: int = STEPS_MAX
+) -> st.SearchStrategy[list[Step]]:
+    """A strategy for lists of commands and cluster events. Each step has `run(cluster)`.
+
+    Arguments are generated from the annotations. `values` overrides the strategy for a parameter
+    name, a field name or a type: `{"amount": st.integers(1, 5)}`.
+    """
+    own = values or {}
+    methods = [(kind, *one) for kind in machines for one in shape_of(kind).methods.items()]
+    writes = [_calls(*one, own) for one in methods if one[2].is_write]
+    reads = [_calls(*one, own) for one in methods if not one[2].is_write]
+    steps = st.one_of(*writes * WRITES_FOR_ONE, *reads, st.sampled_from(EVENTS))
+    # hypothesis makes lists of about five elements, too few for many bugs, so we join several.
+    parts = [st.lists(steps, max_size=steps_max // PARTS) for _ in range(PARTS)]
+    return st.tuples(*parts).map(lambda some: [*chain(*some)])
+
+
+def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy:
+    """Calls of one command, with any number of its optional arguments."""
+    known = [_arguments(method, one, own) for one in method.parameters]
+    args: Strategy = st.one_of(
+        *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
+    )
+    if method.more is not None:
+        more = st.lists(_arguments(method, method.more, own), max_size=MORE_MAX).map(tuple)
+        args = st.one_of(args, st.tuples(st.tuples(*known), more).map(lambda both: sum(both, ())))
+    return args.map(lambda args: CommandStep(kind, name, args))
+
+
+def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
+    """Values for one parameter that its constraints allow."""
+    form, intake = parameter.form, parameter.intake
+    if parameter.name in own:
+        return own[parameter.name]
+    if intake is None or not intake.has_checks:
+        return values_of(form.kind, own)
+
+    def is_accepted(value: Any) -> bool:
+        try:
+            intake.accept(form.plain(value), is_exact=True, is_typed=True)
+        except CommandError:
+            return False
+        return True
+
+    annotation = method.signature.parameters[parameter.name].annotation
+    is_annotated = get_origin(annotation) is Annotated
+    return values_of(annotation if is_annotated else form.kind, own).filter(is_accepted)
+
+
+def fuzz(
+    *machines: type[Machine],
+    invariant: Callable[[Cluster], object] | None = None,
+    values: Own | None = None,
+    raises: tuple[type[BaseException], ...] = ANSWERS,
+    examples: int = EXAMPLES,
+    steps_max: int = STEPS_MAX,
+    random_seed: int | None = None,
+) -> None:
+    """Try command sequences, interleaved with restarts, leader changes and passing time.
+
+    Raises Fails with the shortest failing sequence, as code. A sequence fails if nodes differ, if
+    `invariant(cluster)` returns False or raises after a step, or if a command raises anything other
+    than a RaftException or one of `raises`. The sequences change only with `random_seed`.
+    """
+    __tracebackhide__ = True
+    Cluster(*machines).close()  # report an invalid machine directly
+    failed: list[tuple[list[Step], BaseException]] = []
+
+    def try_steps(steps: list[Step]) -> None:
+        done: list[Step] = []
+        waiting: list[Answer[Any]] = []
+        try:
+            with Cluster(*machines) as cluster:
+                for step in steps:
+                    done.append(step)
+                    answer = _try(partial(step.run, cluster), raises)
+                    if isinstance(answer, Answer) and isinstance(step, CommandStep):
+                        waiting.append(answer)
+                        done[-1] = step._replace(is_waiting=True)
+                    for one in [one for one in waiting if one.done()]:
+                        waiting.remove(one)
+                        _try(one.get, raises)
+                    if invariant is not None and invariant(cluster) is False:
+                        raise AssertionError("the invariant does not hold")
+        except Exception as error:
+            failed.append((done, error))
+            raise
+
+    test = given(commands(*machines, values=values, steps_max=steps_max))(try_steps)
+    if random_seed is not None:
+        test = seed(random_seed)(test)
+    try:
+        settings(
+            max_examples=examples, derandomize=random_seed is None, database=None, deadline=None,
+            report_multiple_bugs=False, verbosity=Verbosity.quiet, print_blob=False,
+            suppress_health_check=[*HealthCheck], phases=(Phase.generate, Phase.shrink),
+        )(test)()  # fmt: skip
+    except Exception:
+        if not failed:
+            raise
+        steps, error = failed[-1]  # hypothesis ends with the shortest
+        raise Fails(f"{reason_of(error)}\n\n{test_of(steps)}") from cause_of(error)
+
+
+def _try(run: Callable[[], Any], raises: tuple[type[BaseException], ...]) -> Any:
+    """Run one step and return its result, ignoring errors that a command is allowed to raise."""
+    try:
+        return run()
+    except HandlerError as error:
+        if not isinstance(error.__cause__, raises):
+            raise
+    except RaftException as error:
+        if type(error) is CommandError:  # raised by us, about a mistake in the program
+            raise
+    return None
+
+
+def cause_of(error: BaseException) -> BaseException:
+    """The exception that the command raised, without our wrapper."""
+    return error.__cause__ or error
+
+
+def reason_of(error: BaseException) -> str:
+    """Why a sequence failed."""
+    cause = cause_of(error)
+    return str(error) if cause is error else f"{type(cause).__name__}: {cause}"

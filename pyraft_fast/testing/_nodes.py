@@ -1,0 +1,146 @@
+"""The nodes of a test cluster as a program sees them, and how one stands in for a real node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
+
+from pyraft_fast._commands.spec import Source, declared
+from pyraft_fast._commands.table import CALLBACKS
+from pyraft_fast._limits import LOG_ITEMS_MAX
+from pyraft_fast._native import _entry
+from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError
+from pyraft_fast.future import Future
+from pyraft_fast.log import LogItem
+from pyraft_fast.machines._followers import Changes, Condition
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.node import RaftNode
+
+M = TypeVar("M", bound=Machine)
+T = TypeVar("T")
+NodeT = TypeVar("NodeT", bound="SimulatedNode")
+KEPT: Final = ("_machine_calls", "args", "logger")  # a replaced node keeps these attributes
+
+
+class SimulatedNode(RaftNode):
+    """A node that serves for as long as its cluster exists, whatever starts or stops it."""
+
+    engine: Any  # a `replica.SimulatedEngine`
+    adds_machines = True  # to the cluster, on first use; a program's own node must list them
+
+    def _find(self, machine: type[Machine]) -> Machine:
+        if self.adds_machines and not self.engine.is_handling:
+            self.engine.program.add(machine)
+        return super()._find(machine)
+
+    def __getitem__(self, machine: type[M]) -> type[M]:
+        self._find(machine)
+        return super().__getitem__(machine)
+
+    def changes(self, machine: type[M], *args: Any, **options: Any) -> Changes[M]:
+        """See `RaftNode`."""
+        self._find(machine)
+        return super().changes(machine, *args, **options)
+
+    def until(
+        self, machine: type[M], condition: Callable[[M], T], seconds: float | None = None
+    ) -> Condition[T]:
+        """See `RaftNode`."""
+        self._find(machine)
+        return super().until(machine, condition, seconds)
+
+    def start(self) -> None:
+        """Undo `shutdown`."""
+        self.shutdown_event.clear()
+        self.machines.feed.has_ended = False
+
+    def shutdown(self) -> None:
+        """Set `shutdown_flag` and end the change feed, so that background loops finish."""
+        self.shutdown_event.set()
+        self.machines.feed.end()
+
+    def join(self, timeout: float | None = None) -> bool:
+        """Wait for `shutdown`. Raises RaftException if the test's own thread would wait forever."""
+        if timeout is None and not self.shutdown_flag and self.engine.log.is_test_thread():
+            raise RaftException("join() would wait forever: call shutdown() first")
+        return self.shutdown_event.wait(timeout)
+
+    def run(self) -> int:
+        """See `RaftNode`."""
+        self.start()
+        self.join()
+        return 0
+
+    def wait_ready(self, seconds: float | None = None) -> None:
+        """Raise NoAnswer if the node is cut off from a majority. Waiting would not change that."""
+        try:
+            self.engine.catch_up().get()
+        except RaftException as error:
+            raise NoAnswer(f"node {self.nid} is not ready: {error}") from None
+
+    def __enter__(self: NodeT) -> NodeT:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+
+    async def __aenter__(self: NodeT) -> NodeT:
+        return self.__enter__()
+
+    async def __aexit__(self, *_: object) -> None:
+        self.shutdown()
+
+    def load(self, filename: str) -> bool:
+        """Raise StartError, as any running node does."""
+        raise StartError("load() must be called before start(), and a test cluster has started")
+
+    def read_log(self, start: int | None, end: int | None) -> Future:
+        """See `RaftNode`."""
+        until = self.index + 1 if end is None else min(end, self.index + 1)
+        heads = ((_entry.header(record), record) for record in self.engine.log.records)
+        items = [
+            LogItem(head.term, head.index, head.time_ms / 1000, offset, words).to_dict()
+            for head, record in heads
+            if head.kind == _entry.KIND_COMMANDS and (start or 0) <= head.index < until
+            for offset, words in _entry.decode_record(record)
+        ]
+        found = Future(("getlog", start, end))
+        found.set(items[:LOG_ITEMS_MAX])
+        return found
+
+
+def handlers_of(node: RaftNode) -> dict[str, Any]:
+    """The entries that a program has put into a node's handler table, without its callbacks."""
+    entries = {name: node.worker.get_handler(name) for name in {*node.worker.names()} - CALLBACKS}
+    return {
+        name: entry
+        for name, entry in sorted(entries.items())
+        if declared(entry[0]).source is Source.HANDLER
+    }
+
+
+def become(node: RaftNode, other: RaftNode) -> None:
+    """Make `node` another name for `other`, including its methods that are already bound."""
+    vars(node).update((name, one) for name, one in vars(other).items() if name not in KEPT)
+
+
+def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:
+    """Turn a program's node into a simulated one. Returns a function that turns it back."""
+    kind, before = type(real), dict(vars(real))
+    if isinstance(real, SimulatedNode) or real.engine.running:
+        raise ConfigError(
+            f"node {real.nid} is running or already replaced: start it in the server's lifespan "
+            "or configuration, not when its module is imported"
+        )
+    bases = (SimulatedNode,) if kind is RaftNode else (SimulatedNode, kind)
+    real.__class__ = type(kind.__name__, bases, {"adds_machines": False})
+    become(real, simulated)
+
+    def restore() -> None:
+        real.__class__ = kind
+        for name in vars(simulated).keys() - before.keys():
+            vars(real).pop(name, None)
+        vars(real).update((name, before[name]) for name in vars(simulated).keys() & before.keys())
+
+    return restore

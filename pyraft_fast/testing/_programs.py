@@ -1,0 +1,149 @@
+"""The machines and handlers that a test runs, and where another process finds them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
+from functools import cache
+from typing import Any, NamedTuple, TypeAlias
+
+from pyraft_fast._commands.table import CALLBACKS, check_entry
+from pyraft_fast.errors import ConfigError, RaftException
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.node import RaftNode
+from pyraft_fast.testing._importer import MAIN, find, load
+from pyraft_fast.worker.base_worker import BaseWorker
+from pyraft_fast.worker.redis_worker import RedisWorker
+from pyraft_fast.worker.worker import MergedWorker, Worker
+
+
+class Location(NamedTuple):
+    """The location of a definition."""
+
+    module: str
+    file: str
+    name: str  # qualified name within the module
+
+
+Places: TypeAlias = "tuple[list[Location], list[tuple[str, Location, str, int, int]]]"
+
+
+class NotFound(RaftException):
+    """Part of the program cannot be imported by another process."""
+
+
+def place_of(value: Any) -> Location:
+    """Where another process finds a class or function. Raises NotFound."""
+    module = sys.modules.get(str(getattr(value, "__module__", "")))
+    name = str(getattr(value, "__qualname__", ""))
+    if module is not None and find(module, name) is not value:
+        name = next((name for name, one in vars(module).items() if one is value), "")
+    file = getattr(module, "__file__", None)
+    if module is None or file is None or not name:
+        shown = getattr(value, "__qualname__", None) or repr(value)
+        raise NotFound(f"{shown} is not defined at the top of a module")
+    is_main = module.__name__ == "__main__"  # under that name, its main guard would run
+    return Location(MAIN if is_main else module.__name__, str(file), name)
+
+
+@cache
+def built_in() -> dict[str, Any]:
+    """The table entries of the built-in commands."""
+    worker = MergedWorker(None, BaseWorker(), RedisWorker())
+    return {name: worker.get_handler(name) for name in worker.names()}
+
+
+class BuiltIn(Worker):
+    """A worker that shares the built-in entries. Building them takes longer than most tests."""
+
+    def names(self) -> Iterable[str]:
+        """The names of the built-in commands."""
+        return built_in()
+
+    def get_handler(self, name: str) -> Any:
+        """The entry for a name, or None."""
+        return built_in().get(name)
+
+
+class ProgramCode(MutableMapping[str, Any]):
+    """The code that every replica runs. As a mapping, it holds the handlers that the test adds."""
+
+    def __init__(
+        self,
+        is_used: Callable[[str], bool] | None = None,
+        entries: Mapping[str, Any] | None = None,
+        machines: Iterable[type[Machine]] = (),
+    ) -> None:
+        self._is_used = is_used  # whether the log has a command
+        self.machines: list[type[Machine]] = []
+        self._entries = dict(entries or {})
+        self._nodes: list[RaftNode] = []
+        for kind in machines:
+            self.add(kind)
+
+    def places(self) -> Places:
+        """Where another process can import everything from. Raises NotFound."""
+        machines = [place_of(kind) for kind in self.machines]
+        handlers = [
+            (name, place_of(function), flags, least, most)
+            for name, (function, flags, least, most) in self._commands()
+        ]
+        return machines, handlers
+
+    def _commands(self) -> Iterator[tuple[str, Any]]:
+        """The entries that are not callbacks."""
+        return ((name, one) for name, one in self._entries.items() if name not in CALLBACKS)
+
+    @classmethod
+    def found(cls, machines: Any, handlers: Any) -> ProgramCode:
+        """Rebuild the program in another process, from the result of `places`."""
+        program = cls()
+        for module, file, name in machines:
+            program.add(load(module, file, name))
+        for handler, (module, file, name), *rest in handlers:
+            program[handler] = [load(module, file, name), *rest]
+        return program
+
+    def install(self, node: RaftNode) -> None:
+        """Install the program on a node, including later additions."""
+        node.machines.add(*self.machines)
+        node.worker.handler.update(self._entries)
+        self._nodes.append(node)
+
+    def dismiss(self, node: RaftNode) -> None:
+        """Stop updating a node. Nodes of an earlier program are ignored."""
+        if node in self._nodes:
+            self._nodes.remove(node)
+
+    def add(self, kind: type[Machine]) -> None:
+        """Add a machine to all nodes."""
+        if kind not in self.machines:
+            for node in self._nodes:
+                node.machines.add(kind)
+            self.machines.append(kind)
+
+    def __getitem__(self, name: str) -> Any:
+        return self._entries[name]
+
+    def __setitem__(self, name: str, entry: Any) -> None:
+        known = self._entries.get(name)
+        if known is not None and known != entry and self._is_used and self._is_used(name):
+            raise ConfigError(
+                f"the log of this test has {name!r} as it was before: try another handler in a "
+                "test of its own"
+            )
+        check_entry(name, entry)
+        for node in self._nodes:
+            node.worker.handler[name] = entry
+        self._entries[name] = entry
+
+    def __delitem__(self, name: str) -> None:
+        del self._entries[name]
+        for node in self._nodes:
+            del node.worker.handler[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._entries)
+
+    def __len__(self) -> int:
+        return len(self._entries)

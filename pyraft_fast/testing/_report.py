@@ -1,0 +1,71 @@
+"""Formats the differences between nodes, by command."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from pyraft_fast._tools.replay.differences import (
+    PlainBytes,
+    command_line,
+    difference,
+    keys_apart,
+    shown_key,
+)
+from pyraft_fast.testing._history import EVERYTHING, Difference, History
+
+SHOWN_MAX: Final = 8  # commands
+PARTS_MAX: Final = 4  # differences per command
+ADVICE: Final = (
+    "A plain handler may depend only on its arguments, the data, node.now() and node.random. Look "
+    "for a use of the clock, random numbers, the environment, a variable of the program, or the "
+    "order of a set."
+)
+
+
+class Differs(AssertionError):
+    """Nodes that applied the same log have different data, or gave different replies."""
+
+
+def text_of(history: History, plain_bytes: PlainBytes) -> str:
+    """The report, with the first difference for each command name."""
+    first: dict[str, Difference] = {}
+    for one in sorted(history.differences, key=lambda one: one.number):
+        first.setdefault(one.before.name, one)
+    lines = ["the nodes ended up with different data:"]
+    for one in [*first.values()][:SHOWN_MAX]:
+        parts = [*_parts(one, plain_bytes)]
+        more = f"; and {len(parts) - PARTS_MAX} more" if len(parts) > PARTS_MAX else ""
+        lines.append(f"  {one.before.name} {'; '.join(parts[:PARTS_MAX])}{more}")
+        lines.append(f"    command {one.number}: {command_line(history.words[one.number])}")
+    if len(first) > SHOWN_MAX:
+        lines.append(f"  and {', '.join([*first][SHOWN_MAX:])}")
+    return "\n".join([*lines, ADVICE])
+
+
+def _parts(one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
+    """The differences in one command's effect."""
+    before, after, where = one.before, one.after, one.where
+    if before.name != after.name:
+        yield f"was {after.name} {where}"
+    for key in {**before.held, **after.held}:
+        yield from _key_parts(key, one, plain_bytes)
+    if before.added != after.added and {*before.added} == {*after.added}:
+        old, new = (", ".join(map(shown_key, added)) for added in (before.added, after.added))
+        yield f"added in a different order {where}: {new} instead of {old}"
+    if before.answer != after.answer:
+        at, old, new = difference(before.answer, after.answer)
+        yield f"answered{at and f' at {at}'} {new} {where} instead of {old}"
+
+
+def _key_parts(key: Any, one: Difference, plain_bytes: PlainBytes) -> Iterator[str]:
+    _, where, before, after = one
+    if key == EVERYTHING:
+        yield f"touched more keys {where} than can be compared"
+    elif key not in after.held:
+        yield f"did not touch {shown_key(key)} {where}"
+    elif key not in before.held:
+        yield f"touched {shown_key(key)} only {where}"
+    else:
+        for what, old, new in keys_apart(key, before.held[key], after.held[key], plain_bytes):
+            yield f"left a different {what} {where}: {new} instead of {old}"

@@ -1,0 +1,90 @@
+"""Test steps as values that can be generated, run, and printed as code."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable
+from enum import Enum
+from typing import Any, NamedTuple
+
+import msgspec
+
+from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.testing._cluster import Cluster
+
+
+class CommandStep(NamedTuple):
+    """A call of a machine's command. `is_waiting` marks one that blocked."""
+
+    machine: type[Machine]
+    name: str
+    args: tuple[Any, ...]
+    is_waiting: bool = False
+
+    def run(self, cluster: Cluster) -> Any:
+        """Make the call. Returns its result, or an `Answer` if it is still blocked."""
+        args, named = self._arguments()
+        answer = getattr(cluster.later[self.machine], self.name)(*args, **named)
+        return answer.get() if answer.done() else answer
+
+    def __repr__(self) -> str:
+        calls = "cluster.later" if self.is_waiting else "cluster"
+        args, named = self._arguments()
+        texts = [*map(code_of, args), *(f"{name}={code_of(one)}" for name, one in named.items())]
+        return f"{calls}[{self.machine.__name__}].{self.name}({', '.join(texts)})"
+
+    def _arguments(self) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        """`args`, split into the positional and the keyword-only ones."""
+        method = shape_of(self.machine).methods[self.name]
+        count = len(method.parameters) - len(method.keywords) if method.keywords else len(self.args)
+        return self.args[:count], dict(zip(method.keywords, self.args[count:], strict=False))
+
+
+class ClusterEvent(NamedTuple):
+    """A cluster event, such as a restart, named by its `Cluster` method."""
+
+    name: str
+    args: tuple[Any, ...] = ()
+
+    def run(self, cluster: Cluster) -> Any:
+        """Call the method."""
+        return getattr(cluster, self.name)(*self.args)
+
+    def __repr__(self) -> str:
+        return f"cluster.{self.name}({', '.join(map(repr, self.args))})"
+
+
+Step = CommandStep | ClusterEvent
+
+
+def code_of(value: Any) -> str:
+    """A value as Python source."""
+    kind = type(value)
+    if isinstance(value, Enum):
+        return f"{kind.__name__}.{value.name}"
+    if dataclasses.is_dataclass(value) or isinstance(value, msgspec.Struct):
+        given = (f"{name}={code_of(getattr(value, name))}" for name in fields_of(kind))
+        return f"{kind.__name__}({', '.join(given)})"
+    if kind is dict:
+        return "{" + ", ".join(f"{code_of(k)}: {code_of(v)}" for k, v in value.items()) + "}"
+    parts = ", ".join(map(code_of, value)) if kind in (list, set, tuple) else ""
+    if kind is list:
+        return f"[{parts}]"
+    if kind is set and value:
+        return "{" + parts + "}"
+    if kind is tuple:
+        return f"({parts}{',' * (len(value) == 1)})"
+    return repr(value)
+
+
+def fields_of(kind: type) -> list[str]:
+    """The constructor fields of a dataclass or struct."""
+    if dataclasses.is_dataclass(kind):
+        return [one.name for one in dataclasses.fields(kind) if one.init]
+    return [one.name for one in msgspec.structs.fields(kind)]
+
+
+def test_of(steps: Iterable[Step]) -> str:
+    """The source of a test that repeats these steps."""
+    return "\n".join(["def test_again(cluster):", *(f"    {step!r}" for step in steps)])

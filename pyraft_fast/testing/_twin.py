@@ -1,0 +1,111 @@
+"""The process that replays the logs of tests; see `_elsewhere`.
+
+It has a different hash seed, and its clock is ahead. Once the program is imported, all environment
+variables have different values too.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from multiprocessing.connection import Connection
+from typing import Any, Final
+
+from pyraft_fast._serialization import packb, unpackb
+
+END: Final = b""
+FAILED: Final = b"failed"
+BLOCK_BYTES: Final = 1 << 20
+AHEAD_SECONDS: Final = 400 * 24 * 3600 + 12_345  # how far the clock is shifted
+VALUES: Final = ("17", "18")  # for environment variables; valid as text and as numbers
+
+
+class OtherEnvironment(type(os.environ)):  # type: ignore[misc]
+    """An environment in which every variable is set, and differs from its real value."""
+
+    def __getitem__(self, name: str) -> str:
+        try:
+            known = super().__getitem__(name)
+        except KeyError:
+            known = ""
+        return VALUES[known == VALUES[0]]
+
+    def __contains__(self, name: object) -> bool:
+        return isinstance(name, str)
+
+
+def blocks(parts: Iterable[bytes]) -> Iterator[bytes]:
+    """Group a message's parts into blocks, to wake the receiver less often. END comes last."""
+    block: list[bytes] = []
+    size = 0
+    for part in parts:
+        block.append(part)
+        size += len(part)
+        if size >= BLOCK_BYTES:
+            yield packb(block)
+            block, size = [], 0
+    yield packb(block)
+    yield END
+
+
+def parts_of(received: Iterable[bytes]) -> Iterator[bytes]:
+    """Undo `blocks`."""
+    return (part for block in received for part in unpackb(block))
+
+
+def shift_clock() -> None:
+    """Shift the wall clock. This must run before any `from time import time`."""
+    now, now_ns = time.time, time.time_ns
+    time.time = lambda: now() + AHEAD_SECONDS
+    time.time_ns = lambda: now_ns() + AHEAD_SECONDS * 10**9
+
+
+def run(request: Any, records: list[bytes]) -> Iterator[bytes]:
+    """Run one log; returns what its commands did."""
+    from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
+    from pyraft_fast.testing._history import History
+    from pyraft_fast.testing._programs import ProgramCode
+    from pyraft_fast.testing._replay import play
+
+    path, machines, handlers, base = request
+    sys.path[:] = path
+    environment = type(os.environ)
+    program = ProgramCode.found(machines, handlers)
+    history, entries = History(), RecordedEntries(Checkpoint(*base))
+    entries.records = records
+    os.environ.__class__ = OtherEnvironment
+    try:
+        play(program, entries, history, "there")
+    finally:
+        os.environ.__class__ = environment
+    return (
+        packb([name, answer, [[key, *value] for key, value in held.items()], added])
+        for name, answer, held, added in history.done
+    )
+
+
+def main() -> None:
+    """Replay logs until the parent closes the pipe."""
+    line = Connection(int(sys.argv[1]), writable=False)
+    answers = Connection(int(sys.argv[2]), readable=False)
+    shift_clock()
+    random.seed(1)
+    while True:
+        try:
+            request = unpackb(line.recv_bytes())
+            records = [*parts_of(iter(line.recv_bytes, END))]
+        except EOFError:
+            return
+        try:
+            for block in blocks(run(request, records)):
+                answers.send_bytes(block)
+        except BaseException as error:
+            answers.send_bytes(FAILED)
+            answers.send_bytes(f"{type(error).__name__}: {error}".encode("utf-8", "replace"))
+
+
+if __name__ == "__main__":
+    main()
