@@ -13,7 +13,7 @@ when another handler calls it; it returns `otherwise` instead.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Final, TypeVar
 
 from pyraft_fast._commands.spec import GiveBack, declared, mark
@@ -99,7 +99,7 @@ class PendingRead(Future):
             self._end()
 
 
-def elements(key: Any, value: Any) -> int:
+def elements(key: Hashable, value: Any) -> int:
     """How many callers `value` can satisfy if each consumes one element."""
     try:
         return 0 if value is None else len(value)
@@ -107,7 +107,7 @@ def elements(key: Any, value: Any) -> int:
         return 1
 
 
-def anything(key: Any, value: Any) -> int:
+def anything(key: Hashable, value: object) -> int:
     """The `room` of callers that want to see every change."""
     return 1
 
@@ -131,12 +131,12 @@ def may_take(give_back: GiveBack) -> Callable[[HandlerT], HandlerT]:
     return decorate
 
 
-def waits(function: Callable[..., Any]) -> bool:
+def waits(function: Callable[..., object]) -> bool:
     """Whether this function itself is marked as one that may return `Wait`."""
     return declared(function).is_blocking
 
 
-def timeout_of(word: Any) -> float | None:
+def timeout_of(word: object) -> float | None:
     """Parse a blocking command's timeout in seconds; None means forever. Raises CommandError."""
     seconds = number(word, "timeout is not a float or out of range")
     if seconds < 0:
@@ -146,6 +146,6 @@ def timeout_of(word: Any) -> float | None:
     return seconds or None
 
 
-def taking(keys: Iterable[Any], seconds: float | None) -> Wait:
+def taking(keys: Iterable[Hashable], seconds: float | None) -> Wait:
     """The `Wait` that Redis' blocking commands return when all their keys are empty."""
     return Wait(keys, seconds, NIL_ARRAY, takes=True)

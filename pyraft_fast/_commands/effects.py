@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
@@ -14,7 +15,7 @@ POPS: Final = {"LEFT": "lpop", "RIGHT": "rpop", "MIN": "zpopmin", "MAX": "zpopma
 Effects = list[tuple[Any, Words | None]]
 
 
-def effects_of(spec: CommandSpec, words: Words, keys: list[Any], result: Any) -> Effects:
+def effects_of(spec: CommandSpec, words: Words, keys: list[Hashable], result: object) -> Effects:
     """Return pairs of a key and the command that repeats the write on it, in order.
 
     None stands for a change that needs a new copy of the key. Deadlines are left out. `result` is
@@ -31,24 +32,24 @@ def effects_of(spec: CommandSpec, words: Words, keys: list[Any], result: Any) ->
     return list(spec.effects(words, keys, None if is_empty else result))
 
 
-def deadline_only(words: Words, keys: list[Any], result: Any) -> Effects:
+def deadline_only(words: Words, keys: list[Hashable], result: object) -> Effects:
     """For EXPIRE and its relatives."""
     return []
 
 
-def group_read(words: Words, keys: list[Any], result: Any) -> Effects:
+def group_read(words: Words, keys: list[Hashable], result: object) -> Effects:
     """For XREADGROUP, which is repeated for each stream."""
     options, ids = words[: -2 * len(keys)], words[len(words) - len(keys) :]
     return [(key, ["xreadgroup", *options[1:], key, at]) for key, at in zip(keys, ids, strict=True)]
 
 
-def popped_members(words: Words, keys: list[Any], result: Any) -> Effects:
+def popped_members(words: Words, keys: list[Hashable], result: Any) -> Effects:
     """For SPOP."""
     members = [] if result is None else list(result) if len(words) > 2 else [result]
     return [(words[1], ["srem", words[1], *members])] if members else []
 
 
-def moved_member(words: Words, keys: list[Any], result: Any) -> Effects:
+def moved_member(words: Words, keys: list[Hashable], result: object) -> Effects:
     """For SMOVE."""
     _, source, target, member = words
     if not result or source == target:
@@ -56,7 +57,7 @@ def moved_member(words: Words, keys: list[Any], result: Any) -> Effects:
     return [(source, ["srem", source, member]), (target, ["sadd", target, member])]
 
 
-def moved_element(words: Words, keys: list[Any], element: Any) -> Effects:
+def moved_element(words: Words, keys: list[Hashable], element: object) -> Effects:
     """For LMOVE and its relatives."""
     if element is None:
         return []
@@ -66,12 +67,12 @@ def moved_element(words: Words, keys: list[Any], element: Any) -> Effects:
     return [(source, [f"{pop}pop", source]), (target, [f"{push}push", target, element])]
 
 
-def popped_first(words: Words, keys: list[Any], result: Any) -> Effects:
+def popped_first(words: Words, keys: list[Hashable], result: Sequence[Hashable] | None) -> Effects:
     """For BLPOP and its relatives, which are repeated without their B."""
     return [] if result is None else [(result[0], [words[0][1:].lower(), result[0]])]
 
 
-def popped_several(words: Words, keys: list[Any], result: Any) -> Effects:
+def popped_several(words: Words, keys: list[Hashable], result: Any) -> Effects:
     """For LMPOP and its relatives."""
     if result is None:
         return []

@@ -21,7 +21,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from pathlib import Path
-from types import FunctionType, ModuleType
+from types import CellType, FunctionType, ModuleType
 from typing import Any, Final
 
 from pyraft_fast.errors import program_frames
@@ -38,7 +38,7 @@ _LITERALS: Final = (
 )  # fmt: skip
 
 
-def fingerprint(function: Callable[..., Any]) -> int:
+def fingerprint(function: Callable[..., object]) -> int:
     """Return a positive fingerprint of `function`, or 0 if its source is unavailable."""
     found = unwrapped(function)
     if not found:
@@ -58,12 +58,12 @@ def fingerprint(function: Callable[..., Any]) -> int:
         for value in _named(one, tree):
             if isinstance(value, ast.AST):
                 total += zlib.crc32(serialized(value).encode("utf-8", "surrogatepass"))
-            elif _is_own(value, home):
+            elif isinstance(value, FunctionType | type) and is_program(value.__module__, home):
                 found.append(value)
     return total % (2**32 - 1) + 1
 
 
-def unwrapped(function: Any) -> list[Any]:
+def unwrapped(function: object) -> list[FunctionType | type]:
     """Unwrap partials, bound methods and decorators to find the underlying functions."""
     if isinstance(function, partial):
         return unwrapped(function.func)
@@ -77,7 +77,7 @@ def unwrapped(function: Any) -> list[Any]:
     return [function, *(value for value in wrapped if isinstance(value, FunctionType))]
 
 
-def _is_filled(cell: Any) -> bool:
+def _is_filled(cell: CellType) -> bool:
     try:
         return cell.cell_contents is not None
     except ValueError:
@@ -87,11 +87,6 @@ def _is_filled(cell: Any) -> bool:
 def package(module: str) -> str:
     """The outermost package of a module."""
     return module.partition(".")[0]
-
-
-def _is_own(value: Any, home: str) -> bool:
-    """Whether a definition belongs to the program of package `home`, and not to a library."""
-    return isinstance(value, FunctionType | type) and is_program(value.__module__, home)
 
 
 def is_program(module: str, home: str) -> bool:
@@ -134,7 +129,7 @@ def module_tree(module: str) -> ast.Module | None:
         return None
 
 
-def tree_of(value: Any) -> ast.AST | None:
+def tree_of(value: FunctionType | type) -> ast.AST | None:
     """The definition of a function or class in its module's source."""
     module = module_tree(value.__module__)
     if module is None:
@@ -155,7 +150,7 @@ def tree_of(value: Any) -> ast.AST | None:
     return None
 
 
-def first_line(node: Any) -> int:
+def first_line(node: ast.stmt | ast.expr) -> int:
     """The first line of a definition, including its decorators."""
     decorators = getattr(node, "decorator_list", [])
     return int(min([node.lineno, *(one.lineno for one in decorators)]))
@@ -166,7 +161,7 @@ def serialized(tree: ast.AST) -> str:
     return " ".join(_words(tree))
 
 
-def _words(node: Any) -> Iterator[str]:
+def _words(node: object) -> Iterator[str]:
     if isinstance(node, ast.AST):
         yield type(node).__name__
         for name, value in ast.iter_fields(node):
@@ -194,7 +189,7 @@ def _without_docstring(body: list[ast.AST]) -> list[ast.AST]:
     return body[1:] if is_text else body
 
 
-def _named(value: Any, tree: ast.AST) -> Iterator[Any]:
+def _named(value: FunctionType | type, tree: ast.AST) -> Iterator[object]:
     """Find the functions, classes and literal constants that a definition refers to."""
     known = getattr(value, "__globals__", None) or vars(sys.modules[value.__module__])
     constants = _constants(value.__module__)

@@ -11,7 +11,7 @@ them grows. A script that releases a lock, for example, still runs on a full nod
 from __future__ import annotations
 
 import re
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from pyraft_fast._commands.spec import SPECS, WRITE, CommandSpec, mark
 from pyraft_fast._commands.state.store import Context
@@ -33,7 +33,7 @@ def no_growth(handler: HandlerT) -> HandlerT:
     return handler
 
 
-def may_grow(spec: CommandSpec, context: Any, words: Words) -> bool:
+def may_grow(spec: CommandSpec, context: object, words: Words) -> bool:
     """Whether a write may take more memory."""
     grows = spec.grows
     return grows if isinstance(grows, bool) else bool(grows(context, words))

@@ -33,10 +33,10 @@ def idle(answer: Own) -> Callable[[HandlerT], HandlerT]:
     return decorate
 
 
-def missing(reply: Callable[[], Any]) -> Handler:
+def missing(reply: Callable[[], object]) -> Handler:
     """For commands whose only argument is a key: answer `reply()` if it does not exist."""
 
-    def answer(context: Context, words: Words) -> Any:
+    def answer(context: Context, words: Words) -> object:
         if len(words) == 2 and not context.store.has(words[1]):
             return reply()
         return NotImplemented
@@ -54,7 +54,7 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
     `members(value)` gets the value or a view of it, and must return a container that supports `in`.
     """
 
-    def answer(context: Context, words: Words) -> Any:
+    def answer(context: Context, words: Words) -> object:
         value = context.store.peek(words[1], words)
         if value is None:
             return 0
@@ -69,12 +69,12 @@ def has_none(members: Callable[[Any], Any]) -> Handler:
     return answer
 
 
-def present(context: Context, words: Words) -> Any:
+def present(context: Context, words: Words) -> object:
     """Answer 0 if the key exists."""
     return 0 if context.store.has(words[1]) else NotImplemented
 
 
-def no_keys(context: Context, words: Words) -> Any:
+def no_keys(context: Context, words: Words) -> object:
     """Answer 0 if none of the keys exists."""
     store = context.store
     for key in words[1:]:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import ast
 import sys
 import zlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from copy import deepcopy
 from functools import lru_cache
 from importlib.util import resolve_name
@@ -48,7 +48,7 @@ class Scope(NamedTuple):
     is_record: bool = False  # the source is in a class that is not a machine
 
 
-def reach_of(function: Callable[..., Any], machine: type | None = None) -> int:
+def reach_of(function: Callable[..., object], machine: type | None = None) -> int:
     """Return a positive fingerprint of a command, or 0 if its source is unavailable.
 
     `machine` is the class of a machine's command.
@@ -126,7 +126,7 @@ class Reach:
             if self.is_own(one.__module__):
                 self.add_definition(one, "" if isinstance(one, type) else name)
 
-    def add_definition(self, value: Any, name: str = "") -> None:
+    def add_definition(self, value: FunctionType | type, name: str = "") -> None:
         """Count a function under the name by which it is called, or the members of a class."""
         if not self._is_new((value, name)):
             return
@@ -165,7 +165,7 @@ class Reach:
         """Whether a module belongs to the program."""
         return is_program(module, self._home)
 
-    def _is_new(self, key: Any) -> bool:
+    def _is_new(self, key: Hashable) -> bool:
         is_new = key not in self._seen
         self._seen.add(key)
         return is_new
@@ -184,10 +184,10 @@ class Resolver(ast.NodeTransformer):
     def _module_of(self, node: ast.AST) -> str:
         """The program's module that an expression such as `shop.models` stands for, or ""."""
         found = self._value_of(node)
-        is_own = isinstance(found, ModuleType) and self._reach.is_own(found.__name__)
-        return found.__name__ if is_own else ""
+        name = found.__name__ if isinstance(found, ModuleType) else ""
+        return name if name and self._reach.is_own(name) else ""
 
-    def _value_of(self, node: ast.AST) -> Any:
+    def _value_of(self, node: ast.AST) -> object:
         if isinstance(node, ast.Attribute):
             holder = self._value_of(node.value)
             return vars(holder).get(node.attr) if isinstance(holder, ModuleType) else None
@@ -216,7 +216,7 @@ class Resolver(ast.NodeTransformer):
         return self.generic_visit(node)
 
     def visit_arg(self, node: ast.arg) -> ast.AST:
-        node.annotation = _unquoted(node.annotation)
+        node.annotation = node.annotation and _unquoted(node.annotation)
         return self.generic_visit(node)
 
     def visit_AnnAssign(self, node: ast.AnnAssign) -> ast.AST:
@@ -228,7 +228,7 @@ class Resolver(ast.NodeTransformer):
         return self.generic_visit(node)
 
 
-def _unquoted(annotation: Any) -> Any:
+def _unquoted(annotation: ast.expr) -> ast.expr:
     """An annotation, with the types that are written as strings parsed."""
     if isinstance(annotation, ast.Constant) and isinstance(annotation.value, str):
         try:
@@ -271,7 +271,7 @@ def _machines_in(tree: ast.AST) -> set[str]:
     return found
 
 
-def _cells_of(function: FunctionType) -> dict[str, Any]:
+def _cells_of(function: FunctionType) -> dict[str, object]:
     cells = {}
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         try:
@@ -294,7 +294,7 @@ def _targets(node: ast.AST) -> Iterator[str]:
 
 @lru_cache(maxsize=256)
 def _globals_of(module: str) -> tuple[dict[str, list[ast.AST]], dict[str, list[tuple[str, str]]]]:
-    """What a module assigns to each global name, and from where it imports the others."""
+    """The expressions assigned to each global name of a module, and the sources of its imports."""
     assigned: dict[str, list[ast.AST]] = {}
     imported: dict[str, list[tuple[str, str]]] = {}
     parent = getattr(sys.modules[module], "__package__", None) or ""

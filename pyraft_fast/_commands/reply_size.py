@@ -20,7 +20,7 @@ _SAMPLES: Final = 4
 _ELEMENT_BYTES: Final = 8  # protocol overhead per element
 
 
-def element(value: Any) -> int:
+def element(value: object) -> int:
     """Estimate the bytes of one string."""
     if type(value) is str:
         return len(value) if value.isascii() else 3 * len(value)
@@ -78,7 +78,7 @@ def _list(value: Any) -> Any:
     return value if isinstance(value, (RedisList, list, PackedList)) else ()
 
 
-def _some(values: Iterator[Any], size: int, words: Words) -> int:
+def _some(values: Iterator[object], size: int, words: Words) -> int:
     """Estimate `words[2]` elements from the first few, or one element if there is no count."""
     if len(words) == 2:
         return element(next(values, None))

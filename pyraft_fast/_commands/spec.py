@@ -22,7 +22,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from functools import cached_property, partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
@@ -53,7 +53,7 @@ GiveBack = Callable[[Any, Any], list[list[Any]]]
 
 
 class Source(IntEnum):
-    """Whose code a command runs. The numbers are those that digests use."""
+    """The origin of a command's code. The numbers are those that digests use."""
 
     BUILT_IN = _keyspace.BUILT_IN
     HANDLER = _keyspace.HANDLER
@@ -67,7 +67,7 @@ class DeclaredVersion(NamedTuple):
     earlier: Mapping[int, Callable[[Any, Any], Any]]
 
 
-def unbound(subject: Any, words: Words) -> Any:
+def unbound(subject: object, words: Words) -> NoReturn:
     """The function of a spec that has no handler of its own."""
     raise subcommand_error(str(words[0]).lower(), words[1])
 
@@ -285,7 +285,7 @@ def not_in_groups(words: Words) -> str:
     return f"{str(words[0]).upper()} is not allowed in cluster mode"
 
 
-def mark(function: Callable[..., Any], **fields: Any) -> None:
+def mark(function: Callable[..., object], **fields: Any) -> None:
     """Set fields of the spec that a handler will get in a table. Wrappers do not inherit them.
 
     Raises TypeError if it is unhashable or does not support weak references.
@@ -293,7 +293,7 @@ def mark(function: Callable[..., Any], **fields: Any) -> None:
     _DECLARED[function] = replace(_DECLARED.get(function, UNDESCRIBED), **fields)
 
 
-def declared(function: Callable[..., Any]) -> CommandSpec:
+def declared(function: Callable[..., object]) -> CommandSpec:
     """Return what was declared about a function or bound method."""
     try:
         return _DECLARED.get(getattr(function, "__func__", function), UNDESCRIBED)
@@ -302,7 +302,7 @@ def declared(function: Callable[..., Any]) -> CommandSpec:
 
 
 def spec_for(
-    name: str, function: Callable[..., Any], kind: str, least: int, most: int
+    name: str, function: Callable[..., object], kind: str, least: int, most: int
 ) -> CommandSpec:
     """The spec of a handler that runs under this name.
 
@@ -336,7 +336,7 @@ def spec_for(
     return replace(own, **fields)
 
 
-def _docstring(name: str, function: Callable[..., Any]) -> str:
+def _docstring(name: str, function: Callable[..., object]) -> str:
     """Permissions and slot checks depend on it, so under `python -OO` it comes from the source."""
     text = getattr(function, "__doc__", None)
     if text or sys.flags.optimize < 2:
@@ -365,8 +365,8 @@ def _documented(name: str, function: Callable[..., Any]) -> dict[str, Any]:
 
 
 def sub(
-    syntax: str, summary: str, function: Callable[..., Any] = unbound, **fields: Any
-) -> tuple[str, str, dict[str, Any]]:
+    syntax: str, summary: str, function: Callable[..., object] = unbound, **fields: object
+) -> tuple[str, str, dict[str, object]]:
     """Describe a subcommand, for the `subcommands` of a decorator."""
     return syntax, summary, {"function": function, **fields}
 
@@ -401,27 +401,27 @@ class Commands(dict[str, CommandSpec]):
         return {name: spec.entry for name, spec in self.items()}
 
     def read(
-        self, syntax: str, since: str, summary: str, **fields: Any
+        self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(READ, syntax, since, summary, fields)
 
     def write(
-        self, syntax: str, since: str, summary: str, **fields: Any
+        self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(WRITE, syntax, since, summary, fields)
 
     def local(
-        self, syntax: str, since: str, summary: str, **fields: Any
+        self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(LOCAL, syntax, since, summary, fields)
 
     def connection(
-        self, syntax: str, since: str, summary: str, **fields: Any
+        self, syntax: str, since: str, summary: str, **fields: object
     ) -> Callable[[HandlerT], HandlerT]:
         return self._add(CONNECTION, syntax, since, summary, fields)
 
     def _add(
-        self, kind: str, syntax: str, since: str, summary: str, fields: dict[str, Any]
+        self, kind: str, syntax: str, since: str, summary: str, fields: dict[str, object]
     ) -> Callable[[HandlerT], HandlerT]:
         fields = {"kind": kind, "group": self._group, "since": since, **fields}
 

@@ -99,7 +99,7 @@ def check_entry(name: str, entry: Any) -> None:
     _check_runs(f"handler {name!r}", function)
 
 
-def _check_name(name: Any) -> None:
+def _check_name(name: object) -> None:
     """Raise TypeError for a name that lookups could never match."""
     if not isinstance(name, str) or name != name.lower():
         raise TypeError(
@@ -108,7 +108,7 @@ def _check_name(name: Any) -> None:
         )
 
 
-def _check_runs(what: str, function: Callable[..., Any]) -> None:
+def _check_runs(what: str, function: Callable[..., object]) -> None:
     """Raise TypeError for coroutine and generator functions: calling one does not run its body."""
     if (
         inspect.iscoroutinefunction(function)

@@ -53,7 +53,7 @@ def early_pin(agreement: Agreement, called: str) -> RaftException:
 
 
 class MigrationHost(Protocol):
-    """What migrations need from the serving side."""
+    """The interface through which migrations use the serving side."""
 
     host: Any
     loop: asyncio.AbstractEventLoop
@@ -65,7 +65,7 @@ class MigrationHost(Protocol):
     def is_known(self, level: int) -> bool:
         """Whether all members, including absent ones, have reported at least this level."""
 
-    def propose(self, words: list[Any]) -> None:
+    def propose(self, words: list[object]) -> None:
         """Put a system entry into the log."""
 
     def save(self, saved: Future, path: str) -> bool:
@@ -79,7 +79,7 @@ class MigrationHost(Protocol):
 
 
 class MachineVersions:
-    """What the serving side needs from a node's machines. This base class has none."""
+    """The versions of a node's machines, for the serving side. This base class has no machines."""
 
     computer = Computer()
 
@@ -95,7 +95,7 @@ class MachineVersions:
         return []
 
     def warnings(self) -> list[str]:
-        """What else in the stored state differs from the program, for the node's log."""
+        """Other differences between the stored state and the program, for the node's log."""
         return []
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
@@ -142,6 +142,6 @@ class MachineVersions:
     def drive(self, leads: bool) -> None:
         """Start due migrations, or stop driving them. Never call it while an entry is applied."""
 
-    def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
+    def step(self, name: str, is_lenient: bool) -> Callable[..., object] | None:
         """The handler of a MIGRATE entry; None if the program lacks the class that it needs."""
         return None

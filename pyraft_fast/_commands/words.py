@@ -10,12 +10,13 @@ Error messages match Redis 7.0. This module knows nothing about nodes or keys.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final
 
 from pyraft_fast._limits import GLOB_STEPS_MAX
 from pyraft_fast._native._glob import Glob
 from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import NilArray
 
 INT64_MAX: Final = 2**63 - 1
 SURE: Final = 1 << 61  # up to here mypyc compares numbers quickly
@@ -39,6 +40,10 @@ OUT_OF_RANGE: Final = "value is out of range"
 
 Words = Sequence[Any]
 Handler = Callable[[Any, Words], Any]
+Aggregate = Sequence[object] | Set[object] | Mapping[str, object]  # RESP's arrays, sets and maps
+# The result of a built-in command. One that returns a stored value has the type `object` instead,
+# since a program's handler may have stored anything.
+Reply = str | bytes | int | float | Aggregate | NilArray | None
 
 
 def syntax_error() -> CommandError:
@@ -51,7 +56,7 @@ def arity_error(name: str) -> CommandError:
     return CommandError(f"wrong number of arguments for '{name}' command")
 
 
-def subcommand_error(command: str, word: Any) -> CommandError:
+def subcommand_error(command: str, word: object) -> CommandError:
     """A new error for an unknown second word of `command`."""
     return CommandError(f"unknown subcommand '{cited(word):.128}'. Try {command.upper()} HELP.")
 
@@ -62,7 +67,7 @@ def alone(words: Words) -> None:
         raise arity_error(str(words[0]).lower())
 
 
-def cited(word: Any) -> str:
+def cited(word: object) -> str:
     """Cut a word at its first NUL, as Redis does in error messages."""
     return str(word).partition("\0")[0]
 
@@ -72,7 +77,7 @@ def is_int64(value: int) -> bool:
     return -SURE < value < SURE or INT64_MIN <= value <= INT64_MAX
 
 
-def integer(word: Any, error: str = NOT_INTEGER) -> int:
+def integer(word: object, error: str = NOT_INTEGER) -> int:
     """Read a 64 bit integer the way Redis does: digits only, no leading zero, no blanks or plus.
 
     Raises CommandError with the text `error`.
@@ -98,7 +103,7 @@ def integer(word: Any, error: str = NOT_INTEGER) -> int:
     return value
 
 
-def count_of(word: Any) -> int:
+def count_of(word: object) -> int:
     """Read an integer that can be negated in 64 bits, such as a rank or a count of random picks."""
     value = integer(word)
     if value == INT64_MIN:
@@ -106,7 +111,7 @@ def count_of(word: Any) -> int:
     return value
 
 
-def int32(word: Any) -> int:
+def int32(word: object) -> int:
     """Read a 32-bit integer, such as a database number."""
     value = integer(word)
     if not -(2**31) <= value < 2**31:
@@ -114,7 +119,7 @@ def int32(word: Any) -> int:
     return value
 
 
-def positive(word: Any, error: str = NOT_POSITIVE) -> int:
+def positive(word: object, error: str = NOT_POSITIVE) -> int:
     """Read an integer that is zero or more."""
     value = integer(word, error)
     if value < 0:
@@ -122,7 +127,7 @@ def positive(word: Any, error: str = NOT_POSITIVE) -> int:
     return value
 
 
-def number(word: Any, error: str = NOT_FLOAT) -> float:
+def number(word: object, error: str = NOT_FLOAT) -> float:
     """Read a double as C's `strtod` would, refusing blanks, NaN and what does not fit.
 
     Raises CommandError with the text `error`.
@@ -155,7 +160,7 @@ def _float_of(word: str, error: str) -> float:
     return value
 
 
-def option(word: Any) -> str:
+def option(word: object) -> str:
     """The upper case form in which option words are compared."""
     return word.upper() if isinstance(word, str) else ""
 
@@ -178,7 +183,7 @@ def byte_text(value: str) -> str:
     return value if value.isascii() else raw(value).decode("latin-1")
 
 
-def glob(pattern: str) -> Callable[[Any], bool]:
+def glob(pattern: str) -> Callable[[object], bool]:
     """Compile a Redis glob (`*`, `?`, `[a-z]`, `[^a]`, `\\x`) into a test of whole words.
 
     The test raises CommandError once its calls together have done enough work to stall the node.
@@ -189,7 +194,7 @@ def glob(pattern: str) -> Callable[[Any], bool]:
     return lambda word: fits(word if isinstance(word, str) else str(word))
 
 
-def read_cursor(word: Any) -> int:
+def read_cursor(word: object) -> int:
     """Read a SCAN cursor: an unsigned 64-bit integer, parsed like C's `strtoul`."""
     found = _CURSOR.match(str(word))
     if found is None or int(found[2] or "0") >= 2**64:

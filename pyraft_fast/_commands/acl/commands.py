@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.acl.catalogue import CATEGORIES, Catalogue
 from pyraft_fast._commands.acl.configured import read_users
@@ -31,7 +31,7 @@ from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.types import RedisSet
-from pyraft_fast._commands.words import Words, arity_error, integer
+from pyraft_fast._commands.words import Reply, Words, arity_error, integer
 from pyraft_fast._config.settings import Settings
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.future import Future
@@ -137,7 +137,7 @@ class AclAdmin:
         chars = (bits + 3) // 4
         return secrets.token_hex((chars + 1) // 2)[:chars]
 
-    def log(self, words: Words) -> Any:
+    def log(self, words: Words) -> Reply:
         if len(words) > 2 and str(words[2]).lower() == "reset":
             self.users.denials.clear()
             return Status("OK")
@@ -166,13 +166,13 @@ class AclAdmin:
 
     # Answered from replicated state
 
-    def show_all(self, words: Words) -> Any:
+    def show_all(self, words: Words) -> list[str]:
         return [str(user) for _, user in sorted(self.users.known.items())]
 
-    def names(self, words: Words) -> Any:
+    def names(self, words: Words) -> list[str]:
         return sorted(self.users.known)
 
-    def getuser(self, words: Words) -> Any:
+    def getuser(self, words: Words) -> Map | None:
         user = self.users.known.get(str(words[2]))
         if user is None:
             return None
@@ -180,7 +180,7 @@ class AclAdmin:
         shown.update(_shown(user.own), selectors=[Map(_shown(one)) for one in user.selectors])
         return shown
 
-    def dryrun(self, words: Words) -> Any:
+    def dryrun(self, words: Words) -> str:
         user = self.users.known.get(str(words[2]))
         if user is None:
             raise CommandError(f"User '{str(words[2])[:128]}' not found")
@@ -193,7 +193,7 @@ class AclAdmin:
         denial = user.denial(spec, command)
         return Status("OK") if denial is None else tried(denial)
 
-    def setuser(self, words: Words) -> Any:
+    def setuser(self, words: Words) -> Future:
         name, rules = str(words[2]), merged([str(word) for word in words[3:]])
         if NO_NAME.search(name):
             raise CommandError("Usernames can't contain spaces or null characters")
@@ -205,7 +205,7 @@ class AclAdmin:
             tried_out.change(rule, knows)
         return self.users.propose([SET, name, [hashed(rule) for rule in rules]])
 
-    def deluser(self, words: Words) -> Any:
+    def deluser(self, words: Words) -> Future:
         names = [str(word) for word in words[2:]]
         if DEFAULT in names:
             raise CommandError("The 'default' user cannot be removed")
@@ -221,7 +221,7 @@ class AclAdmin:
             )
 
 
-def _shown(rules: Rules) -> dict[str, Any]:
+def _shown(rules: Rules) -> dict[str, str]:
     return {
         "commands": rules.shown_commands(),
         "keys": rules.shown_keys(),
@@ -253,7 +253,7 @@ SUBCOMMANDS: Final = (
 @COMMANDS.local(
     "ACL subcommand [argument ...]", "6.0.0", "Manages users.", acl="", subcommands=SUBCOMMANDS
 )
-def do_acl(node: AdminHost, words: Words) -> Any:
+def do_acl(node: AdminHost, words: Words) -> object:
     chosen = COMMANDS["acl"].chosen_by(words)
     if chosen.least < chosen.most < len(words) - 1:
         raise CommandError(
@@ -266,7 +266,7 @@ def do_acl(node: AdminHost, words: Words) -> Any:
     return _after(acl.users.catch_up(), lambda: function(acl, words), words)
 
 
-def _after(reading: Future, act: Callable[[], Any], words: Words) -> Any:
+def _after(reading: Future, act: Callable[[], object], words: Words) -> object:
     """Call `act` once `reading` completes. Return its result, or a future of it."""
     answer = Future(words)
 

@@ -11,7 +11,7 @@ cases the rules themselves follow the name, one on each line.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.acl.refusals import refused, refused_in_script
 from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
@@ -78,7 +78,7 @@ def may_call(user: User | None, words: Words) -> bool:
     return user is None or user.denial(built_in(words), words) is None
 
 
-def _run(context: Context, words: Words, wrapper: str) -> Any:
+def _run(context: Context, words: Words, wrapper: str) -> object:
     name, wrapped = str(words[1]), words[WRAPPED_AT:]
     script = str(wrapped[0]).lower()
     if wrapper_of(script) != wrapper:
@@ -104,7 +104,7 @@ def _run(context: Context, words: Words, wrapper: str) -> Any:
     "Runs a script with the permissions of a user.", level=2, grows=of_wrapped(WRAPPED_AT),
     access="RW", acl=ADMIN, runs_script=True,
 )  # fmt: skip
-def do_as(context: Context, words: Words) -> Any:
+def do_as(context: Context, words: Words) -> object:
     return _run(context, words, AS)
 
 
@@ -112,5 +112,5 @@ def do_as(context: Context, words: Words) -> Any:
     "RAFT.AS_RO user command script numkeys [key ...] [arg ...]", "0.2.0",
     "Runs a script that only reads with the permissions of a user.", acl=ADMIN, runs_script=True,
 )  # fmt: skip
-def do_as_ro(context: Context, words: Words) -> Any:
+def do_as_ro(context: Context, words: Words) -> object:
     return _run(context, words, AS_READER)

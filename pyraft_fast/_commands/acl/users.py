@@ -21,6 +21,7 @@ from pyraft_fast._commands.acl.denials import Denials
 from pyraft_fast._commands.acl.user import Denial, User, hash_of, knows_all
 from pyraft_fast._commands.spec import built_in
 from pyraft_fast._commands.state.interfaces import Database, NamedDatabases
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._limits import USERS_CHARS_MAX, USERS_MAX
 from pyraft_fast.errors import CommandError, RaftException, WrongPass
@@ -34,7 +35,7 @@ FREE: Final = "on\nnopass\n~*\n&*\n+@all"  # the initial rules of `default`
 SET, DELETE = "acl setuser", "acl deluser"
 
 
-def nobody(*_: Any) -> None:
+def nobody(*_: object) -> None:
     """The default callback, which does nothing."""
 
 
@@ -136,14 +137,14 @@ class Users:
             self._refresh_user(name)
         return len(found)
 
-    def apply(self, words: list[Any]) -> Any:
+    def apply(self, words: Words) -> Status | int:
         """Apply a log entry."""
         if words[0] == SET:
             self.change(words[1], words[2])
             return Status("OK")
         return self.delete(words[1])
 
-    def _apply_now(self, words: list[Any]) -> Future:
+    def _apply_now(self, words: list[object]) -> Future:
         answer = Future(words)
         try:
             answer.set(self.apply(words))

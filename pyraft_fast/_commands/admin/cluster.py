@@ -71,7 +71,7 @@ def _health(info: NodeInfo, member: dict[str, Any]) -> str:
     return "loading" if is_loading else "online"
 
 
-def _slots(node: AdminHost, words: Words) -> list[Any]:
+def _slots(node: AdminHost, words: Words) -> list[list[object]]:
     info = node.info_fields()
     master, *replicas = _members(info)
     nodes = []
@@ -81,7 +81,7 @@ def _slots(node: AdminHost, words: Words) -> list[Any]:
     return [[0, SLOTS - 1, *nodes]]
 
 
-def _shards(node: AdminHost, words: Words) -> list[Any]:
+def _shards(node: AdminHost, words: Words) -> list[Map]:
     info = node.info_fields()
     nodes = []
     for at, member in enumerate(_members(info)):
@@ -125,7 +125,7 @@ def _nodes(node: AdminHost, words: Words) -> Verbatim:
     return Verbatim("\n".join(lines) + "\n")
 
 
-def replicas_in(nodes: str, master: Any) -> list[str]:
+def replicas_in(nodes: str, master: str) -> list[str]:
     """CLUSTER REPLICAS, from the text of CLUSTER NODES."""
     lines = {line.split()[0]: line for line in nodes.splitlines()}
     if master not in lines:
@@ -197,7 +197,7 @@ SUBCOMMANDS: Final = (
     "CLUSTER subcommand [argument ...]", "3.0.0", "The group as one Redis Cluster shard.", acl="",
     leaderless=True, inline=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_cluster(node: AdminHost, words: Words) -> Any:
+def do_cluster(node: AdminHost, words: Words) -> object:
     return COMMANDS["cluster"].subcommand_in(words).function(node, words)
 
 

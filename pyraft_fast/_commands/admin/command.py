@@ -58,7 +58,7 @@ def _flags(spec: CommandSpec, whole: CommandSpec) -> list[Status]:
     return [Status(flag) for flag, is_set in flags.items() if is_set]
 
 
-def describe(spec: CommandSpec) -> list[Any]:
+def describe(spec: CommandSpec) -> list[object]:
     """Describe a command and its subcommands for COMMAND INFO."""
     return [
         spec.name, spec.arity, _flags(spec, SPECS.get(spec.parent, spec)), *spec.keys[:3],
@@ -67,7 +67,7 @@ def describe(spec: CommandSpec) -> list[Any]:
     ]  # fmt: skip
 
 
-def _argument(word: str) -> dict[str, Any] | None:
+def _argument(word: str) -> dict[str, object] | None:
     """Describe one part of a syntax for COMMAND DOCS. Return None for a bare `...`."""
     optional = word.startswith("[")
     inner = word.strip("[]<>").strip()
@@ -97,12 +97,12 @@ def _argument(word: str) -> dict[str, Any] | None:
     return argument
 
 
-def _token(word: str) -> dict[str, Any]:
+def _token(word: str) -> dict[str, str]:
     return {"name": word.lower(), "type": "pure-token", "token": word}
 
 
 def _complexity(spec: CommandSpec) -> str:
-    """How a command's running time grows. Some clients require this field."""
+    """The growth of a command's running time. Some clients require this field."""
     if spec.subcommands:
         return "Depends on the subcommand"
     if spec.source is not Source.BUILT_IN or spec.group == "scripting":
@@ -131,7 +131,7 @@ def document(spec: CommandSpec) -> Map:
     return Map(fields)
 
 
-def _info(node: AdminHost, words: Words) -> list[Any]:
+def _info(node: AdminHost, words: Words) -> list[object]:
     specs = _chosen(node, words[2:])
     described = {spec: describe(spec) for spec in set(specs) if spec is not None}
     return [spec and described[spec] for spec in specs]
@@ -160,7 +160,7 @@ def _list(node: AdminHost, words: Words) -> list[str]:
     raise CommandError("syntax error")
 
 
-def _getkeysandflags(node: AdminHost, words: Words) -> list[Any]:
+def _getkeysandflags(node: AdminHost, words: Words) -> list[list[object]]:
     catalogue, command = Catalogue(node.worker.table), words[2:]
     spec = catalogue.find(command)
     if spec is None:
@@ -173,7 +173,7 @@ def _getkeysandflags(node: AdminHost, words: Words) -> list[Any]:
     return keys_and_flags(replace(spec, machine=""), command)
 
 
-def _getkeys(node: AdminHost, words: Words) -> list[Any]:
+def _getkeys(node: AdminHost, words: Words) -> list[object]:
     return [key for key, _ in _getkeysandflags(node, words)]
 
 
@@ -196,7 +196,7 @@ SUBCOMMANDS: Final = (
     "COMMAND [subcommand] [argument ...]", "2.8.13", "Describes the commands.", acl="connection",
     harmless=True, inline=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_command(node: AdminHost, words: Words) -> Any:
+def do_command(node: AdminHost, words: Words) -> object:
     if len(words) == 1:
         return _info(node, words)
     return COMMANDS["command"].subcommand_in(words).function(node, words)

@@ -12,6 +12,7 @@ from pyraft_fast._commands.admin.parameters import ALIASES, PARAMETERS, ConfigPa
 from pyraft_fast._commands.admin.shared_settings import SHARED
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.words import (
+    Reply,
     Words,
     arity_error,
     glob,
@@ -54,7 +55,7 @@ SUBCOMMANDS: Final = (
     "CONFIG <GET|SET|RESETSTAT> [argument ...]", "2.0.0", "Reads or changes settings.", acl="",
     leaderless=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_config(node: AdminHost, words: Words) -> Any:
+def do_config(node: AdminHost, words: Words) -> Reply | Future:
     name = option(words[1])
     if name == "GET" and len(words) > 2:
         return _get(node, words[2:])
@@ -101,7 +102,7 @@ def _set(node: AdminHost, words: Words) -> Future | bool:
         change_settings(node.settings, wanted)
         return True
 
-    def finish(result: Any) -> Any:
+    def finish(result: object) -> object:
         rest = {name: text for name, text in wanted.items() if OWN.get(name) not in SHARED}
         try:
             if result is True:
@@ -136,7 +137,7 @@ def change_settings(settings: Settings, wanted: Mapping[str, str]) -> None:
 
 def _read_changes(
     settings: Settings, wanted: Mapping[str, str]
-) -> tuple[dict[str, Any], dict[str, str]]:
+) -> tuple[dict[str, object], dict[str, str]]:
     """The new values of our settings and of Redis' parameters. Raises CommandError."""
     shown = show_settings(settings)
     for name in wanted:
@@ -165,7 +166,7 @@ def _read_changes(
     return own, hints
 
 
-def _check_files(settings: Settings, own: Mapping[str, Any]) -> None:
+def _check_files(settings: Settings, own: Mapping[str, object]) -> None:
     """Raise CommandError if the new certificates are unusable."""
     for name in [name for name in own if name.startswith("tls_")]:
         wanted = copy(settings)
@@ -186,7 +187,7 @@ def _read_redis_parameter(parameter: ConfigParameter, text: str) -> str:
     return value
 
 
-def _read_setting(settings: Settings, name: str, text: str) -> Any:
+def _read_setting(settings: Settings, name: str, text: str) -> object:
     setting = SETTINGS[name]
     if name == "output_limits":  # the other classes keep their limits
         text = f"{settings.output_limits} {text}"

@@ -5,7 +5,7 @@ These handlers answer with what a majority guarantees. `_server.clients.replicas
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands
@@ -48,7 +48,7 @@ class CopyRequest:
         is_enough = self._others >= self._wanted and self._is_here >= self._wanted_here
         return is_enough or not self._is_known
 
-    def reply(self) -> Any:
+    def reply(self) -> int | list[int]:
         if not self._wants_disks:
             return self._others
         return [int(self._is_here), self._others] if self._is_known else [0, 0]
@@ -64,5 +64,5 @@ class CopyRequest:
     "Counts the other nodes that have all acknowledged writes.", acl="connection", inline=True,
     gives_way=True,
 )  # fmt: skip
-def do_wait(node: AdminHost, words: Words) -> Any:
+def do_wait(node: AdminHost, words: Words) -> int | list[int]:
     return CopyRequest(node, words).reply()

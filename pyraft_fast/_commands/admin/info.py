@@ -41,7 +41,7 @@ import platform
 import resource
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.host import AdminHost
@@ -92,6 +92,7 @@ REDIS_VERSION: Final = "7.4.0"  # clients decide by it which commands they send
 SYSTEM_BYTES: Final = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 DOWN_MS: Final = 5000  # of silence; nodes hear from each other every second
 NodeInfo = Mapping[str, Any]
+Fields = Sequence[tuple[str, object]]  # the names and values of a section
 
 
 @COMMANDS.local(
@@ -113,7 +114,7 @@ def do_info(node: AdminHost, words: Words) -> Verbatim:
     return Verbatim("\r\n".join(parts))
 
 
-def _line(name: str, value: Any) -> str:
+def _line(name: str, value: object) -> str:
     """Format a field. A program, or even its clients, may choose names and error codes."""
     return printable(f"{name.replace(':', '_')}:{value}") + "\r\n"
 
@@ -151,7 +152,7 @@ def _connected(info: NodeInfo) -> list[dict[str, Any]]:
     return [one for one in members if one["nid"] != info.get("nid") and not is_down(info, one)]
 
 
-def _server(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _server(node: AdminHost, info: NodeInfo) -> Fields:
     uptime = int(info.get("uptime_seconds", 0))
     return [
         ("redis_version", REDIS_VERSION),
@@ -173,7 +174,7 @@ def _server(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     ]
 
 
-def _clients(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _clients(node: AdminHost, info: NodeInfo) -> Fields:
     return [
         ("connected_clients", info.get("connected_clients", 0)),
         ("maxclients", info.get("clients_max", 0)),
@@ -190,7 +191,7 @@ def _human(size: int) -> str:
     return f"{size}B"
 
 
-def _memory(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _memory(node: AdminHost, info: NodeInfo) -> Fields:
     """Report on the serving process. Free space in its heap counts as resident, but not as used."""
     held = int(info.get("used_memory_rss", 0))
     sizes = {
@@ -202,7 +203,7 @@ def _memory(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
         "total_system_memory": SYSTEM_BYTES,
         "maxmemory": int(info.get("maxmemory", 0)),
     }
-    lines: list[tuple[str, Any]] = []
+    lines: list[tuple[str, object]] = []
     for name, size in sizes.items():
         lines += [(name, size), (f"{name}_human", _human(size))]
     return [
@@ -218,7 +219,7 @@ def _memory(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     ]
 
 
-def _persistence(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _persistence(node: AdminHost, info: NodeInfo) -> Fields:
     saving = int(bool(info.get("saving", False)))
     status = "ok" if info.get("last_save_ok", True) else "err"
     seconds = info.get("last_save_duration_seconds", -1)
@@ -242,7 +243,7 @@ def _persistence(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return lines + [(f"wal_{name}", value) for name, value in info.get("wal", {}).items()]
 
 
-def _stats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _stats(node: AdminHost, info: NodeInfo) -> Fields:
     listeners = node.store.channels.of
     return [
         ("total_connections_received", info.get("connections_total", 0)),
@@ -292,7 +293,7 @@ def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
     )
 
 
-def _cpu(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _cpu(node: AdminHost, info: NodeInfo) -> Fields:
     own = resource.getrusage(resource.RUSAGE_SELF)
     ended = resource.getrusage(resource.RUSAGE_CHILDREN)
     return [
@@ -303,7 +304,7 @@ def _cpu(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     ]
 
 
-def _commandstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _commandstats(node: AdminHost, info: NodeInfo) -> Fields:
     """Call counts are exact; times come from a sample."""
     lines = []
     for name, stats in _called(info):
@@ -319,11 +320,11 @@ def _commandstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return lines
 
 
-def _errorstats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _errorstats(node: AdminHost, info: NodeInfo) -> Fields:
     return [(f"errorstat_{code}", f"count={n}") for code, n in sorted(_errors_of(info).items())]
 
 
-def _latencystats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _latencystats(node: AdminHost, info: NodeInfo) -> Fields:
     lines = []
     for name, stats in _called(info):
         if stats.times.count:
@@ -333,11 +334,11 @@ def _latencystats(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return lines
 
 
-def _replication(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _replication(node: AdminHost, info: NodeInfo) -> Fields:
     others = _connected(info)
     index = info.get("index", 0)
     if is_leader(info):
-        lines: list[tuple[str, Any]] = [("role", "master"), ("connected_slaves", len(others))]
+        lines: list[tuple[str, object]] = [("role", "master"), ("connected_slaves", len(others))]
         for at, member in enumerate(others):
             host, port = split_addr(member["addr"])
             lag = max(0, int(member.get("contact_ms", 0))) // 1000
@@ -373,7 +374,7 @@ def _last_contact(info: NodeInfo) -> list[tuple[str, int]]:
     return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
 
 
-def _raft(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines = [(f"raft_{shown}", info.get(name, "")) for shown, name in _RAFT_LINES.items()]
     lines.append(("raft_ready", int(info.get("unready") == "")))
     for name in (
@@ -389,7 +390,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return lines
 
 
-def _keyspace(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _keyspace(node: AdminHost, info: NodeInfo) -> Fields:
     lines = []
     for store in node.store.databases.selectable():
         count, expires = store.live_count(), len(store.deadlines)
@@ -398,7 +399,7 @@ def _keyspace(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
     return lines
 
 
-def _cluster(node: AdminHost, info: NodeInfo) -> list[tuple[str, Any]]:
+def _cluster(node: AdminHost, info: NodeInfo) -> Fields:
     return [("cluster_enabled", int(node.store.databases.gate.router is not None))]
 
 
@@ -424,7 +425,7 @@ SECTIONS: Final = {
 @COMMANDS.local(
     "ROLE", "2.8.12", "Returns this node's role.", fast=True, acl=ADMIN, harmless=True, inline=True
 )
-def do_role(node: AdminHost, words: Words) -> list[Any]:
+def do_role(node: AdminHost, words: Words) -> list[object]:
     info = node.info_fields()
     index = int(info.get("index", 0))
     if not is_leader(info):

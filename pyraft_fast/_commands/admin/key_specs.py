@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from pyraft_fast._commands.spec import CHANGES, READS, CommandSpec
 from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._commands.words import Words
@@ -20,13 +18,13 @@ def _flags(spec: CommandSpec, place: int, access: str) -> SetReply:
     return SetReply(map(Status, ["RW" if shows else mode, *shows, change]))
 
 
-def keys_and_flags(spec: CommandSpec, words: Words) -> list[list[Any]]:
+def keys_and_flags(spec: CommandSpec, words: Words) -> list[list[object]]:
     """The reply to COMMAND GETKEYSANDFLAGS."""
     keys = enumerate(spec.keys_in(words))
     return [[key, _flags(spec, place, access)] for place, (key, access) in keys]
 
 
-def _search(kind: str, **fields: Any) -> Map:
+def _search(kind: str, **fields: object) -> Map:
     return Map(type=kind, spec=Map(fields))
 
 

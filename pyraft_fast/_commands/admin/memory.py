@@ -10,6 +10,7 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.footprint import POOLS_PER_SECOND, table_bytes
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.words import (
     Words,
@@ -63,7 +64,7 @@ SUBCOMMANDS: Final = (
     "Reports the memory of a key or of the node.", access="", acl="", is_use=False, inline=True,
     subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_memory(node: AdminHost, words: Words) -> Any:
+def do_memory(node: AdminHost, words: Words) -> object:
     name = option(words[1])
     if name == "USAGE" and len(words) > 2:
         return _usage(node, words)
@@ -131,7 +132,7 @@ def _stats(node: AdminHost) -> Map:
     )
 
 
-def _tables(store: Any) -> Map:
+def _tables(store: Store) -> Map:
     keys, deadlines = table_bytes(store)
     return Map({"overhead.hashtable.main": keys, "overhead.hashtable.expires": deadlines})
 

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import json
 import time
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.admin.shutdown import shut_down_safely, siblings_of
@@ -74,11 +74,11 @@ def do_add_node(node: AdminHost, words: Words) -> Future:
 
 
 @COMMANDS.local("DEL_NODE nid", "0.1.0", "Removes a member from the cluster.", acl=ADMIN)
-def do_del_node(node: AdminHost, words: Words) -> Any:
+def do_del_node(node: AdminHost, words: Words) -> object:
     return _remove(node, str(words[1]))
 
 
-def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> Any:
+def _remove(node: AdminHost, nid: str, is_everywhere: bool = False) -> object:
     if (siblings := siblings_of(node)) is not None:
         if is_everywhere:
             return siblings.remove(nid)
@@ -159,7 +159,7 @@ def do_accept(node: AdminHost, words: Words) -> Status:
     "RAFT.VERSIONS", "0.3.0", "The versions that the cluster and its nodes have.", group="cluster",
     acl=ADMIN,
 )  # fmt: skip
-def do_versions(node: AdminHost, words: Words) -> Any:
+def do_versions(node: AdminHost, words: Words) -> object:
     return node.machines.versions.report()
 
 
@@ -184,7 +184,7 @@ def do_backup(node: AdminHost, words: Words) -> Future:
     "RAFT.ENTRIES index", "0.5.0", "Returns committed log entries, for an archive.",
     group="cluster", acl=ADMIN, has_any_key=True,
 )  # fmt: skip
-def do_entries(node: AdminHost, words: Words) -> Any:
+def do_entries(node: AdminHost, words: Words) -> object:
     return node.engine.read_entries(positive(words[1]))
 
 
@@ -198,7 +198,7 @@ def do_lastsave(node: AdminHost, words: Words) -> int:
 
 
 @COMMANDS.local("SHUTDOWN [NOSAVE|SAVE]", "1.0.0", "Stops this node.", acl=ADMIN, leaderless=True)
-def do_shutdown(node: AdminHost, words: Words) -> Any:
+def do_shutdown(node: AdminHost, words: Words) -> dict[str, bool]:
     for word in words[1:]:
         if option(word) not in ("NOSAVE", "SAVE", "NOW", "FORCE"):
             raise CommandError("syntax error")
@@ -219,7 +219,7 @@ def do_shutdown_all(node: AdminHost, words: Words) -> bool:
     "GETLOG [start] [end]", "0.1.0", "Shows entries of this node's log.", most=2, acl=ADMIN,
     leaderless=True,
 )  # fmt: skip
-def do_getlog(node: AdminHost, words: Words) -> Any:
+def do_getlog(node: AdminHost, words: Words) -> Future:
     return _log(node, words[1:])
 
 
@@ -232,7 +232,7 @@ def _log(node: AdminHost, limits: Words) -> Future:
     "GETDUMP [cursor] [count]", "0.1.0", "Returns keys and values as JSON, page by page.", most=2,
     acl="read admin dangerous", has_any_key=True, complexity=ITERATION, group_refusal=not_in_groups,
 )  # fmt: skip
-def do_getdump(node: AdminHost, words: Words) -> list[Any]:
+def do_getdump(node: AdminHost, words: Words) -> list[str]:
     """Return the next cursor ("0" at the end) and a JSON object."""
     cursor = positive(words[1], "invalid cursor") if len(words) > 1 else 0
     count = integer(words[2]) if len(words) > 2 else _PAGE_KEYS
@@ -263,7 +263,7 @@ def raft_info(node: AdminHost) -> str:
     return json.dumps(shown, default=str)
 
 
-def _raft_node(node: AdminHost, words: Words) -> Any:
+def _raft_node(node: AdminHost, words: Words) -> object:
     name = option(words[2]) if len(words) > 2 else ""
     if name == "ADD" and len(words) == 5:
         return node.request_change("add", str(words[3]), str(words[4]))
@@ -293,7 +293,7 @@ SUBCOMMANDS: Final = (
     "RAFT subcommand [argument ...]", "0.1.0", "Manages the cluster.", acl=ADMIN,
     complexity=INDIRECT, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_raft(node: AdminHost, words: Words) -> Any:
+def do_raft(node: AdminHost, words: Words) -> object:
     name, size = option(words[1]), len(words)
     if name == "INFO" and size == 2:
         return raft_info(node)

@@ -19,7 +19,7 @@ from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
 from pyraft_fast._commands.words import Words, arity_error, integer, option
 from pyraft_fast.errors import CommandError, NoQuorum, RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.protocol.replies import NIL_ARRAY, Map, Status
+from pyraft_fast.protocol.replies import NIL_ARRAY, Map, NilArray, Status
 
 COMMANDS: Final = Commands("server")
 
@@ -66,7 +66,7 @@ def _leader(info: NodeInfo) -> Member | None:
     return {**known, "nid": nid, "addr": addr}
 
 
-def _instance(info: NodeInfo, member: Member, name: str, flag: str) -> dict[str, Any]:
+def _instance(info: NodeInfo, member: Member, name: str, flag: str) -> dict[str, str]:
     """The fields that masters, replicas and Sentinels have in common."""
     host, port = split_addr(member["addr"])
     silent_ms = max(0, int(member.get("contact_ms", 0)))
@@ -124,7 +124,7 @@ def _check_name(node: AdminHost, words: Words) -> None:
         raise CommandError("No such master with that name")
 
 
-def _address(node: AdminHost, info: NodeInfo, words: Words) -> Any:
+def _address(node: AdminHost, info: NodeInfo, words: Words) -> list[str] | NilArray:
     leader = _leader(info)
     if leader is None or str(words[2]) != node.settings.sentinel_name:
         return NIL_ARRAY
@@ -180,7 +180,7 @@ def _check_quorum(node: AdminHost, info: NodeInfo, words: Words) -> Status:
     return Status(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached")
 
 
-def _is_down_by_address(node: AdminHost, info: NodeInfo, words: Words) -> list[Any]:
+def _is_down_by_address(node: AdminHost, info: NodeInfo, words: Words) -> list[int | str]:
     """Answer the query that Sentinels send each other. We never grant a vote."""
     port = integer(words[3])
     integer(words[4])
@@ -242,7 +242,7 @@ def do_sentinel(node: AdminHost, words: Words) -> Future:
     return answer
 
 
-def _news(info: NodeInfo, status: Any) -> NodeInfo:
+def _news(info: NodeInfo, status: object) -> NodeInfo:
     """The node's INFO fields, updated with the leader that consensus knows right now, if any."""
     if not isinstance(status, dict):
         return {**info, "leader_nid": "", "leader_addr": ""}

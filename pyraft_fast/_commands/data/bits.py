@@ -6,6 +6,7 @@ re-encoding a bitmap would cost far more than changing a bit.
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.data.strings import find_string, overwrite, shown, size_for_write
@@ -32,7 +33,7 @@ _SEARCH_BITS: Final = 1 << 15  # BITPOS looks at this many at a time
 _INVERTED: Final = bytes(255 - byte for byte in range(256))
 
 
-def bytes_of(value: Any) -> bytes:
+def bytes_of(value: object) -> bytes:
     """A stored string as bytes, b"" for a missing key. Raises WrongType."""
     if type(value) is bytes:
         return value
@@ -151,7 +152,7 @@ def do_bitpos(context: Context, words: Words) -> int:
     return -1 if bit or len(words) > 4 else span.stop  # a string is followed by zeros
 
 
-def _xor_keys(keys: Words) -> list[Any]:
+def _xor_keys(keys: Words) -> list[Hashable]:
     """The keys named an odd number of times; the others cancel out."""
     odd: dict[Any, bool] = {}
     for key in keys:
@@ -212,7 +213,7 @@ class _Step(NamedTuple):
     overflow: str
 
 
-def _read_type(word: Any) -> tuple[bool, int]:
+def _read_type(word: object) -> tuple[bool, int]:
     text = str(word)
     width = integer(text[1:], _NOT_TYPE)
     if text[:1] not in ("i", "u") or not 1 <= width <= (64 if text[0] == "i" else 63):
@@ -308,7 +309,7 @@ def _bitfield_access(words: Words) -> str:
     "3.2.0", "Reads and changes integers in a string.", level=2, idle=_only_reads, access="RW",
     pads=True, repeatable=True, access_for=_bitfield_access, events=events.set_bits,
 )  # fmt: skip
-def do_bitfield(context: Context, words: Words) -> Any:
+def do_bitfield(context: Context, words: Words) -> object:
     answer = _only_reads(context, words)
     if answer is not NotImplemented:
         return answer
@@ -324,7 +325,7 @@ def do_bitfield(context: Context, words: Words) -> Any:
 @COMMANDS.read(
     "BITFIELD_RO key [GET encoding offset ...]", "6.0.0", "Reads integers in a string.", fast=True
 )
-def do_bitfield_ro(context: Context, words: Words) -> Any:
+def do_bitfield_ro(context: Context, words: Words) -> object:
     answer = _only_reads(context, words)
     if answer is NotImplemented:
         raise CommandError("BITFIELD_RO only supports the GET subcommand")

@@ -6,7 +6,8 @@ deadline that is not in the future removes the key immediately, on every node.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Hashable
+from typing import Final
 
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.notifications import events
@@ -28,7 +29,7 @@ COMMANDS: Final = Commands("generic")
 TIME_UNITS: Final = frozenset({"EX", "PX", "EXAT", "PXAT"})
 
 
-def deadline_of(store: Store, word: Any, unit: str, name: str) -> int:
+def deadline_of(store: Store, word: object, unit: str, name: str) -> int:
     """Turn a positive number in `unit` (EX, PX, EXAT or PXAT) into a deadline.
 
     Raises a CommandError that names the command `name`.
@@ -126,7 +127,7 @@ def do_pexpireat(context: Context, words: Words) -> int:
     return _expire(context, words, "PXAT", "pexpireat")
 
 
-def _end_ms(store: Store, key: Any, as_date: bool) -> int:
+def _end_ms(store: Store, key: Hashable, as_date: bool) -> int:
     """The time left or the date of a key's deadline; -1 if it has none, and -2 if it is missing."""
     if not store.has(key):
         return -2

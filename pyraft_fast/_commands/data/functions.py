@@ -112,7 +112,7 @@ def _functions_of(context: Context, code: str) -> tuple[Function, ...]:
     return tuple(Function(name, message, tuple(flags)) for name, message, flags in found)
 
 
-def _inspects(context: Context, words: Words) -> Any:
+def _inspects(context: Context, words: Words) -> object:
     """Answer the read-only subcommands. Return NotImplemented for the others."""
     COMMANDS["function"].subcommand_in(words)
     name = option(words[1])
@@ -179,7 +179,7 @@ SUBCOMMANDS: Final = (
     "FUNCTION subcommand [argument ...]", "7.0.0", "Manages libraries of functions.", level=2,
     idle=_inspects, grows=growth.of_verbs("LOAD", "RESTORE"), acl="", subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_function(context: Context, words: Words) -> Any:
+def do_function(context: Context, words: Words) -> object:
     answer = _inspects(context, words)
     if answer is not NotImplemented:
         return answer
@@ -225,7 +225,7 @@ def _restore(context: Context, words: Words) -> None:
     context.store.libraries.take(together)
 
 
-def _call(context: Context, words: Words, user: User | None, only_reads: bool) -> Any:
+def _call(context: Context, words: Words, user: User | None, only_reads: bool) -> object:
     found = context.store.libraries.find(str(words[1]))
     if found is None:
         raise CommandError("Function not found")
@@ -241,7 +241,7 @@ def _call(context: Context, words: Words, user: User | None, only_reads: bool) -
     "FCALL function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function.", level=2,
     grows=growth.of_function, access="RW", runs_script=True,
 )  # fmt: skip
-def do_fcall(context: Context, words: Words, user: User | None = None) -> Any:
+def do_fcall(context: Context, words: Words, user: User | None = None) -> object:
     return _call(context, words, user, only_reads=False)
 
 
@@ -249,5 +249,5 @@ def do_fcall(context: Context, words: Words, user: User | None = None) -> Any:
     "FCALL_RO function numkeys [key ...] [arg ...]", "7.0.0", "Runs a function that only reads.",
     runs_script=True,
 )  # fmt: skip
-def do_fcall_ro(context: Context, words: Words, user: User | None = None) -> Any:
+def do_fcall_ro(context: Context, words: Words, user: User | None = None) -> object:
     return _call(context, words, user, only_reads=True)

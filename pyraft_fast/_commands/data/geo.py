@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from fractions import Fraction
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -13,6 +13,7 @@ from pyraft_fast._commands.data.geohash import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
     Area,
+    Trigonometry,
     decode,
     distance,
     distance_within,
@@ -27,7 +28,7 @@ from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.types import SortedSet
-from pyraft_fast._commands.words import Handler, Words, integer, number, option, syntax_error
+from pyraft_fast._commands.words import Handler, Reply, Words, integer, number, option, syntax_error
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import NIL_ARRAY, Digits
 
@@ -70,7 +71,7 @@ class _Search:
         self.stores_distance = False
 
 
-def _unit(word: Any) -> float:
+def _unit(word: object) -> float:
     if option(word) not in _METERS:
         raise CommandError("unsupported unit provided. please use M, KM, FT, MI")
     return _METERS[option(word)]
@@ -83,7 +84,7 @@ def _point(words: Words) -> tuple[float, float]:
     return longitude, latitude
 
 
-def _point_of(value: SortedSet | None, member: Any) -> tuple[float, float]:
+def _point_of(value: SortedSet | None, member: str) -> tuple[float, float]:
     """A member's coordinates, or an arbitrary point if the key is missing."""
     if value is None:
         return 0.0, 0.0
@@ -101,7 +102,7 @@ def _show_place(place: tuple[float, float]) -> list[Digits]:
     "GEOADD key [NX|XX] [CH] longitude latitude member ...", "3.2.0", "Adds locations.", level=2,
     repeatable=True, events=events.added_scores,
 )  # fmt: skip
-def do_geoadd(context: Context, words: Words) -> Any:
+def do_geoadd(context: Context, words: Words) -> int | float | None:
     at = 2
     while at < len(words) and option(words[at]) in ("NX", "XX", "CH"):
         at += 1
@@ -115,7 +116,7 @@ def do_geoadd(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.read("GEOPOS key [member ...]", "3.2.0", "Returns longitudes and latitudes.")
-def do_geopos(context: Context, words: Words) -> list[Any]:
+def do_geopos(context: Context, words: Words) -> list[Reply]:
     value = zset(context.store.find(words[1])) or SortedSet()
     scores = map(value.score, words[2:])
     return [NIL_ARRAY if score is None else _show_place(decode(score)) for score in scores]
@@ -256,7 +257,7 @@ def _search(request: _Search) -> list[_Hit]:
     """Find the members in an area. Stored results must not depend on the local math library."""
     if request.value is None:
         return []
-    functions: Any = math if request.target is None else trigonometry
+    functions: Trigonometry = math if request.target is None else trigonometry
     area = Area(*request.place, request.width, request.height, request.is_box)
 
     def found_in(value: SortedSet) -> Iterator[_Hit]:
@@ -272,7 +273,7 @@ def _search(request: _Search) -> list[_Hit]:
     return found[: request.count or None]
 
 
-def _answer(store: Store, request: _Search) -> Any:
+def _answer(store: Store, request: _Search) -> list[Reply] | int:
     """Run a search, and return or store its result."""
     found = _search(request)
     if request.target is None:
@@ -282,7 +283,7 @@ def _answer(store: Store, request: _Search) -> Any:
     return store.put_result(request.target, SortedSet(scores))
 
 
-def _show(one: _Hit, shown: set[str]) -> Any:
+def _show(one: _Hit, shown: set[str]) -> Reply:
     if not shown:
         return one.member
     reply: list[Any] = [one.member]
@@ -295,7 +296,7 @@ def _show(one: _Hit, shown: set[str]) -> Any:
     return reply
 
 
-def _searched(store: Store, words: Words, target: Any = None) -> Any:
+def _searched(store: Store, words: Words, target: Hashable = None) -> list[Reply] | int:
     """Run GEOSEARCH on the key in `words[1]`, storing the result if there is a `target`."""
     request = _Search(zset(store.find(words[1])), target is not None)
     request.target = target
@@ -320,7 +321,7 @@ _AREA: Final = (
     f"GEOSEARCH key {_AREA} [WITHCOORD] [WITHDIST] [WITHHASH]", "6.2.0",
     "Returns the members in a circle or box.", complexity=LOG_LINEAR, price=costs.area,
 )  # fmt: skip
-def do_geosearch(context: Context, words: Words) -> Any:
+def do_geosearch(context: Context, words: Words) -> list[Reply] | int:
     return _searched(context.store, words)
 
 
@@ -329,7 +330,7 @@ def do_geosearch(context: Context, words: Words) -> Any:
     "Stores the members in a circle or box.", level=2, access="W R", key_flags="OW update",
     complexity=LOG_LINEAR, price=costs.area, events=events.stores("geosearchstore"),
 )  # fmt: skip
-def do_geosearchstore(context: Context, words: Words) -> Any:
+def do_geosearchstore(context: Context, words: Words) -> list[Reply] | int:
     return _searched(context.store, [words[0], *words[2:]], words[1])
 
 
@@ -351,7 +352,7 @@ def _read_radius(store: Store, words: Words, by_member: bool, may_store: bool = 
 def _without_store(by_member: bool) -> Handler:
     """Build the handler for calls without STORE, which change nothing."""
 
-    def answer(context: Context, words: Words) -> Any:
+    def answer(context: Context, words: Words) -> object:
         request = _read_radius(context.store, words, by_member)
         return _answer(context.store, request) if request.target is None else NotImplemented
 
@@ -380,7 +381,7 @@ def _keys_from(first: int) -> Callable[[Words], list[tuple[str, str]]]:
     complexity=LOG_LINEAR, price=costs.area, find_keys=_keys_from(6),
     events=events.may_store(events.ZSET, "georadiusstore"),
 )  # fmt: skip
-def do_georadius(context: Context, words: Words) -> Any:
+def do_georadius(context: Context, words: Words) -> list[Reply] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=False))
 
 
@@ -391,7 +392,7 @@ def do_georadius(context: Context, words: Words) -> Any:
     price=costs.area, find_keys=_keys_from(5),
     events=events.may_store(events.ZSET, "georadiusstore"),
 )  # fmt: skip
-def do_georadiusbymember(context: Context, words: Words) -> Any:
+def do_georadiusbymember(context: Context, words: Words) -> list[Reply] | int:
     return _answer(context.store, _read_radius(context.store, words, by_member=True))
 
 
@@ -399,7 +400,7 @@ def do_georadiusbymember(context: Context, words: Words) -> Any:
     f"GEORADIUS_RO key longitude latitude {_RADIUS}", "3.2.10",
     "Returns the members in a circle around a point.", complexity=LOG_LINEAR, price=costs.area,
 )  # fmt: skip
-def do_georadius_ro(context: Context, words: Words) -> Any:
+def do_georadius_ro(context: Context, words: Words) -> list[Reply] | int:
     return _answer(
         context.store, _read_radius(context.store, words, by_member=False, may_store=False)
     )
@@ -409,7 +410,7 @@ def do_georadius_ro(context: Context, words: Words) -> Any:
     f"GEORADIUSBYMEMBER_RO key member {_RADIUS}", "3.2.10",
     "Returns the members in a circle around one of them.", complexity=LOG_LINEAR, price=costs.area,
 )  # fmt: skip
-def do_georadiusbymember_ro(context: Context, words: Words) -> Any:
+def do_georadiusbymember_ro(context: Context, words: Words) -> list[Reply] | int:
     return _answer(
         context.store, _read_radius(context.store, words, by_member=True, may_store=False)
     )

@@ -2,15 +2,12 @@
 
 Longitude and latitude bits alternate, and each bit halves the remaining area, so a square is a
 range of numbers. We choose squares as Redis does, because that determines the order of results.
-
-Functions that need trigonometry take a module as `functions`: `math`, or `trigonometry` if the
-result will be stored.
 """
 
 from __future__ import annotations
 
 from math import pi, sqrt
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 LONGITUDE_MAX: Final = 180.0
 LATITUDE_MAX: Final = 85.05112878  # the edge of the square Mercator map
@@ -30,6 +27,14 @@ _SQUEEZES: Final = (
 _NEIGHBORS: Final = (  # offsets east and north, in the order that Redis searches them
     (0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1),
 )  # fmt: skip
+
+
+class Trigonometry(Protocol):
+    """The module `math`, or `trigonometry` if the result will be stored."""
+
+    def sin(self, x: float, /) -> float: ...
+    def cos(self, x: float, /) -> float: ...
+    def asin(self, x: float, /) -> float: ...
 
 
 class Area(NamedTuple):
@@ -89,7 +94,7 @@ def letters(score: float) -> str:
 
 
 def distance(
-    longitude: float, latitude: float, longitude2: float, latitude2: float, functions: Any
+    longitude: float, latitude: float, longitude2: float, latitude2: float, functions: Trigonometry
 ) -> float:
     """The distance between two points, in meters."""
     v = functions.sin((longitude2 * _DEGREE - longitude * _DEGREE) / 2)
@@ -105,7 +110,9 @@ def _north_distance(latitude: float, latitude2: float) -> float:
     return _EARTH_RADIUS * abs(latitude2 * _DEGREE - latitude * _DEGREE)
 
 
-def distance_within(area: Area, longitude: float, latitude: float, functions: Any) -> float | None:
+def distance_within(
+    area: Area, longitude: float, latitude: float, functions: Trigonometry
+) -> float | None:
     """A point's distance in meters from the center of an area, or None if it is outside."""
     if area.is_box:
         if _north_distance(latitude, area.latitude) > area.height / 2:
@@ -129,7 +136,7 @@ def _steps_for(radius: float, latitude: float) -> int:
     return max(1, min(STEPS, steps))
 
 
-def _bounds(area: Area, functions: Any) -> tuple[float, float, float, float]:
+def _bounds(area: Area, functions: Trigonometry) -> tuple[float, float, float, float]:
     """The west, south, east and north bounds of an area, in degrees."""
     width = area.width / 2 if area.is_box else area.width
     height = area.height / 2 if area.is_box else area.width
@@ -139,7 +146,7 @@ def _bounds(area: Area, functions: Any) -> tuple[float, float, float, float]:
     return area.longitude - side, area.latitude - up, area.longitude + side, area.latitude + up
 
 
-def ranges(area: Area, functions: Any) -> list[tuple[int, int]]:
+def ranges(area: Area, functions: Trigonometry) -> list[tuple[int, int]]:
     """The half-open score ranges that contain all points of an area."""
     west, south, east, north = _bounds(area, functions)
     radius = sqrt((area.width / 2) ** 2 + (area.height / 2) ** 2) if area.is_box else area.width

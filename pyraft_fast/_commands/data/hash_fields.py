@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.data.expiry import TIME_UNITS
@@ -44,7 +44,7 @@ class _FieldRequest(NamedTuple):
     values: Words  # for HSETEX
 
 
-def _deadline(store: Database, word: Any, unit: str, name: Any) -> int:
+def _deadline(store: Database, word: object, unit: str, name: object) -> int:
     value = integer(word)
     if value < 0:
         raise CommandError("invalid expire time, must be >= 0")
@@ -55,7 +55,7 @@ def _deadline(store: Database, word: Any, unit: str, name: Any) -> int:
     return deadline
 
 
-def _count(word: Any, error: str) -> int:
+def _count(word: object, error: str) -> int:
     count = integer(word, error)
     if count <= 0:
         raise CommandError(error)
@@ -99,7 +99,7 @@ def _fields(words: Words) -> Words:
     return words[4:]
 
 
-def _fetch(store: Store, key: Any, fields: Words) -> dict[Any, Any]:
+def _fetch(store: Store, key: Hashable, fields: Words) -> dict[Hashable, object]:
     """The hash that a write is about to use; an empty dict if the key is missing."""
     value = hash_of(store.find_for_write(key))
     if type(value) is ExpiringHash:
@@ -107,23 +107,27 @@ def _fetch(store: Store, key: Any, fields: Words) -> dict[Any, Any]:
     return value
 
 
-def _deadline_in(value: dict[Any, Any], field: Any) -> int | None:
+def _deadline_in(value: dict[Hashable, object], field: Hashable) -> int | None:
     return value.deadline(field) if type(value) is ExpiringHash else None
 
 
-def _persist(value: dict[Any, Any], fields: Words) -> None:
+def _persist(value: dict[Hashable, object], fields: Words) -> None:
     if type(value) is ExpiringHash:
         value.persist(fields)
 
 
-def _remove(store: Store, key: Any, value: dict[Any, Any], fields: Words) -> list[Any]:
+def _remove(
+    store: Store, key: Hashable, value: dict[Hashable, object], fields: Words
+) -> list[object]:
     removed = [value.pop(field, None) for field in fields]
     if not value:
         store.delete(key)
     return removed
 
 
-def _expire(store: Store, key: Any, value: dict[Any, Any], fields: Words, deadline: int) -> None:
+def _expire(
+    store: Store, key: Hashable, value: dict[Hashable, object], fields: Words, deadline: int
+) -> None:
     """Give existing fields a deadline, or remove them if it has passed."""
     if not fields:
         return
@@ -149,7 +153,7 @@ def _events(diff: events.KeyDiff, *names: str) -> Iterator[events.Event]:
         yield from diff.ended(key)
 
 
-def _on_expire(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+def _on_expire(diff: events.KeyDiff, reply: list[int]) -> Iterator[events.Event]:
     return _events(diff, *["hexpire"] * (CHANGED in reply), *["hdel"] * (DELETED in reply))
 
 
@@ -166,17 +170,17 @@ def _persists(diff: events.KeyDiff) -> bool:
     return "PERSIST" in request.options and any(one is not None for one in deadlines)
 
 
-def _on_getex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+def _on_getex(diff: events.KeyDiff, reply: list[object]) -> Iterator[events.Event]:
     names = _lifetime_events(diff.store, _parse(diff.store, diff.words, 2, _OF_GET))
     return _events(diff, *["hpersist"] * diff.before, *names * _has_value(diff, reply))
 
 
-def _on_setex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+def _on_setex(diff: events.KeyDiff, reply: int) -> Iterator[events.Event]:
     request = _parse(diff.store, diff.words, 2, _OF_SET, width=2)
     return _events(diff, *["hset", *_lifetime_events(diff.store, request)] * reply)
 
 
-def _has_value(diff: events.KeyDiff, reply: Any) -> bool:
+def _has_value(diff: events.KeyDiff, reply: list[object]) -> bool:
     return any(value is not None for value in reply)
 
 
@@ -311,7 +315,7 @@ def _estimate(context: Context, words: Words) -> int:
     access="RW", fast=True, key_flags="RW delete", weigh=_estimate, argument_steps=50,
     events=events.when("hdel", _has_value),
 )  # fmt: skip
-def do_hgetdel(context: Context, words: Words) -> list[Any]:
+def do_hgetdel(context: Context, words: Words) -> list[object]:
     store = context.store
     hash_of(store.find(words[1]))
     fields = _fields(words)
@@ -323,7 +327,7 @@ def do_hgetdel(context: Context, words: Words) -> list[Any]:
     level=4, grows=False, access="RW", fast=True, weigh=_estimate, argument_steps=50,
     events=events.Rule(_on_getex, _persists),
 )  # fmt: skip
-def do_hgetex(context: Context, words: Words) -> list[Any]:
+def do_hgetex(context: Context, words: Words) -> list[object]:
     store, key = context.store, words[1]
     hash_of(store.find(key))
     options, deadline, fields, _ = _parse(store, words, 2, _OF_GET)

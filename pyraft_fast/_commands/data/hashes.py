@@ -44,7 +44,7 @@ Hash = dict[Any, Any] | PackedHash
 _new_list: Final[Any] = list.__new__
 
 
-def hash_of(value: Any) -> dict[Any, Any]:
+def hash_of(value: object) -> dict[Any, Any]:
     """`value` as a hash; an empty one for None. Raises WrongType."""
     if type(value) is dict:
         return value
@@ -55,7 +55,7 @@ def hash_of(value: Any) -> dict[Any, Any]:
     raise WrongType
 
 
-def _hash(value: Any) -> Hash:
+def _hash(value: object) -> Hash:
     """Like `hash_of`, for a value that may be a view."""
     return value if type(value) is PackedHash else hash_of(value)
 
@@ -66,13 +66,13 @@ def _visible(store: Store, words: Words) -> Hash:
     return value if type(value) is PackedHash else _unexpired(store, value, words)
 
 
-def _unexpired(store: Store, value: Any, words: Words) -> dict[Any, Any]:
+def _unexpired(store: Store, value: object, words: Words) -> dict[Any, Any]:
     if type(value) is ExpiringHash:
         return store.fields.visible(value, words[2:] or None)
     return hash_of(value)
 
 
-def _writable(store: Store, value: Any, words: Words, step: int) -> Hash:
+def _writable(store: Store, value: object, words: Words, step: int) -> Hash:
     """The fetched hash of a write. Every `step`th word after the key is a field."""
     if type(value) is dict or type(value) is PackedHash:
         return value
@@ -125,7 +125,7 @@ def do_hmset(context: Context, words: Words) -> bool:
     return True
 
 
-def _has_field(context: Context, words: Words) -> Any:
+def _has_field(context: Context, words: Words) -> object:
     return 0 if words[2] in _visible(context.store, words[:3]) else NotImplemented
 
 
@@ -142,18 +142,18 @@ def do_hsetnx(context: Context, words: Words) -> int:
 
 
 @COMMANDS.read("HGET key field", "2.0.0", "Returns the value of a field.", fast=True)
-def do_hget(context: Context, words: Words) -> Any:
+def do_hget(context: Context, words: Words) -> object:
     return _visible(context.store, words).get(words[2])
 
 
 @COMMANDS.read("HMGET key field ...", "2.0.0", "Returns the values of fields.", fast=True)
-def do_hmget(context: Context, words: Words) -> list[Any]:
+def do_hmget(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
     return [fields.get(words[at]) for at in range(2, len(words))]
 
 
 @COMMANDS.read("HGETALL key", "2.0.0", "Returns all fields and values.")
-def do_hgetall(context: Context, words: Words) -> list[Any]:
+def do_hgetall(context: Context, words: Words) -> list[object]:
     fields = _visible(context.store, words)
     reply: list[Any] = _new_list(FlatMap)  # its constructor would run in the interpreter
     if isinstance(fields, dict):
@@ -166,12 +166,12 @@ def do_hgetall(context: Context, words: Words) -> list[Any]:
 
 
 @COMMANDS.read("HKEYS key", "2.0.0", "Returns all fields of a hash.")
-def do_hkeys(context: Context, words: Words) -> list[Any]:
+def do_hkeys(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words))
 
 
 @COMMANDS.read("HVALS key", "2.0.0", "Returns all values of a hash.")
-def do_hvals(context: Context, words: Words) -> list[Any]:
+def do_hvals(context: Context, words: Words) -> list[object]:
     return list(_visible(context.store, words).values())
 
 
@@ -216,7 +216,7 @@ def do_hdel(context: Context, words: Words) -> int:
     return before - len(fields)
 
 
-def _number_at(store: Store, words: Words) -> Any:
+def _number_at(store: Store, words: Words) -> object:
     """The value that HINCRBY adds to, or "0" if it is missing. Does not create the hash."""
     value = _writable(store, store.edit(words[1], words), words, 2).get(words[2], "0")
     return shown(value) if is_string(value) else value
@@ -253,7 +253,7 @@ def do_hincrbyfloat(context: Context, words: Words) -> str:
     "HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "2.8.0",
     "Iterates over a hash.", pages=True, complexity=ITERATION, price=costs.page,
 )  # fmt: skip
-def do_hscan(context: Context, words: Words) -> list[Any]:
+def do_hscan(context: Context, words: Words) -> list[object]:
     store = context.store
     cursor = read_cursor(words[2])
     value = hash_of(store.find(words[1]))
@@ -279,7 +279,7 @@ def do_hscan(context: Context, words: Words) -> list[Any]:
     "HRANDFIELD key [count] [WITHVALUES]", "6.2.0", "Returns random fields.",
     price=costs.random_pick,
 )  # fmt: skip
-def do_hrandfield(context: Context, words: Words) -> Any:
+def do_hrandfield(context: Context, words: Words) -> object:
     count = count_of(words[2]) if len(words) > 2 else 1
     if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHVALUES"):
         raise syntax_error()

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 import struct
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import shown
@@ -164,7 +164,7 @@ def _tau(x: float) -> float:
     return z / 3
 
 
-def _adds_nothing(context: Context, words: Words) -> Any:
+def _adds_nothing(context: Context, words: Words) -> object:
     """Answer 0 without the log if no register would change."""
     value = context.store.find(words[1])
     if value is not None and _add(bytes_of(value), words[2:], may_be_sparse=True) is None:

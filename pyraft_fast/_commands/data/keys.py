@@ -16,6 +16,7 @@ from pyraft_fast._commands.state.codes import clone
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, Stream, TreeNode
 from pyraft_fast._commands.words import (
+    Reply,
     Words,
     alone,
     arity_error,
@@ -41,7 +42,7 @@ _TYPE_NAMES: Final[dict[type, str]] = {
 }  # fmt: skip
 
 
-def type_name(value: Any) -> str:
+def type_name(value: object) -> str:
     """Redis' name for the type of a stored value; `none` for None."""
     return _name_of(None if value is None else type(value))
 
@@ -111,7 +112,7 @@ def do_dbsize(context: Context, words: Words) -> int:
 @COMMANDS.read(
     "RANDOMKEY", "1.0.0", "Returns a random key.", price=costs.random_pick, keyspace="sample"
 )
-def do_randomkey(context: Context, words: Words) -> Any:
+def do_randomkey(context: Context, words: Words) -> object:
     alone(words)
     store = context.store
     for _ in range(_TRIES if store.data else 0):
@@ -189,7 +190,7 @@ def _same() -> CommandError:
 
 
 def _give(
-    store: Store, key: Key, make: Callable[[], Any], deadline: int | None, replace: bool
+    store: Store, key: Key, make: Callable[[], object], deadline: int | None, replace: bool
 ) -> bool:
     """Set a key and its deadline. Returns False if the key exists and `replace` is not set."""
     if store.has_for_write(key) and not replace:
@@ -264,7 +265,7 @@ def do_flushall(context: Context, words: Words) -> bool:
     "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]", "2.8.0", "Iterates over keys.",
     pages=True, complexity=ITERATION, price=costs.page, keyspace="page",
 )  # fmt: skip
-def do_scan(context: Context, words: Words) -> list[Any]:
+def do_scan(context: Context, words: Words) -> list[object]:
     store = context.store
     cursor = read_cursor(words[1])
     pattern, count, kind = read_scan(words, 2, "TYPE")
@@ -291,7 +292,7 @@ OBJECT: Final = (
     "OBJECT <ENCODING|FREQ|IDLETIME|REFCOUNT|HELP> [key]", "2.2.3", "Inspects a key.", access="",
     acl="", is_use=False, subcommands=OBJECT,
 )  # fmt: skip
-def do_object(context: Context, words: Words) -> Any:
+def do_object(context: Context, words: Words) -> Reply:
     name = option(words[1])
     if name == "HELP" and len(words) == 2:
         return [Status("OBJECT ENCODING|FREQ|IDLETIME|REFCOUNT <key>")]

@@ -32,7 +32,7 @@ from pyraft_fast._commands.words import (
 from pyraft_fast._native._elements import places_of
 from pyraft_fast._native._keyspace import PackedList
 from pyraft_fast.errors import CommandError, WrongType
-from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("list")
 
@@ -136,7 +136,7 @@ def do_rpushx(context: Context, words: Words) -> int:
     weigh=of_first, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
     events=events.if_returned("lpop"),
 )  # fmt: skip
-def do_lpop(context: Context, words: Words) -> Any:
+def do_lpop(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
     if len(words) > 2:
@@ -155,7 +155,7 @@ def do_lpop(context: Context, words: Words) -> Any:
     weigh=of_last, grows=False, access="RW", fast=True, key_flags="RW delete", repeatable=True,
     events=events.if_returned("rpop"),
 )  # fmt: skip
-def do_rpop(context: Context, words: Words) -> Any:
+def do_rpop(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
     if len(words) > 2:
@@ -169,7 +169,7 @@ def do_rpop(context: Context, words: Words) -> Any:
     return element
 
 
-def _pop_many(store: Store, words: Words, left: bool) -> Any:
+def _pop_many(store: Store, words: Words, left: bool) -> list[object] | NilArray:
     if len(words) > 3:
         raise arity_error(str(words[0]).lower())
     count = positive(words[2])
@@ -196,7 +196,7 @@ def clip(start: int, end: int, size: int) -> tuple[int, int]:
 
 
 @COMMANDS.read("LRANGE key start stop", "1.0.0", "Returns a range of a list.")
-def do_lrange(context: Context, words: Words) -> list[Any]:
+def do_lrange(context: Context, words: Words) -> list[object]:
     start, end = integer(words[2]), integer(words[3])
     value = context.store.peek(words[1])
     if value is None:
@@ -208,7 +208,7 @@ def do_lrange(context: Context, words: Words) -> list[Any]:
 
 
 @COMMANDS.read("LINDEX key index", "1.0.0", "Returns an element by its index.", complexity=LINEAR)
-def do_lindex(context: Context, words: Words) -> Any:
+def do_lindex(context: Context, words: Words) -> object:
     value = _list(context.store.peek(words[1]))
     if value is None:
         return None
@@ -329,7 +329,7 @@ def do_linsert(context: Context, words: Words) -> int:
     weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
     events=events.moved_element,
 )  # fmt: skip
-def do_lmove(context: Context, words: Words) -> Any:
+def do_lmove(context: Context, words: Words) -> object:
     ends = option(words[3]), option(words[4])
     if not set(ends) <= {"LEFT", "RIGHT"}:
         raise syntax_error()
@@ -341,11 +341,11 @@ def do_lmove(context: Context, words: Words) -> Any:
     weigh=of_moved, access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
     events=events.moved_element,
 )  # fmt: skip
-def do_rpoplpush(context: Context, words: Words) -> Any:
+def do_rpoplpush(context: Context, words: Words) -> object:
     return _move(context.store, words[1], words[2], from_left=False, to_left=True)
 
 
-def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> Any:
+def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool) -> object:
     giver = _quick(store, source, store.find_for_write(source))  # no views: the keys may be equal
     if not giver:
         return None
@@ -367,7 +367,7 @@ def _move(store: Store, source: Key, target: Key, from_left: bool, to_left: bool
     "LPOS key element [RANK rank] [COUNT count] [MAXLEN len]", "6.0.6", "Finds an element.",
     complexity=LINEAR, price=costs.search,
 )  # fmt: skip
-def do_lpos(context: Context, words: Words) -> Any:
+def do_lpos(context: Context, words: Words) -> int | list[int] | None:
     rank, count, most = _lpos_options(words)
     value = _list(context.store.find(words[1]))
     if value is None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from decimal import Decimal, InvalidOperation
 from fractions import Fraction
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.words import FLOAT_CHARS_MAX, NOT_FLOAT
 from pyraft_fast.errors import CommandError
@@ -27,7 +27,7 @@ _LARGEST: Final = Fraction((2**64 - 1) * 2 ** (16383 - 63))
 _SCALE: Final = 10**17
 
 
-def parse(word: Any, error: str = NOT_FLOAT, infinite: str = INFINITE) -> Fraction:
+def parse(word: object, error: str = NOT_FLOAT, infinite: str = INFINITE) -> Fraction:
     """Parse a long double. Raises CommandError(error) for NaN or invalid input."""
     if type(word) is int or type(word) is float:
         word = repr(word)
@@ -84,7 +84,7 @@ def rounded(value: Fraction) -> Fraction:
     return result
 
 
-def add(old: Any, increment: Any, old_error: str = NOT_FLOAT) -> str:
+def add(old: object, increment: object, old_error: str = NOT_FLOAT) -> str:
     """The sum of two words as Redis prints it."""
     return show(rounded(parse(old, old_error) + parse(increment)))
 

@@ -23,7 +23,7 @@ details of the latest ones in its own memory (`protocol._failures`).
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -84,12 +84,12 @@ class Once:
         self._agreement: Any = None  # the agreement for which `_known` is valid
         store.changes.on_expired[SESSIONS] = self._expired
 
-    def run(self, context: Context, words: Words) -> Any:
+    def run(self, context: Context, words: Words) -> object:
         """Apply a logged write, or return its stored answer. Raises RaftException."""
         answer = self.admit(words)
         return self._run(context, words) if answer is None else answer
 
-    def admit(self, words: Words) -> Any:
+    def admit(self, words: Words) -> dict[str, object] | None:
         """Like `find`, with all other reasons for which the write would not run now."""
         name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
         answer = self.find(name, number, until_ms)
@@ -110,7 +110,7 @@ class Once:
             )
         return None
 
-    def _run(self, context: Context, words: Words) -> Any:
+    def _run(self, context: Context, words: Words) -> object:
         name, number, until_ms = str(words[1]), positive(words[2]), integer(words[3])
         now_ms, sessions = self._store.now_ms, self._sessions
         value = self._execute(context, words[WRAPPED_AT:])
@@ -135,7 +135,7 @@ class Once:
                 del self._details[next(iter(self._details))]
         return {"bypass": Failure.of(encoded, details, value)}
 
-    def find(self, name: str, number: int, until_ms: int) -> Any:
+    def find(self, name: str, number: int, until_ms: int) -> dict[str, object] | None:
         """Return the stored answer of a repeated write, or None if the write may run now.
 
         Raises TooLate or Forgotten if it may no longer run.
@@ -161,7 +161,7 @@ class Once:
             raise Forgotten(f"{what}, and nothing is known of that session any more")
         raise TooLate(f"{what}: it did not happen, and will not")
 
-    def _limits_of(self, word: Any) -> tuple[int, int]:
+    def _limits_of(self, word: Hashable) -> tuple[int, int]:
         """Return the bounds on a write's argument count, which are the same on every node.
 
         Raises CommandError if the command is not a write.
@@ -234,7 +234,7 @@ def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:
         sessions.set_deadline(name, known_until_ms + MINUTE_MS)
 
 
-def _encoded(value: Any) -> bytes:
+def _encoded(value: object) -> bytes:
     """Encode an answer in RESP3."""
     if type(value) is dict and len(value) == 1 and "bypass" in value:
         raw = value["bypass"]
@@ -253,7 +253,7 @@ def again(wait: Wait, words: Words, now_ms: int) -> Wait:
     inside = words[WRAPPED_AT:] if wait.words is None else wait.words
     own = (NAME, str(words[1]))
 
-    def room(key: Any, value: Any) -> int:
+    def room(key: Hashable, value: object) -> int:
         return 1 if key == own else wait.room(key, value)
 
     return Wait(
@@ -278,7 +278,7 @@ def _check_level(context: Context) -> None:
     "Runs a write once, however often it comes.", level=rules.ONCE, grows=False, fast=True,
     acl="connection", complexity=INDIRECT,
 )  # fmt: skip
-def do_once(context: Context, words: Words) -> Any:
+def do_once(context: Context, words: Words) -> object:
     """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""
     _check_level(context)
     return context.store.databases.once.run(context, words)

@@ -6,7 +6,7 @@ A blocking command goes through the log only when it finds something to pop; see
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -19,26 +19,26 @@ from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import RedisList, SortedSet
 from pyraft_fast._commands.words import Handler, Words, integer, option, syntax_error
 from pyraft_fast.errors import CommandError, WrongType
-from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("list")
 
 Pop = Callable[[Any, int], list[Any]]  # pop(value, count) returns the removed elements
 
 
-def _from_left(value: Any, count: int) -> list[Any]:
+def _from_left(value: RedisList, count: int) -> list[object]:
     return [value.popleft() for _ in range(min(count, len(value)))]
 
 
-def _from_right(value: Any, count: int) -> list[Any]:
+def _from_right(value: RedisList, count: int) -> list[object]:
     return [value.pop() for _ in range(min(count, len(value)))]
 
 
-def _lowest(value: SortedSet, count: int) -> list[Any]:
+def _lowest(value: SortedSet, count: int) -> list[list[object]]:
     return [list(value.pop_at(0)) for _ in range(min(count, len(value)))]
 
 
-def _highest(value: SortedSet, count: int) -> list[Any]:
+def _highest(value: SortedSet, count: int) -> list[list[object]]:
     return [list(value.pop_at(-1)) for _ in range(min(count, len(value)))]
 
 
@@ -76,11 +76,13 @@ def _waiting(kind: tuple[type, ...], keys: Words, seconds: float | None) -> Wait
     return wait
 
 
-def _capacity(kind: tuple[type, ...], key: Key, value: Any) -> int:
+def _capacity(kind: tuple[type, ...], key: Key, value: object) -> int:
     return elements(key, value) if isinstance(value, kind) else 0
 
 
-def _without_other_types(kind: tuple[type, ...], words: Words, peek: Any) -> Words | None:
+def _without_other_types(
+    kind: tuple[type, ...], words: Words, peek: Callable[[Key], object]
+) -> Words | None:
     def fits(key: Key) -> bool:
         value = peek(key)
         return value is None or isinstance(value, kind)
@@ -104,7 +106,7 @@ _RULES: Final = {
 def _wait_if_empty(kind: tuple[type, ...], keys_of: Callable[[Words], Words]) -> Handler:
     """Build an `idle` handler, which blocks without a log entry if none of the keys exists."""
 
-    def answer(context: Context, words: Words) -> Any:
+    def answer(context: Context, words: Words) -> object:
         keys = keys_of(words)
         seconds = timeout_of(words[1 if _has_count(words) else -1])
         if any(context.store.has(key) for key in keys):
@@ -125,7 +127,7 @@ def _keys_before_timeout(words: Words) -> Words:
 # Lists
 
 
-def _push_back(words: Words, answer: Any) -> list[list[Any]]:
+def _push_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
     """Put back an element whose client has gone."""
     push = "lpush" if option(words[0]) == "BLPOP" else "rpush"
     return [[push, answer[0], answer[1]]]
@@ -142,7 +144,7 @@ def _pop_or_wait(context: Context, words: Words, kind: tuple[type, ...], pop: Po
     level=2, idle=_wait_if_empty(LISTS, _keys_before_timeout), give_back=_push_back, grows=False,
     access="RW", key_flags="RW delete", effects=effects.popped_first, events=events.popped("lpop"),
 )  # fmt: skip
-def do_blpop(context: Context, words: Words) -> Any:
+def do_blpop(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, LISTS, _from_left)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
@@ -152,12 +154,12 @@ def do_blpop(context: Context, words: Words) -> Any:
     level=2, idle=_wait_if_empty(LISTS, _keys_before_timeout), give_back=_push_back, grows=False,
     access="RW", key_flags="RW delete", effects=effects.popped_first, events=events.popped("rpop"),
 )  # fmt: skip
-def do_brpop(context: Context, words: Words) -> Any:
+def do_brpop(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, LISTS, _from_right)
     return found if isinstance(found, Wait) else [found[0], *found[1]]
 
 
-def _wait_for_source(context: Context, words: Words) -> Any:
+def _wait_for_source(context: Context, words: Words) -> object:
     seconds = timeout_of(words[-1])
     return NotImplemented if context.store.has(words[1]) else _waiting(LISTS, words[1:2], seconds)
 
@@ -174,7 +176,7 @@ def _waiting_to_move(words: Words, seconds: float | None) -> Wait:
     access="RW W", key_flags="RW delete, RW insert", effects=effects.moved_element,
     events=events.moved_element,
 )  # fmt: skip
-def do_blmove(context: Context, words: Words) -> Any:
+def do_blmove(context: Context, words: Words) -> object:
     if not {option(words[3]), option(words[4])} <= ENDS.keys():
         raise syntax_error()
     seconds = timeout_of(words[5])
@@ -187,7 +189,7 @@ def do_blmove(context: Context, words: Words) -> Any:
     idle=_wait_for_source, may_wait=True, access="RW W", key_flags="RW delete, RW insert",
     effects=effects.moved_element, events=events.moved_element,
 )  # fmt: skip
-def do_brpoplpush(context: Context, words: Words) -> Any:
+def do_brpoplpush(context: Context, words: Words) -> object:
     seconds = timeout_of(words[3])
     moved = lists.do_rpoplpush(context, words[:3])
     return _waiting_to_move(words, seconds) if moved is None else moved
@@ -196,7 +198,7 @@ def do_brpoplpush(context: Context, words: Words) -> Any:
 # Sorted sets
 
 
-def _add_back(words: Words, answer: Any) -> list[list[Any]]:
+def _add_back(words: Words, answer: Sequence[object]) -> list[list[object]]:
     return [["zadd", answer[0], answer[2], answer[1]]]
 
 
@@ -206,7 +208,7 @@ def _add_back(words: Words, answer: Any) -> list[list[Any]]:
     idle=_wait_if_empty(ZSETS, _keys_before_timeout), give_back=_add_back, grows=False, access="RW",
     fast=True, key_flags="RW delete", effects=effects.popped_first, events=events.popped("zpopmin"),
 )  # fmt: skip
-def do_bzpopmin(context: Context, words: Words) -> Any:
+def do_bzpopmin(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, ZSETS, _lowest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
@@ -217,7 +219,7 @@ def do_bzpopmin(context: Context, words: Words) -> Any:
     idle=_wait_if_empty(ZSETS, _keys_before_timeout), give_back=_add_back, grows=False, access="RW",
     fast=True, key_flags="RW delete", effects=effects.popped_first, events=events.popped("zpopmax"),
 )  # fmt: skip
-def do_bzpopmax(context: Context, words: Words) -> Any:
+def do_bzpopmax(context: Context, words: Words) -> list[object] | Wait:
     found = _pop_or_wait(context, words, ZSETS, _highest)
     return found if isinstance(found, Wait) else [found[0], *found[1][0]]
 
@@ -248,7 +250,9 @@ def _parse_mpop(words: Words, at: int) -> tuple[Words, str, int]:
     return words[at + 1 : end], where, count or 1
 
 
-def _mpop(context: Context, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]) -> Any:
+def _mpop(
+    context: Context, words: Words, kind: tuple[type, ...], ways: dict[str, Pop]
+) -> list[object] | NilArray | Wait:
     """Pop from the first nonempty key. If there is none, the blocking forms return a `Wait`."""
     waits = _has_count(words)
     keys, where, count = _parse_mpop(words, 2 if waits else 1)
@@ -266,7 +270,7 @@ def _mpop(context: Context, words: Words, kind: tuple[type, ...], ways: dict[str
     "Removes elements of the first list that has some.", level=2, grows=False, access="RW",
     key_flags="RW delete", effects=effects.popped_several, events=events.popped_several,
 )  # fmt: skip
-def do_lmpop(context: Context, words: Words) -> Any:
+def do_lmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, LISTS, ENDS)
 
 
@@ -276,7 +280,7 @@ def do_lmpop(context: Context, words: Words) -> Any:
     grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
     events=events.popped_several,
 )  # fmt: skip
-def do_zmpop(context: Context, words: Words) -> Any:
+def do_zmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, ZSETS, SCORES)
 
 
@@ -297,7 +301,7 @@ def _add_all_back(words: Words, answer: Any) -> list[list[Any]]:
     grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
     events=events.popped_several,
 )  # fmt: skip
-def do_blmpop(context: Context, words: Words) -> Any:
+def do_blmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, LISTS, ENDS)
 
 
@@ -308,5 +312,5 @@ def do_blmpop(context: Context, words: Words) -> Any:
     grows=False, access="RW", key_flags="RW delete", effects=effects.popped_several,
     events=events.popped_several,
 )  # fmt: skip
-def do_bzmpop(context: Context, words: Words) -> Any:
+def do_bzmpop(context: Context, words: Words) -> list[object] | NilArray | Wait:
     return _mpop(context, words, ZSETS, SCORES)

@@ -6,12 +6,13 @@ same order. Subscriptions belong to connections; see `_server.clients.subscripti
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from typing import Final
 
 from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED, Channels, Query
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.words import Words, arity_error, cited, option, subcommand_error
+from pyraft_fast._commands.words import Reply, Words, arity_error, cited, option, subcommand_error
 from pyraft_fast._limits import RELAY_BYTES_MAX
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
@@ -64,7 +65,7 @@ def do_spublish(context: Context, words: Words) -> int:
     return count
 
 
-def _count(context: Context, query: Query, answer: Any) -> Any:
+def _count(context: Context, query: Query, answer: Callable[[Mapping[str, int]], Reply]) -> object:
     """Count subscribers, and turn the counts into the reply with `answer`."""
     channels = context.store.channels
     if channels.census is None:
@@ -86,7 +87,7 @@ SUBCOMMANDS: Final = (
     "PUBSUB subcommand [argument ...]", "2.8.0", "Tells who listens in the cluster.", acl="",
     inline=True, subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_pubsub(context: Context, words: Words) -> Any:
+def do_pubsub(context: Context, words: Words) -> object:
     name, count = option(words[1]), len(words)
     kind = SHARDED if name.startswith("SHARD") else NAMED
     names = [str(word) for word in words[2:]]
@@ -94,7 +95,7 @@ def do_pubsub(context: Context, words: Words) -> Any:
         return _count(context, Query(kind, names[0] if names else "*", None), list)
     if name in ("NUMSUB", "SHARDNUMSUB"):
 
-        def pairs(counts: Any) -> list[Any]:
+        def pairs(counts: Mapping[str, int]) -> list[object]:
             return [part for channel in names for part in (channel, counts.get(channel, 0))]
 
         return _count(context, Query(kind, "", names), pairs)

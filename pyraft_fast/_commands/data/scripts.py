@@ -31,6 +31,7 @@ from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.words import (
     Handler,
+    Reply,
     Words,
     arity_error,
     integer,
@@ -119,7 +120,7 @@ class ScriptRun(ReplyJournal):
             check_object(words)
         return row
 
-    def call(self, words: list[str]) -> Any:
+    def call(self, words: list[str]) -> object:
         """Run a command and note its cost in `steps`. Raises RaftException."""
         row = self._admit(words)
         self.steps = row.steps
@@ -141,13 +142,13 @@ class ScriptRun(ReplyJournal):
     def _charge(self, steps: int) -> None:
         self.steps += min(steps, COMMAND_STEPS_MAX)
 
-    def _scan(self, context: Context, words: Words) -> Any:
+    def _scan(self, context: Context, words: Words) -> object:
         scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
         reply = scans.run(ROWS[words[0].lower()].function, context, words)
         self._charge(scans.steps)
         return reply
 
-    def _run(self, row: ScriptRow, words: list[str]) -> Any:
+    def _run(self, row: ScriptRow, words: list[str]) -> object:
         if row.is_outcome:
             self._store.outcome.add(words)
         if row.selects:
@@ -183,7 +184,7 @@ class ScriptRun(ReplyJournal):
         return int(self._context.random.getrandbits(48))
 
 
-def _do_ping(context: Context, words: Words) -> Any:
+def _do_ping(context: Context, words: Words) -> object:
     return words[1] if len(words) > 1 else Status("PONG")
 
 
@@ -205,7 +206,7 @@ def _publish(handler: Handler) -> Handler:
 def _at_once(spec: CommandSpec, blocks: Callable[[Words], bool]) -> CommandSpec:
     """The same command, but it refuses its BLOCK option."""
 
-    def run(context: Context, words: Words) -> Any:
+    def run(context: Context, words: Words) -> object:
         if blocks(words):
             raise CommandError(f"{words[0]} command is not allowed with BLOCK option from scripts")
         return spec.function(context, words)
@@ -274,7 +275,7 @@ def _read_shebang(script: str) -> tuple[str, bool]:
 
 def _run(
     context: Context, sha: str, script: str, words: Words, user: User | None, may_write: bool
-) -> Any:
+) -> object:
     count = integer(words[2])
     text, is_free = _read_shebang(script)
     return run(context, sha, text, count, words, may_write and is_free, user)
@@ -289,7 +290,7 @@ def run(
     may_write: bool,
     user: User | None,
     function: str | None = None,
-) -> Any:
+) -> object:
     """Run a script or library function. `count` is the command's number of keys.
 
     Its calls are checked against the rules of `user`, if there is one (`acl.run_as`).
@@ -338,7 +339,7 @@ def _keep(context: Context, sha: str, script: str) -> None:
     "EVAL script numkeys [key ...] [arg ...]", "2.6.0", "Runs a script.", level=2,
     grows=growth.of_script, access="RW", runs_script=True,
 )  # fmt: skip
-def do_eval(context: Context, words: Words, user: User | None = None) -> Any:
+def do_eval(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     sha = sha_of(script)
     if sha not in context.store.scripts:
@@ -351,7 +352,7 @@ def do_eval(context: Context, words: Words, user: User | None = None) -> Any:
     "EVAL_RO script numkeys [key ...] [arg ...]", "7.0.0", "Runs a script that only reads.",
     runs_script=True,
 )  # fmt: skip
-def do_eval_ro(context: Context, words: Words, user: User | None = None) -> Any:
+def do_eval_ro(context: Context, words: Words, user: User | None = None) -> object:
     script = str(words[1])
     return _run(context, sha_of(script), script, words, user, may_write=False)
 
@@ -368,7 +369,7 @@ def _found(context: Context, words: Words) -> tuple[str, str]:
     "EVALSHA sha1 numkeys [key ...] [arg ...]", "2.6.0", "Runs a loaded script.", level=2,
     grows=growth.of_loaded, access="RW", runs_script=True,
 )  # fmt: skip
-def do_evalsha(context: Context, words: Words, user: User | None = None) -> Any:
+def do_evalsha(context: Context, words: Words, user: User | None = None) -> object:
     return _run(context, *_found(context, words), words, user, may_write=True)
 
 
@@ -376,7 +377,7 @@ def do_evalsha(context: Context, words: Words, user: User | None = None) -> Any:
     "EVALSHA_RO sha1 numkeys [key ...] [arg ...]", "7.0.0", "Runs a loaded script that only reads.",
     runs_script=True,
 )  # fmt: skip
-def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> Any:
+def do_evalsha_ro(context: Context, words: Words, user: User | None = None) -> object:
     return _run(context, *_found(context, words), words, user, may_write=False)
 
 
@@ -393,7 +394,7 @@ SUBCOMMANDS: Final = (
     "SCRIPT <LOAD|EXISTS|FLUSH|KILL|HELP> [argument ...]", "2.6.0", "Manages loaded scripts.",
     level=2, grows=False, acl="", subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_script(context: Context, words: Words) -> Any:
+def do_script(context: Context, words: Words) -> Reply:
     scripts, name, count = context.store.scripts, option(words[1]), len(words)
     if name == "LOAD" and count == 3:
         script = str(words[2])

@@ -7,6 +7,7 @@ the key.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Hashable
 from itertools import islice
 from typing import Any, Final
 
@@ -38,20 +39,20 @@ COMMANDS: Final = Commands("set")
 _new_object: Final[Any] = object.__new__
 
 
-def _set(value: Any) -> RedisSet | None:
+def _set(value: object) -> RedisSet | None:
     """`value` as a set, or None. Raises WrongType."""
     if value is None or type(value) is RedisSet:
         return value
     raise WrongType
 
 
-def _set_or_view(value: Any) -> RedisSet | PackedSet | None:
+def _set_or_view(value: object) -> RedisSet | PackedSet | None:
     return value if type(value) is PackedSet else _set(value)
 
 
-def _all_members(value: RedisSet | PackedSet | None) -> Any:
+def _all_members(value: RedisSet | PackedSet | None) -> SetReply:
     """The reply with all members of a set."""
-    reply = _new_object(SetReply)  # its constructor would run in the interpreter
+    reply: SetReply = _new_object(SetReply)  # its constructor would run in the interpreter
     if type(value) is PackedSet:
         reply.items = tuple(value.members())
     else:
@@ -59,7 +60,7 @@ def _all_members(value: RedisSet | PackedSet | None) -> Any:
     return reply
 
 
-def _has_all(context: Context, words: Words) -> Any:
+def _has_all(context: Context, words: Words) -> object:
     value = context.store.peek(words[1], words)
     if type(value) is not RedisSet and type(value) is not PackedSet:
         return NotImplemented
@@ -107,7 +108,7 @@ def do_srem(context: Context, words: Words) -> int:
     grows=False, access="RW", fast=True, key_flags="RW delete", effects=effects.popped_members,
     events=events.if_returned("spop"),
 )  # fmt: skip
-def do_spop(context: Context, words: Words) -> Any:
+def do_spop(context: Context, words: Words) -> object:
     store = context.store
     key = words[1]
     if len(words) > 2:
@@ -124,7 +125,7 @@ def do_spop(context: Context, words: Words) -> Any:
     return value.take_at(int(context.random.random() * size))
 
 
-def _pop_many(context: Context, words: Words) -> Any:
+def _pop_many(context: Context, words: Words) -> SetReply:
     if len(words) > 3:
         raise syntax_error()
     count = positive(words[2])
@@ -140,7 +141,7 @@ def _pop_many(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.read("SRANDMEMBER key [count]", "1.0.0", "Returns random members.")
-def do_srandmember(context: Context, words: Words) -> Any:
+def do_srandmember(context: Context, words: Words) -> object:
     if len(words) > 3:
         raise syntax_error()
     count = count_of(words[2]) if len(words) == 3 else 1
@@ -166,7 +167,7 @@ def do_smismember(context: Context, words: Words) -> list[int]:
 
 
 @COMMANDS.read("SMEMBERS key", "1.0.0", "Returns all members of a set.")
-def do_smembers(context: Context, words: Words) -> Any:
+def do_smembers(context: Context, words: Words) -> SetReply:
     return _all_members(_set_or_view(context.store.peek(words[1])))
 
 
@@ -203,12 +204,12 @@ def do_smove(context: Context, words: Words) -> int:
 # bounded by the total number of members.
 
 
-def _operands(find: Any, keys: Words) -> list[RedisSet]:
+def _operands(find: Callable[[Hashable], object], keys: Words) -> list[RedisSet]:
     """The set at each distinct key; a missing key counts as empty. Raises WrongType."""
     return [_set(find(key)) or RedisSet() for key in dict.fromkeys(keys)]
 
 
-def _inter(sets: list[RedisSet]) -> list[Any]:
+def _inter(sets: list[RedisSet]) -> list[Hashable]:
     """The intersection, in the order of the smallest set."""
     smallest, *others = sorted(sets, key=len)
     kept = smallest.items
@@ -228,7 +229,7 @@ def _union(sets: list[RedisSet]) -> RedisSet:
     return result
 
 
-def _diff(first: RedisSet, others: list[RedisSet]) -> list[Any]:
+def _diff(first: RedisSet, others: list[RedisSet]) -> list[Hashable]:
     """The difference, in the order of the first set. Each step iterates over the smaller side."""
     kept = first.items
     gone: set[Any] = set()
@@ -241,7 +242,7 @@ def _diff(first: RedisSet, others: list[RedisSet]) -> list[Any]:
     return [member for member in kept if member not in gone] if gone else kept
 
 
-def _difference(find: Any, keys: Words) -> tuple[RedisSet, list[Any]]:
+def _difference(find: Callable[[Hashable], object], keys: Words) -> tuple[RedisSet, list[Hashable]]:
     """Return the first set and the result of SDIFF. A later key may repeat the first."""
     (first,) = _operands(find, keys[:1])
     return first, _diff(first, _operands(find, keys[1:]))
@@ -271,7 +272,7 @@ def do_sdiff(context: Context, words: Words) -> SetReply:
     return SetReply(_difference(context.store.find, words[1:])[1])
 
 
-def _part(whole: RedisSet, members: list[Any]) -> RedisSet:
+def _part(whole: RedisSet, members: list[Hashable]) -> RedisSet:
     """Build a subset of `whole`. Copying is faster if it has all the members."""
     return whole.copy() if len(members) == len(whole.items) else RedisSet(members)
 
@@ -331,7 +332,7 @@ def do_sintercard(context: Context, words: Words) -> int:
     "SSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over a set.", pages=True,
     complexity=ITERATION, price=costs.page,
 )  # fmt: skip
-def do_sscan(context: Context, words: Words) -> list[Any]:
+def do_sscan(context: Context, words: Words) -> list[object]:
     store = context.store
     cursor = read_cursor(words[2])
     value = _set(store.find(words[1]))

@@ -15,7 +15,15 @@ from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LOG_LINEAR, Commands
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet
-from pyraft_fast._commands.words import Words, byte_text, integer, number, option, raw, syntax_error
+from pyraft_fast._commands.words import (
+    Words,
+    byte_text,
+    integer,
+    number,
+    option,
+    raw,
+    syntax_error,
+)
 from pyraft_fast._commands.words import text as text_of
 from pyraft_fast._limits import COMMAND_BYTES_MAX, MIB
 from pyraft_fast.errors import CommandError, WrongType
@@ -100,7 +108,7 @@ def _read_request(words: Words, may_store: bool = True) -> _SortOptions:
     return _SortOptions(by, gets, start, most, is_descending, is_alpha, target)
 
 
-def _elements(value: Any) -> list[str]:
+def _elements(value: object) -> list[str]:
     """The elements to sort. Raises WrongType."""
     if value is None:
         return []
@@ -140,7 +148,7 @@ def _sort(store: Store, elements: list[str], request: _SortOptions) -> None:
         elements.sort(key=_score, reverse=turned)
 
 
-def _sorted(store: Store, value: Any, request: _SortOptions) -> list[str]:
+def _sorted(store: Store, value: object, request: _SortOptions) -> list[str]:
     """The requested elements, in the requested order."""
     elements = _elements(value)
     size = len(elements)
@@ -171,7 +179,7 @@ def _answer(store: Store, words: Words, request: _SortOptions) -> list[str | Non
     return [get.find(store, element) for element in found for get in request.gets]
 
 
-def _without_store(context: Context, words: Words) -> Any:
+def _without_store(context: Context, words: Words) -> object:
     """Answer a call without STORE, since it changes nothing."""
     request = _read_request(words)
     return NotImplemented if request.target is not None else _answer(context.store, words, request)

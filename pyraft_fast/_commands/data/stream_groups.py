@@ -43,12 +43,12 @@ _HELP: Final = (
 )
 
 
-def no_group(key: Any, name: Any, more: str = "") -> NoGroup:
+def no_group(key: object, name: object, more: str = "") -> NoGroup:
     """The error for a missing stream or group."""
     return NoGroup(f"No such key '{cited(key)}' or consumer group '{cited(name)}'{more}")
 
 
-def no_group_of_key(key: Any, name: Any) -> NoGroup:
+def no_group_of_key(key: object, name: object) -> NoGroup:
     """The error for a missing group in an existing stream."""
     return NoGroup(f"No such consumer group '{cited(name)}' for key name '{cited(key)}'")
 
@@ -102,7 +102,7 @@ def _group_options(words: Words, makes: bool) -> tuple[bool, int]:
     return is_made, read
 
 
-def _create(store: Store, words: Words) -> Any:
+def _create(store: Store, words: Words) -> bool:
     makes, read = _group_options(words, True)
     value = _stream_of(store, words, makes)
     if words[4] == "$":
@@ -136,7 +136,7 @@ def _known(store: Store, words: Words) -> tuple[Stream, ConsumerGroup]:
     return value, group
 
 
-def _set_id(store: Store, words: Words) -> Any:
+def _set_id(store: Store, words: Words) -> bool:
     read = _group_options(words, False)[1]
     value, group = _known(store, words)
     group.last_id = value.last_id if words[4] == "$" else read_any(words[4])
@@ -145,7 +145,7 @@ def _set_id(store: Store, words: Words) -> Any:
     return True
 
 
-def _destroy(store: Store, words: Words) -> Any:
+def _destroy(store: Store, words: Words) -> int:
     value = _stream_of(store, words)
     if value is None or value.groups.pop(words[3], None) is None:
         return 0
@@ -153,7 +153,7 @@ def _destroy(store: Store, words: Words) -> Any:
     return 1
 
 
-def _create_consumer(store: Store, words: Words) -> Any:
+def _create_consumer(store: Store, words: Words) -> int:
     value, group = _known(store, words)
     if words[4] in group.consumers:
         return 0
@@ -161,7 +161,7 @@ def _create_consumer(store: Store, words: Words) -> Any:
     return 1
 
 
-def _delete_consumer(store: Store, words: Words) -> Any:
+def _delete_consumer(store: Store, words: Words) -> int:
     value, group = _known(store, words)
     consumer = group.consumers.get(words[4])
     if consumer is None:
@@ -189,14 +189,14 @@ XGROUP: Final = (
     "5.0.0", "Manages consumer groups.", level=2, grows=growth.of_verbs("CREATE", "CREATECONSUMER"),
     acl="", repeatable=True, events=events.changed_group, subcommands=XGROUP,
 )  # fmt: skip
-def do_xgroup(context: Context, words: Words) -> Any:
+def do_xgroup(context: Context, words: Words) -> object:
     return COMMANDS["xgroup"].subcommand_in(words).function(context.store, words)
 
 
 # Pending entries
 
 
-def _none_pending(context: Context, words: Words) -> Any:
+def _none_pending(context: Context, words: Words) -> object:
     group = group_of(stream(context.store.find(words[1])), words[2])
     if group is not None and not group.deliveries.keys().isdisjoint(map(read_id, words[3:])):
         return NotImplemented
@@ -224,7 +224,7 @@ def do_xack(context: Context, words: Words) -> int:
     "XPENDING key group [IDLE min-idle-time] [start] [end] [count] [consumer]", "5.0.0",
     "Lists entries that have not been acknowledged.", price=costs.pending,
 )  # fmt: skip
-def do_xpending(context: Context, words: Words) -> Any:
+def do_xpending(context: Context, words: Words) -> list[object]:
     if len(words) != 3 and not 6 <= len(words) <= 9:
         raise syntax_error()
     if len(words) == 3:
@@ -263,7 +263,7 @@ def _looked_up(context: Context, words: Words) -> ConsumerGroup:
     return group
 
 
-def _pending_sums(group: ConsumerGroup) -> list[Any]:
+def _pending_sums(group: ConsumerGroup) -> list[object]:
     blocks = group.pending.blocks
     if not blocks:
         return [0, None, None, NIL_ARRAY]
@@ -330,7 +330,7 @@ def _ids_in(words: Words, at: int) -> list[int]:
     "5.0.0", "Hands pending entries over to another consumer.", level=2, grows=False, fast=True,
     repeatable=True, events=events.new_consumers,
 )  # fmt: skip
-def do_xclaim(context: Context, words: Words) -> list[Any]:
+def do_xclaim(context: Context, words: Words) -> list[object]:
     store = context.store
     value = stream(store.find_for_write(words[1]))
     group = group_of(value, words[2])
@@ -365,7 +365,7 @@ def do_xclaim(context: Context, words: Words) -> list[Any]:
     "Claims entries that have been pending for too long.", level=2, grows=False, fast=True,
     key_flags="RW delete", repeatable=True, events=events.new_consumers,
 )  # fmt: skip
-def do_xautoclaim(context: Context, words: Words) -> list[Any]:
+def do_xautoclaim(context: Context, words: Words) -> list[object]:
     store = context.store
     idle_ms = integer(words[4], "Invalid min-idle-time argument for XAUTOCLAIM")
     start, count, just_ids = read_start(words[5]), _CLAIMED, False

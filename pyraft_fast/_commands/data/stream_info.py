@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from pyraft_fast._commands.data.stream_groups import no_group_of_key, wrong_subcommand
 from pyraft_fast._commands.data.stream_ids import shown_id
@@ -23,6 +23,8 @@ from pyraft_fast._commands.words import (
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Map, Status
 
+T = TypeVar("T")
+
 COMMANDS: Final = Commands("stream")
 
 _SHOWN: Final = 10  # the default COUNT of FULL
@@ -33,7 +35,7 @@ _HELP: Final = (
 )
 
 
-def _sorted(named: dict[str, Any]) -> list[tuple[str, Any]]:
+def _sorted(named: dict[str, T]) -> list[tuple[str, T]]:
     return sorted(named.items(), key=lambda item: byte_text(item[0]))
 
 
@@ -159,7 +161,7 @@ SUBCOMMANDS: Final = (
     "XINFO <STREAM|GROUPS|CONSUMERS|HELP> [key] [group] [FULL] [COUNT count]", "5.0.0",
     "Describes a stream, its groups, or their consumers.", acl="", subcommands=SUBCOMMANDS,
 )  # fmt: skip
-def do_xinfo(context: Context, words: Words) -> Any:
+def do_xinfo(context: Context, words: Words) -> object:
     if option(words[1]) == "HELP":
         if len(words) > 2:
             raise subcommand_error("xinfo", words[1])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable, Hashable
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
@@ -19,7 +20,7 @@ from pyraft_fast._commands.types import ByKey, Stream
 from pyraft_fast._commands.types.streams import ID_MAX, ConsumerGroup, Entry
 from pyraft_fast._commands.words import Words, integer, option, syntax_error
 from pyraft_fast.errors import CommandError
-from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("stream")
 
@@ -96,7 +97,7 @@ def _asked(words: Words, is_group: bool) -> StreamRead:
     return asked
 
 
-def _seconds(word: Any) -> float:
+def _seconds(word: object) -> float:
     ms = integer(word, "timeout is not an integer or out of range")
     if ms < 0:
         raise CommandError("timeout is negative")
@@ -132,7 +133,7 @@ def _last_id(value: Stream | None, word: Any) -> int:
     "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key ... id ...", "5.0.0",
     "Returns the entries after an id, or waits for new ones.", keys=_KEYS, waits_if=_blocks,
 )  # fmt: skip
-def do_xread(context: Context, words: Words) -> Any:
+def do_xread(context: Context, words: Words) -> ByKey | NilArray | Wait:
     asked = _asked(words, False)
     values, ids = [], []
     for key, word in zip(asked.keys, asked.ids, strict=True):
@@ -151,7 +152,7 @@ def do_xread(context: Context, words: Words) -> Any:
     for key, last_id in zip(asked.keys, ids, strict=True):
         last_ids[key] = min(last_id, last_ids.get(key, last_id))
 
-    def room(key: Any, value: Any) -> int:
+    def room(key: Hashable, value: object) -> int:
         return 1 if type(value) is Stream and value.behind(last_ids[key], 1) else 0
 
     again = [*words[: -len(ids)], *map(shown_id, ids)]  # pin `$` to its current value
@@ -174,7 +175,7 @@ def _from_id(word: Any) -> int:
     return read_id(word)
 
 
-def _groups(store: Store, asked: StreamRead) -> list[tuple[Any, Stream, ConsumerGroup, int]]:
+def _groups(store: Store, asked: StreamRead) -> list[tuple[Hashable, Stream, ConsumerGroup, int]]:
     """Each key with its stream, the group, and the id to read from. Raises CommandError."""
     found = []
     for at in range(len(asked.keys)):
@@ -187,19 +188,19 @@ def _groups(store: Store, asked: StreamRead) -> list[tuple[Any, Stream, Consumer
     return found
 
 
-def _wait(asked: StreamRead) -> Any:
+def _wait(asked: StreamRead) -> NilArray | Wait:
     if asked.seconds is None:
         return NIL_ARRAY
     name = asked.group
 
-    def room(key: Any, value: Any) -> int:
+    def room(key: Hashable, value: Any) -> int:
         group = group_of(value, name) if type(value) is Stream else None
         if group is None:
             return sys.maxsize  # wake everyone, to report that the group is gone
         new = len(value.behind(group.last_id, _WOKEN_MAX))
         return -(-new // asked.most)  # each client takes up to COUNT entries
 
-    def revise(words: Any, peek: Any) -> Any:
+    def revise(words: Words, peek: Callable[[Hashable], object]) -> Words:
         for key in asked.keys:
             if type(peek(key)) is not Stream:
                 raise Unblocked("the stream key no longer exists")
@@ -210,7 +211,7 @@ def _wait(asked: StreamRead) -> Any:
     return wait
 
 
-def _nothing_new(context: Context, words: Words) -> Any:
+def _nothing_new(context: Context, words: Words) -> object:
     """Answer without the log if there are no new entries."""
     asked = _asked(words, True)
     for _, value, group, from_id in _groups(context.store, asked):
@@ -251,7 +252,7 @@ def _estimate(context: Context, words: Words) -> int:
     effects=effects.group_read,
     waits_if=_blocks, events=events.new_consumers,
 )  # fmt: skip
-def do_xreadgroup(context: Context, words: Words) -> Any:
+def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
     asked, store = _asked(words, True), context.store
     found = ByKey()
     for key, value, group, from_id in _groups(store, asked):
@@ -279,7 +280,7 @@ def _deliver(
 
 def _history(
     store: Store, value: Stream, group: ConsumerGroup, from_id: int, asked: StreamRead
-) -> list[Any]:
+) -> list[object]:
     """Redeliver a consumer's pending entries. Deleted entries come back as nil."""
     consumer = consumer_of(value, group, asked.consumer, store, is_active=False)
     found: list[Any] = []

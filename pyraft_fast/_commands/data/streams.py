@@ -24,7 +24,7 @@ from pyraft_fast._commands.types.streams import (
 from pyraft_fast._commands.words import Words, arity_error, integer, option, syntax_error
 from pyraft_fast._rdb.streams import BLOCK_ENTRIES
 from pyraft_fast.errors import CommandError, WrongType
-from pyraft_fast.protocol.replies import NIL_ARRAY
+from pyraft_fast.protocol.replies import NIL_ARRAY, NilArray
 
 COMMANDS: Final = Commands("stream")
 
@@ -32,14 +32,14 @@ _LIMIT: Final = 100 * BLOCK_ENTRIES  # the default LIMIT when trimming with `~`
 _NEXT: Final = -1  # XADD with `*`: generate the id
 
 
-def stream(value: Any) -> Stream | None:
+def stream(value: object) -> Stream | None:
     """`value` as a stream, or None. Raises WrongType."""
     if value is None or type(value) is Stream:
         return value
     raise WrongType
 
 
-def shown(entry: Entry) -> list[Any]:
+def shown(entry: Entry) -> list[object]:
     """An entry as clients see it: its id, and its fields and values."""
     return [shown_id(entry[0]), entry[1:]]
 
@@ -153,7 +153,7 @@ def _next_id(value: Stream, wanted: int, is_open: bool, now_ms: int) -> int:
     "XADD key [NOMKSTREAM] [MAXLEN|MINID threshold] [LIMIT count] <*|id> field value ...", "5.0.0",
     "Appends an entry to a stream.", level=2, fast=True, repeatable=True, events=events.added_entry,
 )  # fmt: skip
-def do_xadd(context: Context, words: Words) -> Any:
+def do_xadd(context: Context, words: Words) -> str | None:
     options = _PLAIN if words[2] == "*" else _options(words, True)
     at, trim, makes, wanted, is_open = options
     fields = list(words[at + 1 :])
@@ -243,7 +243,9 @@ def do_xlen(context: Context, words: Words) -> int:
     return 0 if value is None else len(value)
 
 
-def _range(context: Context, words: Words, start: int, end: int, is_back: bool) -> Any:
+def _range(
+    context: Context, words: Words, start: int, end: int, is_back: bool
+) -> list[list[object]] | NilArray:
     count = -1
     for at in range(4, len(words), 2):
         if option(words[at]) != "COUNT" or at + 1 == len(words):
@@ -259,7 +261,7 @@ def _range(context: Context, words: Words, start: int, end: int, is_back: bool) 
 
 
 @COMMANDS.read("XRANGE key start end [COUNT count]", "5.0.0", "Returns entries between two ids.")
-def do_xrange(context: Context, words: Words) -> Any:
+def do_xrange(context: Context, words: Words) -> list[list[object]] | NilArray:
     start = read_start(words[2])
     return _range(context, words, start, read_end(words[3]), False)
 
@@ -267,6 +269,6 @@ def do_xrange(context: Context, words: Words) -> Any:
 @COMMANDS.read(
     "XREVRANGE key end start [COUNT count]", "5.0.0", "Returns entries between two ids, backwards."
 )
-def do_xrevrange(context: Context, words: Words) -> Any:
+def do_xrevrange(context: Context, words: Words) -> list[list[object]] | NilArray:
     start = read_start(words[3])
     return _range(context, words, start, read_end(words[2]), True)

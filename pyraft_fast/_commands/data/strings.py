@@ -58,7 +58,7 @@ def shown(value: Any) -> str:
     raise WrongType
 
 
-def is_string(value: Any) -> bool:
+def is_string(value: object) -> bool:
     """Whether the value counts as a string."""
     return isinstance(value, (str, int, float, bytes))
 
@@ -99,7 +99,7 @@ def overwrite(store: Store, key: Key, offset: int, patch: bytes, as_text: bool) 
 
 
 @COMMANDS.read("GET key", "1.0.0", "Returns a string.", fast=True)
-def do_get(context: Context, words: Words) -> Any:
+def do_get(context: Context, words: Words) -> str | None:
     key = words[1]
     store = context.store
     if key in store.deadlines and not store.check_ttl(key):
@@ -130,7 +130,7 @@ def _has_nx(words: Words) -> bool:
     return False
 
 
-def _already_set(context: Context, words: Words) -> Any:
+def _already_set(context: Context, words: Words) -> object:
     """Answer SET ... NX without the log if the key exists, as it does while a lock is held."""
     store = context.store
     options, unit, when = _read_options(words, 3, "set")
@@ -157,12 +157,12 @@ def _set_level(words: Words) -> int:
     return rules.COMPARING_SET if _compared_at(words) else 0
 
 
-def _passes(condition: str, old: Any, compared: Any) -> bool:
+def _passes(condition: str, old: object, compared: object) -> bool:
     """Evaluate IFEQ or IFNE for a stored value, or for None. Raises WrongType."""
     return (old is not None and shown(old) == shown(compared)) == (condition == "IFEQ")
 
 
-def _on_set(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     words, key = diff.words, diff.words[1]
     options, unit, _ = _read_options(words, 3, "set")
     at = _compared_at(words)
@@ -182,7 +182,7 @@ def _on_set(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
     weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.Rule(_on_set),
     level_for=_set_level,
 )  # fmt: skip
-def do_set(context: Context, words: Words) -> Any:
+def do_set(context: Context, words: Words) -> str | bool | None:
     key = words[1]
     store = context.store
     if len(words) == 3:
@@ -198,14 +198,14 @@ def do_set(context: Context, words: Words) -> Any:
     return True
 
 
-def _set_with_options(store: Store, key: Key, words: Words) -> Any:
+def _set_with_options(store: Store, key: Key, words: Words) -> str | bool | None:
     options, unit, when = _read_options(words, 3, "set")
     compares = "IFEQ" in options or "IFNE" in options
     if compares and store.level < rules.COMPARING_SET:
         raise syntax_error()
     deadline = deadline_of(store, when, unit, "set") if unit else None
     exists = store.has_for_write(key)
-    reply: Any = _old(store, key) if "GET" in options else True
+    reply: str | bool | None = _old(store, key) if "GET" in options else True
     is_refused = ("NX" if exists else "XX") in options
     if compares:
         at = _compared_at(words)
@@ -216,7 +216,7 @@ def _set_with_options(store: Store, key: Key, words: Words) -> Any:
     return reply
 
 
-def _assign(store: Store, key: Key, value: Any, deadline: int | None, keeps_ttl: bool) -> None:
+def _assign(store: Store, key: Key, value: object, deadline: int | None, keeps_ttl: bool) -> None:
     if deadline is not None and store.is_due(deadline):
         store.delete(key)
     elif keeps_ttl:
@@ -228,7 +228,7 @@ def _assign(store: Store, key: Key, value: Any, deadline: int | None, keeps_ttl:
         store.set_deadline(key, deadline)
 
 
-def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, Any]:
+def _read_options(words: Words, at: int, name: str) -> tuple[set[str], str, object]:
     """Parse the options of SET, MSETEX or GETEX, starting at word `at`.
 
     Returns the flags, the expiry unit and the expiry value. Without an expiry, the last two are ""
@@ -277,7 +277,7 @@ _ALLOWED: Final[dict[str, dict[str, set[str]]]] = {
     "SETEX key seconds value", "2.0.0", "Sets a string with a time to live.", key_flags="OW update",
     events=events.set_expiring,
 )  # fmt: skip
-def do_setex(context: Context, words: Words) -> Any:
+def do_setex(context: Context, words: Words) -> bool:
     return _set_until(context.store, words, "EX", "setex")
 
 
@@ -285,7 +285,7 @@ def do_setex(context: Context, words: Words) -> Any:
     "PSETEX key milliseconds value", "2.6.0", "Sets a string with a time to live.",
     key_flags="OW update", events=events.set_expiring,
 )  # fmt: skip
-def do_psetex(context: Context, words: Words) -> Any:
+def do_psetex(context: Context, words: Words) -> bool:
     return _set_until(context.store, words, "PX", "psetex")
 
 
@@ -312,7 +312,7 @@ def do_setnx(context: Context, words: Words) -> int:
     "GETSET key value", "1.0.0", "Sets a string and returns the old one.", weigh=of_old_and_new,
     access="RW", fast=True, events=events.always("set"),
 )  # fmt: skip
-def do_getset(context: Context, words: Words) -> Any:
+def do_getset(context: Context, words: Words) -> str | None:
     store = context.store
     old = _old(store, words[1])
     store.put(words[1], words[2])
@@ -323,7 +323,7 @@ def do_getset(context: Context, words: Words) -> Any:
     "GETDEL key", "6.2.0", "Returns a string and removes its key.", idle=missing(nothing),
     weigh=of_old, grows=False, access="RW", fast=True, key_flags="RW delete", events=events.deleted,
 )  # fmt: skip
-def do_getdel(context: Context, words: Words) -> Any:
+def do_getdel(context: Context, words: Words) -> str | None:
     store = context.store
     old = _old(store, words[1])
     if old is not None:
@@ -336,7 +336,7 @@ def do_getdel(context: Context, words: Words) -> Any:
     "Returns a string and sets its expiry time.", weigh=of_old, grows=False, access="RW", fast=True,
     events=events.getex,
 )  # fmt: skip
-def do_getex(context: Context, words: Words) -> Any:
+def do_getex(context: Context, words: Words) -> str | None:
     store = context.store
     key = words[1]
     options, unit, when = _read_options(words, 2, "getex")
@@ -354,7 +354,7 @@ def do_getex(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.read("MGET key ...", "1.0.0", "Returns strings.", fast=True)
-def do_mget(context: Context, words: Words) -> list[Any]:
+def do_mget(context: Context, words: Words) -> list[str | None]:
     find = context.store.find
     values = []
     for key in words[1:]:
@@ -367,7 +367,7 @@ def do_mget(context: Context, words: Words) -> list[Any]:
     "MSET key value ...", "1.0.1", "Sets strings.", keys=PAIRS, key_flags="OW update",
     events=events.set_several,
 )  # fmt: skip
-def do_mset(context: Context, words: Words) -> Any:
+def do_mset(context: Context, words: Words) -> bool:
     if len(words) % 2 == 0:
         raise arity_error("mset")
     store = context.store
@@ -398,7 +398,7 @@ def do_msetnx(context: Context, words: Words) -> int:
     return 1
 
 
-def _on_msetex(diff: events.KeyDiff, reply: Any) -> Iterator[events.Event]:
+def _on_msetex(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     keys = diff.spec.keys.of(diff.words) if reply else []
     unit = _read_options(diff.words, 2 + 2 * len(keys), "msetex")[1] if keys else ""
     for key in keys:

@@ -6,7 +6,7 @@ it with a few integer operations (Hyyrö, "Bit-parallel LCS-length computation r
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import is_string
@@ -15,7 +15,7 @@ from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import Keys
-from pyraft_fast._commands.words import Words, integer, option, syntax_error, text
+from pyraft_fast._commands.words import Reply, Words, integer, option, syntax_error, text
 from pyraft_fast.errors import CommandError
 
 COMMANDS: Final = Commands("string")
@@ -134,7 +134,7 @@ def _count(table: bytes, to: int) -> int:
     "Returns the longest common subsequence of two strings.", keys=Keys(1, 2, 1),
     complexity="O(N*M), where N and M are the lengths of the strings", price=costs.subsequence,
 )  # fmt: skip
-def do_lcs(context: Context, words: Words) -> Any:
+def do_lcs(context: Context, words: Words) -> Reply:
     values = [context.store.find(key) for key in words[1:3]]
     if not all(value is None or is_string(value) for value in values):
         raise CommandError("The specified keys must contain string values")

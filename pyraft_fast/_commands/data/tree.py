@@ -10,7 +10,7 @@ Attributes come as pairs of words, or as one JSON object whose inner objects are
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from pyraft_fast._commands.spec import Commands, not_in_groups
 from pyraft_fast._commands.state.store import Context, Store
@@ -29,7 +29,7 @@ ROOT: Final = "the root has no attributes and cannot be made or removed"
 NESTING: Final = NESTING_MAX - 4  # a snapshot adds levels of its own
 
 
-def _names(path: Any) -> list[str]:
+def _names(path: object) -> list[str]:
     names = [name for name in str(path).split("/") if name]
     if len(names) > NESTING:
         raise CommandError(f"path is deeper than {NESTING} nodes")
@@ -84,7 +84,7 @@ def _word(value: str) -> str:
         raise CommandError("JSON holds a surrogate that stands for no character") from None
 
 
-def _refuse_constant(name: str) -> Any:
+def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(name)
 
 

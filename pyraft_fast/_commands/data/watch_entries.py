@@ -29,7 +29,7 @@ def do_unwatch(context: Context, words: Words) -> None:
             store.watches.end(Watch(*name))
 
 
-def do_exec(context: Context, words: Words) -> Any:
+def do_exec(context: Context, words: Words) -> object:
     """Apply `EXEC name writes [database ...]`. Databases are listed unless only 0 is watched.
 
     A write to a database other than 0 has its offset before its name.

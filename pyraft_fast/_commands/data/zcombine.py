@@ -6,7 +6,7 @@ in Redis, because the order affects the last digit of a sum.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -36,12 +36,12 @@ class _ScoredSet(Mapping[Any, float]):
     def __init__(self, members: RedisSet) -> None:
         self._members = members
 
-    def __getitem__(self, member: Any) -> float:
+    def __getitem__(self, member: Hashable) -> float:
         if member in self._members.places:
             return 1.0
         raise KeyError(member)
 
-    def __iter__(self) -> Iterator[Any]:
+    def __iter__(self) -> Iterator[Hashable]:
         return iter(self._members.items)
 
     def __len__(self) -> int:
@@ -76,7 +76,7 @@ def _max(one: float, other: float) -> float:
 _AGGREGATES: Final[dict[str, Aggregate]] = {"SUM": _sum, "MIN": _min, "MAX": _max}
 
 
-def _scores(value: Any) -> Scores:
+def _scores(value: object) -> Scores:
     """A stored value as a mapping from members to scores. Raises WrongType."""
     if value is None:
         return {}
@@ -125,7 +125,7 @@ def _read_options(rest: Words, count: int, allowed: frozenset[str]) -> _CombineO
     return _CombineOptions(weights, aggregate, has_scores, limit)
 
 
-def _union(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
+def _union(sources: list[_Source], aggregate: Aggregate) -> dict[str, float]:
     result: dict[Any, float] = {}
     for scores, weight in sources:
         for member, score in scores.items():
@@ -137,7 +137,7 @@ def _union(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
     return result
 
 
-def _inter(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
+def _inter(sources: list[_Source], aggregate: Aggregate) -> dict[str, float]:
     (smallest, first_weight), *others = sources
     result: dict[Any, float] = {}
     for member, score in smallest.items():
@@ -154,13 +154,16 @@ def _inter(sources: list[_Source], aggregate: Aggregate) -> dict[Any, float]:
     return result
 
 
-def _operands(find: Callable[[Key], Any], keys: Words) -> dict[Key, Scores]:
+def _operands(find: Callable[[Key], object], keys: Words) -> dict[Key, Scores]:
     """The members and scores at each distinct key."""
     return {key: _scores(find(key)) for key in dict.fromkeys(keys)}
 
 
 def _combined(
-    find: Callable[[Key], Any], words: Words, at: int, combine: Callable[..., dict[Any, float]]
+    find: Callable[[Key], object],
+    words: Words,
+    at: int,
+    combine: Callable[..., dict[str, float]],
 ) -> tuple[SortedSet, bool]:
     """Compute the union or intersection, and tell whether WITHSCORES was given.
 
@@ -187,7 +190,7 @@ _READ_OPTIONS: Final = _STORE_OPTIONS | {"WITHSCORES"}
 
 
 def _difference(
-    find: Callable[[Key], Any], words: Words, at: int, allowed: frozenset[str]
+    find: Callable[[Key], object], words: Words, at: int, allowed: frozenset[str]
 ) -> tuple[SortedSet, bool]:
     keys, rest = _read_keys(words, at)
     known = _operands(find, keys)

@@ -6,6 +6,7 @@ Every range is first converted to (start, stop) ranks, so the commands share the
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from math import inf
 from typing import Any, Final
 
@@ -52,7 +53,7 @@ class _RangeOptions:
         self.most = most  # negative: all
 
 
-def _score_bound(word: Any) -> _Bound:
+def _score_bound(word: object) -> _Bound:
     text = str(word)
     if text.startswith("("):
         return _Bound(_loose_number(text[1:]), True)
@@ -76,7 +77,7 @@ def _loose_number(text: str) -> float:
         raise
 
 
-def _lex_bound(word: Any) -> _Bound:
+def _lex_bound(word: object) -> _Bound:
     text = str(word)
     if text in ("-", "+"):
         return _Bound(None, text == "+")
@@ -128,7 +129,9 @@ def _read_options(words: Words, by: str, backwards: bool, modern: bool) -> _Rang
     return _RangeOptions(by, backwards, scores, offset, count)
 
 
-def _range(context: Context, words: Words, by: str, backwards: bool, modern: bool = False) -> Any:
+def _range(
+    context: Context, words: Words, by: str, backwards: bool, modern: bool = False
+) -> Sequence[str | float]:
     options = _read_options(words, by, backwards, modern)
     low, high = words[2], words[3]
     if options.by == "RANK":
@@ -152,7 +155,9 @@ def _range(context: Context, words: Words, by: str, backwards: bool, modern: boo
     return _shown(value, start, stop, options)
 
 
-def _by_rank(context: Context, key: Key, first: int, last: int, options: _RangeOptions) -> Any:
+def _by_rank(
+    context: Context, key: Key, first: int, last: int, options: _RangeOptions
+) -> Sequence[str | float]:
     value = zset_or_view(context.store.peek(key))
     if value is None:
         return []
@@ -163,7 +168,7 @@ def _by_rank(context: Context, key: Key, first: int, last: int, options: _RangeO
     return _shown(value, start, stop, options)
 
 
-def _shown(value: Ranked, start: int, stop: int, options: _RangeOptions) -> Any:
+def _shown(value: Ranked, start: int, stop: int, options: _RangeOptions) -> Sequence[str | float]:
     if start >= stop:
         return []
     if options.scores:
@@ -188,7 +193,7 @@ def do_zrange(context: Context, words: Words) -> Any:
 
 
 @COMMANDS.read("ZREVRANGE key start stop [WITHSCORES]", "1.2.0", "Returns a range in reverse.")
-def do_zrevrange(context: Context, words: Words) -> Any:
+def do_zrevrange(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "RANK", backwards=True)
 
 
@@ -196,7 +201,7 @@ def do_zrevrange(context: Context, words: Words) -> Any:
     "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]", "1.0.5",
     "Returns a range by score.",
 )  # fmt: skip
-def do_zrangebyscore(context: Context, words: Words) -> Any:
+def do_zrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "SCORE", backwards=False)
 
 
@@ -204,12 +209,12 @@ def do_zrangebyscore(context: Context, words: Words) -> Any:
     "ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]", "2.2.0",
     "Returns a range by score, in reverse.",
 )  # fmt: skip
-def do_zrevrangebyscore(context: Context, words: Words) -> Any:
+def do_zrevrangebyscore(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "SCORE", backwards=True)
 
 
 @COMMANDS.read("ZRANGEBYLEX key min max [LIMIT offset count]", "2.8.9", "Returns a lexical range.")
-def do_zrangebylex(context: Context, words: Words) -> Any:
+def do_zrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "LEX", backwards=False)
 
 
@@ -217,7 +222,7 @@ def do_zrangebylex(context: Context, words: Words) -> Any:
     "ZREVRANGEBYLEX key max min [LIMIT offset count]", "2.8.9",
     "Returns a lexical range in reverse.",
 )  # fmt: skip
-def do_zrevrangebylex(context: Context, words: Words) -> Any:
+def do_zrevrangebylex(context: Context, words: Words) -> Sequence[str | float]:
     return _range(context, words, "LEX", backwards=True)
 
 

@@ -19,6 +19,7 @@ from pyraft_fast._commands.types import Pairs, SortedSet
 from pyraft_fast._commands.words import (
     INT64_MAX,
     OUT_OF_RANGE,
+    Reply,
     Words,
     arity_error,
     count_of,
@@ -43,14 +44,14 @@ _LOOKED_UP_MAX: Final = 100  # look up by rank up to 1 member in this many; beyo
 _ZADD_OPTIONS: Final = frozenset({"NX", "XX", "GT", "LT", "CH", "INCR"})
 
 
-def zset(value: Any) -> SortedSet | None:
+def zset(value: object) -> SortedSet | None:
     """`value` as a sorted set, or None. Raises WrongType."""
     if value is None or type(value) is SortedSet:
         return value
     raise WrongType
 
 
-def zset_or_view(value: Any) -> Ranked | None:
+def zset_or_view(value: object) -> Ranked | None:
     """Like `zset`, for a value that may be a view."""
     return value if type(value) is PackedSortedSet else zset(value)
 
@@ -59,7 +60,7 @@ def zset_or_view(value: Any) -> Ranked | None:
     "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member ...", "1.2.0", "Adds members.", fast=True,
     repeatable=True, events=events.added_scores,
 )  # fmt: skip
-def do_zadd(context: Context, words: Words) -> Any:
+def do_zadd(context: Context, words: Words) -> int | float | None:
     store = context.store
     key = words[1]
     if len(words) != 4 or option(words[2]) in _ZADD_OPTIONS:
@@ -89,7 +90,7 @@ def _zadd_options(words: Words) -> tuple[set[str], int]:
     return options, at
 
 
-def _zadd_with_options(store: Store, words: Words) -> Any:
+def _zadd_with_options(store: Store, words: Words) -> int | float | None:
     options, at = _zadd_options(words)
     pairs = [(words[i + 1], number(words[i])) for i in range(at, len(words), 2)]
     value = zset_or_view(store.edit(words[1], words, SortedSet))
@@ -182,7 +183,7 @@ def do_zcard(context: Context, words: Words) -> int:
     return 0 if value is None else len(value)
 
 
-def _rank(store: Store, words: Words, from_highest: bool) -> Any:
+def _rank(store: Store, words: Words, from_highest: bool) -> Reply:
     has_option = len(words) > 3
     if len(words) > 4:
         raise arity_error(str(words[0]).lower())
@@ -200,7 +201,7 @@ def _rank(store: Store, words: Words, from_highest: bool) -> Any:
     "ZRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the lowest score.",
     fast=True,
 )  # fmt: skip
-def do_zrank(context: Context, words: Words) -> Any:
+def do_zrank(context: Context, words: Words) -> Reply:
     return _rank(context.store, words, False)
 
 
@@ -208,7 +209,7 @@ def do_zrank(context: Context, words: Words) -> Any:
     "ZREVRANK key member [WITHSCORE]", "2.0.0", "Returns a member's rank from the highest score.",
     fast=True,
 )  # fmt: skip
-def do_zrevrank(context: Context, words: Words) -> Any:
+def do_zrevrank(context: Context, words: Words) -> Reply:
     return _rank(context.store, words, True)
 
 
@@ -217,7 +218,7 @@ def do_zrevrank(context: Context, words: Words) -> Any:
     idle=missing(list), weigh=of_lowest, grows=False, access="RW", fast=True, key_flags="RW delete",
     repeatable=True, events=events.if_returned("zpopmin"),
 )  # fmt: skip
-def do_zpopmin(context: Context, words: Words) -> Any:
+def do_zpopmin(context: Context, words: Words) -> list[object]:
     return _pop(context.store, words, 0)
 
 
@@ -226,11 +227,11 @@ def do_zpopmin(context: Context, words: Words) -> Any:
     idle=missing(list), weigh=of_highest, grows=False, access="RW", fast=True,
     key_flags="RW delete", repeatable=True, events=events.if_returned("zpopmax"),
 )  # fmt: skip
-def do_zpopmax(context: Context, words: Words) -> Any:
+def do_zpopmax(context: Context, words: Words) -> list[object]:
     return _pop(context.store, words, -1)
 
 
-def _pop(store: Store, words: Words, place: int) -> Any:
+def _pop(store: Store, words: Words, place: int) -> list[object]:
     """Pop from one end; [member, score] without a count, pairs with one."""
     if len(words) > 3:
         raise syntax_error()
@@ -240,7 +241,7 @@ def _pop(store: Store, words: Words, place: int) -> Any:
     if not value:
         return []
     if len(words) == 2:
-        reply: Any = list(value.pop_at(place))
+        reply: list[object] = list(value.pop_at(place))
     else:
         reply = Pairs([value.pop_at(place) for _ in range(min(count, len(value)))])
     if not value.scores:
@@ -249,7 +250,7 @@ def _pop(store: Store, words: Words, place: int) -> Any:
 
 
 @COMMANDS.read("ZRANDMEMBER key [count] [WITHSCORES]", "6.2.0", "Returns random members.")
-def do_zrandmember(context: Context, words: Words) -> Any:
+def do_zrandmember(context: Context, words: Words) -> Reply:
     count = count_of(words[2]) if len(words) > 2 else 1
     if len(words) > 4 or (len(words) == 4 and option(words[3]) != "WITHSCORES"):
         raise syntax_error()
@@ -276,7 +277,7 @@ def do_zrandmember(context: Context, words: Words) -> Any:
     "ZSCAN key cursor [MATCH pattern] [COUNT count]", "2.8.0", "Iterates over members.", pages=True,
     complexity=ITERATION, price=costs.page,
 )  # fmt: skip
-def do_zscan(context: Context, words: Words) -> list[Any]:
+def do_zscan(context: Context, words: Words) -> list[object]:
     store = context.store
     cursor = read_cursor(words[2])
     value = zset(store.find(words[1]))

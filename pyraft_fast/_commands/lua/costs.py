@@ -1,4 +1,4 @@
-"""What a command costs a script, in steps, beyond its arguments and its reply.
+"""The steps that a script is charged for a command, beyond its arguments and its reply.
 
 The interpreter charges for every value that it passes (`ext/lua/_lua_meter.pxi`). That covers
 LRANGE, but not SINTERCARD, which may read a million members and return one number. The spec of such
@@ -71,25 +71,25 @@ def each_argument(steps: int) -> Price:
     return lambda context, words, reply: steps * (len(words) - 1)
 
 
-def intersection(context: Context, words: Words, reply: Any) -> int:
+def intersection(context: Context, words: Words, reply: object) -> int:
     """The smallest source is looked up in all of them."""
     sources = _sizes(context, words)[words[0].lower().endswith("store") :]
     return 200 + 16 * len(sources) * min(sources, default=0)
 
 
-def difference(context: Context, words: Words, reply: Any) -> int:
+def difference(context: Context, words: Words, reply: object) -> int:
     """The first source is looked up in all of them."""
     sources = _sizes(context, words)[words[0].lower().endswith("store") :]
     return 200 + 16 * len(sources) * sum(sources[:1])
 
 
-def search(context: Context, words: Words, reply: Any) -> int:
+def search(context: Context, words: Words, reply: object) -> int:
     """A miss reads the whole list. A hit is cheaper, since queues find their jobs near an end."""
     is_miss = reply in (None, -1, []) or (reply == 0 and words[0].lower() == "lrem")
     return size_of(context, words[1]) // (1 if is_miss else 4)
 
 
-def pending(context: Context, words: Words, reply: Any) -> int:
+def pending(context: Context, words: Words, reply: Sized | None) -> int:
     """With IDLE, a reply shorter than asked for means that all pending entries were read."""
     if reply is None or len(words) < 8 or option(words[3]) != "IDLE" or len(reply) >= int(words[7]):
         return 0
@@ -97,12 +97,12 @@ def pending(context: Context, words: Words, reply: Any) -> int:
     return 4 * len(stream.groups[words[2]].deliveries)
 
 
-def stored(context: Context, words: Words, reply: Any) -> int:
+def stored(context: Context, words: Words, reply: object) -> int:
     """For a command that copies its result."""
     return 32 * size_of(context, words[1])
 
 
-def bit_range(context: Context, words: Words, reply: Any) -> int:
+def bit_range(context: Context, words: Words, reply: object) -> int:
     """For a command that reads a string, or the part between its bounds."""
     size = size_of(context, words[1])
     bounds = words[2:4] if words[0].lower() == "bitcount" else words[3:5]
@@ -112,27 +112,27 @@ def bit_range(context: Context, words: Words, reply: Any) -> int:
     return 12 * size
 
 
-def random_pick(context: Context, words: Words, reply: Any) -> int:
+def random_pick(context: Context, words: Words, reply: object) -> int:
     """A pick walks a part of the table."""
     return (size_of(context, words[1]) if len(words) > 1 else len(context.store.data)) // 32
 
 
-def area(context: Context, words: Words, reply: Any) -> int:
+def area(context: Context, words: Words, reply: object) -> int:
     """We cannot tell how many places were in the area, so assume up to 1,000."""
     return 5000 + 200 * min(sum(_sizes(context, words)), 1000)
 
 
-def subsequence(context: Context, words: Words, reply: Any) -> int:
+def subsequence(context: Context, words: Words, reply: object) -> int:
     """The table has a cell for each pair of bytes."""
     return 200 * (size_of(context, words[1]) + 4) * (size_of(context, words[2]) + 4)
 
 
-def keyspace(context: Context, words: Words, reply: Any) -> int:
+def keyspace(context: Context, words: Words, reply: object) -> int:
     """For a command that visits every key."""
     return 8 * len(context.store.data)
 
 
-def page(context: Context, words: Words, reply: Any) -> int:
+def page(context: Context, words: Words, reply: object) -> int:
     """A page of SCAN or its relatives, of which MATCH may have hidden most."""
     is_keyspace = words[0].lower() == "scan"
     size = len(context.store.data) if is_keyspace else size_of(context, words[1])

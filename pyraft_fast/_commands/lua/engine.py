@@ -61,7 +61,7 @@ class NoRoom(Exception):
     """The script took more memory than the interpreter may have."""
 
 
-def _may_call(running: libraries.Random, *words: Any) -> Any:
+def _may_call(running: libraries.Random, *words: object) -> object:
     """`redis.acl_check_cmd`. Raises ValueError."""
     if not words:
         raise ValueError(NO_WORDS)
@@ -88,15 +88,15 @@ def _bytecode(name: str) -> bytes:
 
 
 def _json_patterns(level: int) -> list[bytes]:
-    """What ends a run of plain text in a string, begins a number, and is called one in errors."""
+    """Lua patterns for the end of plain text, the start of a number, and a number in errors."""
     if level < rules.NEWER_SCRIPTS:
         return [b'["\\%z\x01-\x1f]', b"[%d%-]", b"[%d%-]"]
     start = b"[%d%-%+iInN]"  # Redis accepts +1, inf and NaN, and control characters in strings
     return [b'["\\%z]', start, b"[%d%-%+]" if level >= rules.ISOLATED_SCRIPTS else start]
 
 
-def _host(running: libraries.Random, level: int, too_long: bytes) -> dict[bytes, Any]:
-    """What the sandbox gets from Python. Its order shapes the heap, so no set may decide it."""
+def _host(running: libraries.Random, level: int, too_long: bytes) -> dict[bytes, object]:
+    """The sandbox's host functions and constants. Their order shapes the heap, so use no set."""
     version = (7, 4, 0) if level >= rules.NEWER_SCRIPTS else (7, 0, 0)
     is_isolated = level >= rules.ISOLATED_SCRIPTS
     parts = {name: _bytecode(name) if is_isolated else SOURCES[name] for name in SOURCES}
@@ -189,7 +189,7 @@ class Interpreter:
         arguments: list[str],
         journal: ReplyJournal,
         function: str | None = None,
-    ) -> Any:
+    ) -> object:
         """Run a script and return its result. Raises NoRoom, ReplyError or CommandError."""
         image = self.check(sha, text, function is not None)
         if image:
@@ -225,7 +225,7 @@ class ReplyJournal:
         self._had: list[tuple[Any, int]] = []
         self._again: list[tuple[Any, int]] = []  # still to be replayed, newest first
 
-    def call(self, words: list[str]) -> Any:
+    def call(self, words: list[str]) -> object:
         """Run a command and return its handler's result. Raises RaftException."""
         raise NotImplementedError
 
@@ -251,7 +251,7 @@ class ReplyJournal:
             self._seed = self.draw()
         return self._seed
 
-    def next(self, words: list[str] | None, protocol: int) -> Any:
+    def next(self, words: list[str] | None, protocol: int) -> object:
         """Return the reply to the script's next command, as a client would parse it."""
         if self._again:
             reply, self.steps = self._again.pop()
@@ -315,7 +315,7 @@ class LuaEngine:
         arguments: list[str],
         journal: ReplyJournal,
         function: str | None = None,
-    ) -> Any:
+    ) -> object:
         """Run a script and return its result. Raises ReplyError or CommandError.
 
         If `function` is given, `text` is a library and that function is called. An empty name lists

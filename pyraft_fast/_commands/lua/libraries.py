@@ -18,10 +18,10 @@ SIZE_MAX: Final = 32  # the largest n in the format `i<n>`
 Answer = tuple[bool, Any]
 
 
-def answering(function: Callable[..., Any]) -> Callable[..., Answer]:
+def answering(function: Callable[..., object]) -> Callable[..., Answer]:
     """Wrap a function so that it returns (True, result), or (False, message) for bad arguments."""
 
-    def call(*arguments: Any) -> Answer:
+    def call(*arguments: object) -> Answer:
         try:
             return True, function(*arguments)
         except (TypeError, ValueError, OverflowError, IndexError, struct.error) as error:
@@ -33,7 +33,7 @@ def answering(function: Callable[..., Any]) -> Callable[..., Answer]:
 # bit
 
 
-def _word(value: Any) -> int:
+def _word(value: object) -> int:
     """A number as 32 bits."""
     if isinstance(value, bytes):
         value = float(value)
@@ -53,7 +53,7 @@ def _rolled(value: int, by: int) -> int:
 
 
 def _folded(function: Callable[[int, int], int]) -> Callable[..., int]:
-    def fold(first: Any, *others: Any) -> int:
+    def fold(first: object, *others: object) -> int:
         found = _word(first)
         for other in others:
             found = function(found, _word(other))
@@ -89,7 +89,7 @@ BIT: Final[dict[str, Callable[..., Any]]] = {
 class _Format:
     """Parses a format. `<`, `>`, `=` and `!n` set byte order and alignment; the rest are values."""
 
-    def __init__(self, text: Any) -> None:
+    def __init__(self, text: object) -> None:
         if not isinstance(text, bytes):
             raise TypeError("#1 to 'struct': string expected")
         self._text = text.decode("latin-1")
@@ -191,7 +191,7 @@ def _unpack(form: Any, data: Any, start: Any = 1) -> tuple[Any, ...]:
     return (*found_all, place + 1)
 
 
-def _size(form: Any) -> int:
+def _size(form: object) -> int:
     read, size = _Format(form), 0
     while (found := read.next(size)) is not None:
         if found[0] == "s" or (found[0] == "c" and found[1] == 0):
@@ -200,7 +200,7 @@ def _size(form: Any) -> int:
     return size
 
 
-def _unpack_answer(*arguments: Any) -> tuple[Any, ...]:
+def _unpack_answer(*arguments: object) -> tuple[object, ...]:
     ok, found = answering(_unpack)(*arguments)
     return (True, *found) if ok else (False, found)
 
@@ -212,7 +212,7 @@ STRUCT: Final[dict[str, Callable[..., Any]]] = {
 }
 
 
-def double_bytes(value: Any) -> bytes:
+def double_bytes(value: float) -> bytes:
     """Encode a float for msgpack: in four bytes if that is exact, otherwise in eight."""
     value = float(value)
     try:
@@ -238,11 +238,11 @@ class Random:
         self._begun: Any = None  # the journal that `_state` belongs to
         self._state = 0
 
-    def seed(self, value: Any) -> None:
+    def seed(self, value: float) -> None:
         """`math.randomseed(value)`."""
         self._begun, self._state = self.journal, (int(value) & WORD) << 16 | 0x330E
 
-    def random(self, *bounds: Any) -> float:
+    def random(self, *bounds: float) -> float:
         """`math.random([[low,] high])`. Raises ValueError."""
         if self._begun is not self.journal:
             self._begun, self._state = self.journal, self.journal.seed()

@@ -45,7 +45,7 @@ class ScriptScans(Scans):
         self._copies: dict[Any, tuple[dict[Any, None], HashOrder]] = {}
         self.steps = 0
 
-    def run(self, handler: Handler, context: Context, words: Words) -> Any:
+    def run(self, handler: Handler, context: Context, words: Words) -> object:
         """Run a command of the SCAN family with these cursors."""
         self.steps = 0
         shared, context.store.scans = context.store.scans, self
@@ -95,7 +95,7 @@ def _elements_bytes(value: Any) -> int:
     return count * sum(map(_text_bytes, sample + values)) // len(sample)
 
 
-def _text_bytes(value: Any) -> int:
+def _text_bytes(value: object) -> int:
     return OVERHEAD_BYTES + (len(raw(value)) if isinstance(value, str) else 0)
 
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.protocol.replies import Status
 
 
-def packed(value: Any, protocol: int) -> Any:
+def packed(value: object, protocol: int) -> object:
     """A handler's result in a compact form that later commands cannot change."""
     kind = type(value)
     if kind is str or kind is int or kind is Status or value is None:
@@ -16,7 +14,7 @@ def packed(value: Any, protocol: int) -> Any:
     return encode(value, protocol)
 
 
-def unpacked(reply: Any) -> Any:
+def unpacked(reply: object) -> object:
     """A packed reply as a client would parse it."""
     if type(reply) is not bytes:
         return reply

@@ -13,6 +13,7 @@ from itertools import count
 from typing import Annotated, Any, Final, NamedTuple
 
 from pyraft_fast._commands.notifications.channels import KINDS, Channels, Query
+from pyraft_fast._commands.words import Reply
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import convert, one_of
@@ -52,7 +53,7 @@ class Census:
         self._polls: dict[int, Poll] = {}
         self._pieces: dict[str, list[bytes]] = {}  # of the note that each node is sending
 
-    def answer(self, query: Query, reply: Callable[[Any], Any]) -> Any:
+    def answer(self, query: Query, reply: Callable[[Counter[str]], Reply]) -> Reply | Future:
         """`reply` of the counts of all nodes, or a future of it if other nodes have to be asked."""
         poll = Poll(set(self._peers()), Counter(self._channels.count(query)), reply, Future())
         if not poll.missing:
@@ -93,7 +94,7 @@ class Census:
             if not poll.missing:
                 self._finish(number)
 
-    def _send_pieces(self, nid: str, kind: int, message: list[Any]) -> None:
+    def _send_pieces(self, nid: str, kind: int, message: list[object]) -> None:
         data = packb(message)
         starts = range(0, len(data), PIECE_BYTES)
         for at, start in enumerate(starts):

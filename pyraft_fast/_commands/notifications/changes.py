@@ -6,7 +6,7 @@ it must fetch its handlers again.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any, Final
 
 from pyraft_fast._commands.notifications.channels import Channels
@@ -105,7 +105,7 @@ class KeyObservers:
         if self._is_tracked and not self._is_noting:
             self.tracking.changed([key], by_command=False)
 
-    def fields_expired(self, key: Key, database: int, fields: list[Any] | None) -> None:
+    def fields_expired(self, key: Key, database: int | str, fields: list[Hashable] | None) -> None:
         """Report that fields of a hash have expired. None stands for its last ones."""
         if self.hides_expiry is not None and self.hides_expiry(key, database, fields):
             return
@@ -123,7 +123,7 @@ class KeyObservers:
     def _noting(self, spec: CommandSpec, function: Handler) -> Handler:
         changes_in_place = not (spec.is_built_in and spec.copies)
 
-        def run_on_one_key(node: Any, words: Words) -> Any:
+        def run_on_one_key(node: Any, words: Words) -> object:
             tracker = node.store.tracker
             tracker.see(changes_in_place)
             self._is_noting = True
@@ -133,7 +133,7 @@ class KeyObservers:
                 self._is_noting = False
                 self.tracking.changed(tracker.take_seen())
 
-        def run(node: Any, words: Words) -> Any:
+        def run(node: Any, words: Words) -> object:
             tracker = [store.tracker for store in node.store.databases.selectable()]
             for each in tracker:
                 each.see(changes_in_place)

@@ -26,7 +26,7 @@ class PubSubMessage:
 
     __slots__ = ("_words", "encoded")
 
-    def __init__(self, *words: Any) -> None:
+    def __init__(self, *words: object) -> None:
         self._words = words
         self.encoded: list[bytearray | None] = [None] * 4  # cached by RESP version
 

@@ -11,7 +11,7 @@ command, because a script would then behave differently on nodes with subscriber
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
@@ -98,17 +98,17 @@ def _is_live(store: Database, key: Key) -> bool:
     return deadline is None or not store.is_due(deadline)
 
 
-def _differs(diff: KeyDiff, reply: Any) -> bool:
+def _differs(diff: KeyDiff, reply: object) -> bool:
     key = diff.words[1]
     return key in diff.store.data and _bytes(diff.was.get(key)) != _bytes(diff.store.data[key])
 
 
-def _bytes(value: Any) -> bytes | None:
+def _bytes(value: object) -> bytes | None:
     """A bitmap can be stored in either of two forms."""
     return value if value is None or type(value) is bytes else raw(str(value))
 
 
-def _writes_bits(diff: KeyDiff, reply: Any) -> bool:
+def _writes_bits(diff: KeyDiff, reply: list[int | None]) -> bool:
     """BITFIELD creates its key even if all of its writes fail."""
     return any(answer is not None for answer in reply) and _differs(diff, reply)
 
@@ -116,7 +116,7 @@ def _writes_bits(diff: KeyDiff, reply: Any) -> bool:
 def when(name: str, has_changed: Callable[[KeyDiff, Any], bool]) -> Rule:
     """The rule of a command that may change its first key."""
 
-    def rule(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+    def rule(diff: KeyDiff, reply: object) -> Iterator[Event]:
         if has_changed(diff, reply):
             yield from diff.changed(diff.words[1], diff.kind, name)
         else:
@@ -149,14 +149,14 @@ set_bits: Final = when("setbit", _writes_bits)
 
 
 @Rule
-def set_expiring(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def set_expiring(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For SETEX and PSETEX."""
     yield from diff.changed(diff.words[1], STRING, "set")
     yield GENERIC, "expire", diff.words[1]
 
 
 @Rule
-def set_several(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def set_several(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For MSET and MSETNX."""
     if reply == 0 and reply is not False:  # of MSETNX
         return
@@ -169,7 +169,7 @@ def set_several(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def getex(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def getex(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For GETEX."""
     key = diff.words[1]
     if reply is None or len(diff.words) == 2:
@@ -183,7 +183,7 @@ def getex(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def deleted(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def deleted(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For a command that deletes its keys."""
     for key in dict.fromkeys(diff.words[1:]):
         if key in diff.was:
@@ -191,14 +191,14 @@ def deleted(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def removed(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def removed(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For a command that returns whether it has deleted its key."""
     if reply:
         yield GENERIC, "del", diff.words[1]
 
 
 @Rule
-def evicted(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def evicted(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For RAFT.EVICT."""
     for key in dict.fromkeys(diff.words[2:]):
         if key in diff.was and not diff.is_there(key):
@@ -206,7 +206,7 @@ def evicted(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def expire(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def expire(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For EXPIRE and its relatives."""
     key = diff.words[1]
     if reply:
@@ -214,7 +214,7 @@ def expire(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def renamed(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def renamed(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For RENAME and RENAMENX."""
     source, target = diff.words[1:3]
     if source != target and not (reply == 0 and reply is not False):
@@ -224,7 +224,7 @@ def renamed(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def copied(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def copied(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For COPY."""
     if reply:
         options = _upper(diff.words)
@@ -235,7 +235,7 @@ def copied(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def restored(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def restored(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For RESTORE."""
     key = diff.words[1]
     if diff.is_there(key):
@@ -246,7 +246,7 @@ def restored(diff: KeyDiff, reply: Any) -> Iterator[Event]:
 
 
 @Rule
-def moved_key(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def moved_key(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """For MOVE."""
     if reply:
         key, target = diff.words[1], int(diff.words[2])
@@ -263,7 +263,7 @@ def stores(name: str, place: int = 1) -> Rule:
 def may_store(kind: str, name: str) -> Rule:
     """The rule of a command with an optional STORE or STOREDIST."""
 
-    def rule(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+    def rule(diff: KeyDiff, reply: object) -> Iterator[Event]:
         options = _upper(diff.words[:-1])  # the last word may be a key of that name
         for word in ("STORE", "STOREDIST"):
             if word in options[2:]:
@@ -275,7 +275,7 @@ def may_store(kind: str, name: str) -> Rule:
 
 
 @Rule
-def moved_element(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def moved_element(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """LMOVE and its relatives."""
     if reply is None:
         return
@@ -294,7 +294,7 @@ def _sides(words: Words) -> list[str]:
 def popped(name: str) -> Rule:
     """The rule of a command whose reply names the key that it popped from."""
 
-    def rule(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+    def rule(diff: KeyDiff, reply: Sequence[Key] | None) -> Iterator[Event]:
         if reply:
             yield from diff.changed(reply[0], diff.kind, name)
 
@@ -302,7 +302,7 @@ def popped(name: str) -> Rule:
 
 
 @Rule
-def popped_several(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def popped_several(diff: KeyDiff, reply: Sequence[Key] | None) -> Iterator[Event]:
     """Like `popped`, with the direction after the keys."""
     if reply:
         count_at = diff.spec.keys.count_at
@@ -310,7 +310,7 @@ def popped_several(diff: KeyDiff, reply: Any) -> Iterator[Event]:
         yield from diff.changed(reply[0], diff.kind, POPS[str(end).upper()])
 
 
-def _move_member(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def _move_member(diff: KeyDiff, reply: object) -> Iterator[Event]:
     source, target = diff.words[1:3]
     if reply and source != target:
         yield from diff.changed(source, SET, "srem")
@@ -319,7 +319,7 @@ def _move_member(diff: KeyDiff, reply: Any) -> Iterator[Event]:
             yield SET, "sadd", target
 
 
-def _add_scores(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def _add_scores(diff: KeyDiff, reply: object) -> Iterator[Event]:
     if _scores(diff) != diff.before:
         name = str(diff.words[0]).lower()
         adds = name == "zincrby" or (name == "zadd" and "INCR" in _zadd_options(diff.words))
@@ -335,7 +335,7 @@ def _zadd_options(words: Words) -> list[str]:
     return options
 
 
-def _scores(diff: KeyDiff) -> dict[Any, Any]:
+def _scores(diff: KeyDiff) -> dict[str, float | None]:
     """The scores of all members that the command may name."""
     value = diff.store.data.get_unpacked(diff.words[1])
     if type(value) is not SortedSet:
@@ -364,7 +364,7 @@ def _streams(diff: KeyDiff) -> dict[Key, _StreamState]:
     return {key: _seen(diff, key) for key in diff.spec.keys.of(diff.words)}
 
 
-def _add_entry(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def _add_entry(diff: KeyDiff, reply: object) -> Iterator[Event]:
     if reply is not None:
         key = diff.words[1]
         yield from diff.created(key)
@@ -373,7 +373,7 @@ def _add_entry(diff: KeyDiff, reply: Any) -> Iterator[Event]:
             yield STREAM, "xtrim", key
 
 
-def _new_consumers(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def _new_consumers(diff: KeyDiff, reply: object) -> Iterator[Event]:
     """A consumer is created by its first request."""
     for key, before in diff.before.items():
         now = _seen(diff, key).consumers
@@ -381,7 +381,7 @@ def _new_consumers(diff: KeyDiff, reply: Any) -> Iterator[Event]:
             yield STREAM, "xgroup-createconsumer", key
 
 
-def _change_group(diff: KeyDiff, reply: Any) -> Iterator[Event]:
+def _change_group(diff: KeyDiff, reply: object) -> Iterator[Event]:
     verb = str(diff.words[1]).lower()
     if verb == "help":
         return
@@ -431,7 +431,7 @@ class KeyspaceEvents:
         if rule is None:
             return function
 
-        def run(node: Any, words: Words) -> Any:
+        def run(node: Any, words: Words) -> object:
             try:
                 diff = KeyDiff(spec, node.store, words)
                 diff.before = None if rule.before is None else rule.before(diff)
@@ -459,7 +459,7 @@ class KeyspaceEvents:
             return function
         keys_of = spec.keys.of
 
-        def run(node: Any, words: Words) -> Any:
+        def run(node: Any, words: Words) -> object:
             reply = function(node, words)
             for key in keys_of(words):
                 if not node.store.has(key):

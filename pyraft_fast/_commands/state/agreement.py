@@ -101,7 +101,7 @@ def read_value(value: list[Any]) -> Meaning | Lacking:
     return Meaning(int(version), int(code), bool(stated), int(reach))
 
 
-def plain_value(meaning: Meaning | Lacking) -> list[Any]:
+def plain_value(meaning: Meaning | Lacking) -> list[int | str]:
     """The opposite of `read_value`. Older releases can read a meaning that has no `reach`."""
     return [*meaning[:3]] if isinstance(meaning, Meaning) and not meaning.reach else [*meaning]
 

@@ -33,7 +33,7 @@ class BackgroundJobs:
             self.wake()
 
     def why_not_ready(self) -> str:
-        """What must finish before the node can answer every read, or "". Any thread may ask."""
+        """Describe the work that still holds up some reads, or return "". Any thread may ask."""
         titles = sorted({*list(self.indexing.values())})
         return f"the node is indexing {', '.join(titles)}" if titles else ""
 

@@ -10,7 +10,7 @@ A built-in `set` is refused, because its order differs between processes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Hashable, Iterator
 from itertools import chain
 from typing import Any, Final
 
@@ -150,7 +150,7 @@ def thaw_in_steps(code: int, value: Any) -> Generator[None, None, Any]:
         raise StorageError(f"a value of type code {code} is malformed: {error}") from error
 
 
-def _thaw_set(members: list[Any]) -> Generator[None, None, RedisSet]:
+def _thaw_set(members: list[Hashable]) -> Generator[None, None, RedisSet]:
     thawed = RedisSet()
     for at in range(0, len(members), STEP_VALUES):
         thawed.update(members[at : at + STEP_VALUES])
@@ -214,14 +214,14 @@ def _is_plain_tree(node: TreeNode, depth: int) -> bool:
     )
 
 
-def _plain_tree(node: TreeNode) -> dict[str, Any]:
+def _plain_tree(node: TreeNode) -> dict[str, object]:
     return {
         name: _plain_tree(entry) if type(entry) is TreeNode else entry
         for name, entry in node.items()
     }
 
 
-def _tree(entries: dict[str, Any]) -> TreeNode:
+def _tree(entries: dict[str, object]) -> TreeNode:
     return TreeNode(
         (name, _tree(entry) if isinstance(entry, dict) else entry)
         for name, entry in entries.items()

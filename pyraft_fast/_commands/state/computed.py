@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ class Heading(NamedTuple):
         return system_command([COMPUTED, *self])
 
 
-def system_command(words: list[Any]) -> bytes:
+def system_command(words: list[object]) -> bytes:
     """Encode a command of the system's own for an entry's payload."""
     batch = Batch()
     batch.add(words, SYSTEM_OFFSET)
@@ -62,7 +63,7 @@ def count_parts(store: Store, entry_id: bytes) -> int:
     return len(data) - 1 if data.get_unpacked(ID) == entry_id else 0
 
 
-def do_part(context: Context, words: list[Any]) -> None:
+def do_part(context: Context, words: Words) -> None:
     """Apply `PART id number bytes`. The pieces have no effect until their heading follows."""
     _, entry_id, number, piece = words
     parts = context.store.databases.enter(PARTS)
@@ -79,7 +80,7 @@ Result: TypeAlias = tuple[bytes, list[Any], int, Any]
 
 
 class Computer:
-    """What the serving side needs to run a node's machines. This base class has none."""
+    """Runs a node's machines for the serving side. This base class has no machines."""
 
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.

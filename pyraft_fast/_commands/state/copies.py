@@ -17,12 +17,12 @@ from pyraft_fast.errors import CommandError
 FIXED: Final = frozenset({type(None), bool, int, float, str, bytes})
 
 
-def copied(value: Any) -> Any:
+def copied(value: object) -> Any:
     """A value that shares no container with this one."""
     return value if type(value) in FIXED else _keyspace.copied(value, copy_other)
 
 
-def handed_out(value: Any) -> Any:
+def handed_out(value: object) -> object:
     """Copy a handler's result, or return an error if that fails."""
     try:
         return copied(value)

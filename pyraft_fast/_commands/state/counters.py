@@ -27,7 +27,7 @@ Item = tuple[Any, int, Any, int | None]  # key, type code, value, deadline
 State = defaultdict[str, dict[str, Item]]  # a machine's items by dict name; "" has the other fields
 
 
-def _set(items: dict[str, Item], key: object, value: Any) -> None:
+def _set(items: dict[str, Item], key: object, value: object) -> None:
     items[str(key)] = (str(key), PLAIN, value, None)
 
 

@@ -71,21 +71,21 @@ def inside(node: Any, number: int) -> Any:
     return DatabaseView(outside, outside.store.databases.enter(number)) if number else outside
 
 
-def within(function: Callable[..., Any], number: int) -> Callable[..., Any]:
+def within(function: Callable[..., object], number: int) -> Callable[..., object]:
     """Wrap a handler so that it always runs in database `number`."""
 
-    def handler(node: Any, words: Words) -> Any:
+    def handler(node: Context, words: Words) -> object:
         return function(inside(node, number), words)
 
     return handler
 
 
-def select(node: Any, word: Any) -> Any:
+def select(node: Any, word: object) -> Any:
     """The view of the node after a script calls SELECT. Raises CommandError."""
     return inside(node, node.store.databases.find(word))
 
 
-def run_apart(node: Any, function: Callable[..., Any], words: Words) -> Any:
+def run_apart(node: Context, function: Callable[..., object], words: Words) -> object:
     """Run a script's command in a database other than the one the script started in."""
     store = node.store
     return store.databases.change(store.number, str(words[0]), lambda _: function(node, words))
@@ -173,7 +173,7 @@ class Databases:
         """The stores that a client can select."""
         return (store for store in self.all() if isinstance(store.number, int))
 
-    def find(self, word: Any, invalid: str = "") -> int:
+    def find(self, word: object, invalid: str = "") -> int:
         """Parse a database number. Raises CommandError."""
         try:
             number = int32(word)

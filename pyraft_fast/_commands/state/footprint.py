@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import time
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
@@ -56,7 +56,7 @@ class Footprint:
         self._rest_seconds = 0
 
     def used_bytes(self) -> int:
-        """What counts against maxmemory: all that is in use beyond the program as it started."""
+        """The bytes that count against maxmemory: all memory in use beyond that at startup."""
         return self._account(process_bytes())
 
     def _account(self, total_bytes: int) -> int:
@@ -83,7 +83,7 @@ class Footprint:
         worthwhile = max(SLACK_BYTES_MIN, SLACK_SHARE_MIN * self._account(total))
         return slack - self._slack_bytes > worthwhile
 
-    def info(self) -> dict[str, Any]:
+    def info(self) -> dict[str, float]:
         """The figures for INFO and MEMORY."""
         used, resident = self.used_bytes(), resident_bytes()[0]
         databases = self._store.databases

@@ -87,7 +87,7 @@ class Libraries:
 
     # Snapshots
 
-    def dump(self) -> dict[str, Any]:
+    def dump(self) -> dict[str, list[object]]:
         """Return the libraries as plain data, by name."""
         return {
             name: [one.code, [[*function[:2], list(function.flags)] for function in one.functions]]

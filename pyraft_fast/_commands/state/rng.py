@@ -22,7 +22,7 @@ class SeededRandom(random.Random):
 
     _source: SplitMix
 
-    def __new__(cls, *_: Any) -> SeededRandom:
+    def __new__(cls, *_: object) -> SeededRandom:
         made = super().__new__(cls)
         made._source = source = SplitMix(0)
         # Bind the generator's methods directly. Most commands that draw do so only once.
@@ -30,7 +30,7 @@ class SeededRandom(random.Random):
         made.getrandbits = source.getrandbits  # type: ignore[method-assign]
         return made
 
-    def seed(self, a: Any = 0, version: int = 2) -> None:
+    def seed(self, a: object = 0, version: int = 2) -> None:
         """Start over from `a`, an int (anything else counts as 0)."""
         self._source.word = a & _MASK if isinstance(a, int) else 0
         self.gauss_next = None
@@ -44,6 +44,6 @@ class SeededRandom(random.Random):
         """The state, to be given to `setstate`."""
         return self._source.word
 
-    def setstate(self, state: Any) -> None:
+    def setstate(self, state: object) -> None:
         """Continue from what `getstate` returned."""
         self.seed(state)

@@ -12,7 +12,7 @@ deadline is in milliseconds: positive for the log's clock, negative for the wall
 Invariants:
 
 - `data` and `deadlines` are never replaced. They record which keys are touched while the store's
-  the tracker is on (`_keyspace`).
+  tracker is on (`_keyspace`).
 - Every deadline has an item in its clock's heap, at that time or earlier. Extending a deadline, as
   web sessions do on every request, leaves the item alone. When a stale item reaches the top, it is
   moved to the right time or dropped.
@@ -26,7 +26,7 @@ from __future__ import annotations
 
 import heapq
 import sys
-from collections.abc import Callable, Iterator, MutableMapping, Sequence
+from collections.abc import Callable, Iterator, MutableMapping, Sequence, Sized
 from random import Random
 from typing import Any, Final, Protocol
 
@@ -461,13 +461,13 @@ class Store:
             return True
         return False
 
-    def put(self, key: Key, value: Any) -> None:
+    def put(self, key: Key, value: object) -> None:
         """Set a key to a new value without a deadline."""
         self.data[key] = value
         if key in self.deadlines:
             del self.deadlines[key]
 
-    def put_whole(self, key: Key, value: Any, deadline: int | None) -> None:
+    def put_whole(self, key: Key, value: object, deadline: int | None) -> None:
         """Set a key to a value of any type that comes from elsewhere, with its deadline."""
         if type(value) is ExpiringHash:
             self.clear_ttl(key)
@@ -482,7 +482,7 @@ class Store:
         if deadline is not None:
             self.set_deadline(key, deadline)
 
-    def put_result(self, key: Key, result: Any) -> int:
+    def put_result(self, key: Key, result: Sized) -> int:
         """Store a command's result, or delete the key if it is empty. Returns its length."""
         if len(result):
             self.put(key, result)
@@ -623,7 +623,7 @@ class Store:
         if deadline is not None:
             self.set_deadline(key, deadline)
 
-    def load_thawed(self, key: Key, value: Any, deadline: int | None) -> None:
+    def load_thawed(self, key: Key, value: object, deadline: int | None) -> None:
         """Like `load_item`, for a value that is already thawed."""
         if type(value) is ExpiringHash:
             self.data.keep(key, value)  # inside a program's handler, assigning makes a plain dict

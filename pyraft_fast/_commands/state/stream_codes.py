@@ -53,7 +53,7 @@ def _freeze_block(block: list[Any]) -> list[Any]:
     return flat
 
 
-def _freeze_group(name: str, group: ConsumerGroup) -> list[Any]:
+def _freeze_group(name: str, group: ConsumerGroup) -> list[object]:
     places = {one: place for place, one in enumerate(group.consumers)}
     pending: list[int] = []
     for entry_id in group.pending.between(0):

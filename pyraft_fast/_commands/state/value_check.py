@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, copy_other
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native import _keyspace
@@ -32,7 +33,7 @@ SEQUENCES: Final = (list, tuple, RedisList)
 CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 
 
-def writing(function: Callable[..., Any], store: Any) -> Callable[..., Any]:
+def writing(function: Callable[..., object], store: Store) -> Callable[..., object]:
     """Wrap a program's write handler with these checks.
 
     At level 1 the handler runs unwrapped, to match nodes of release 0.1.
@@ -49,7 +50,7 @@ class ValueChecker:
 
     copy = staticmethod(copy_other)
 
-    def settle(self, key: Any, value: Any) -> Any:
+    def settle(self, key: object, value: object) -> object:
         """Return a storable equivalent of `value`, or raise TypeError if there is none.
 
         Concatenation can leave a character split into escaped bytes, which are joined here.
@@ -108,7 +109,7 @@ class ValueChecker:
 CHECKER: Final = ValueChecker()
 
 
-def put_back(value: Any, held: Any, stored: StoredContainers) -> None:
+def put_back(value: object, held: Any, stored: StoredContainers) -> None:
     """Restore a container's old contents, as far as they were saved.
 
     For a large dict, `held` is a tuple with a partial copy, which covers every key that the
@@ -168,7 +169,7 @@ def places(value: Any) -> Iterable[Any]:
 # Error messages
 
 
-def kind_of(value: Any) -> str:
+def kind_of(value: object) -> str:
     """Describe an unstorable value."""
     kind = type(value)
     if kind is int:
@@ -180,14 +181,14 @@ def kind_of(value: Any) -> str:
     return f"a value of type {kind.__name__}"
 
 
-def kind_of_key(key: Any) -> str:
+def kind_of_key(key: object) -> str:
     """Describe an unstorable key."""
     if type(key) is float:
         return "a float that is not a number"
     return kind_of(key) if type(key) in (int, str) else f"a {type(key).__name__}"
 
 
-def parts(value: Any) -> Iterable[tuple[Any, Any]]:
+def parts(value: object) -> Iterable[tuple[Any, object]]:
     """A container's (position, value) pairs. The members of a set count as positions."""
     if isinstance(value, dict):
         return value.items()
@@ -198,7 +199,7 @@ def parts(value: Any) -> Iterable[tuple[Any, Any]]:
     return enumerate(value) if isinstance(value, SEQUENCES) else ()
 
 
-def fault_in(value: Any, place: str = "", depth: int = 0) -> str:
+def fault_in(value: object, place: str = "", depth: int = 0) -> str:
     """Say which part of a value cannot be stored, and where it is."""
     what = kind_of(value)
     for slot, part in parts(value) if depth < NESTED_MAX else ():
@@ -210,12 +211,12 @@ def fault_in(value: Any, place: str = "", depth: int = 0) -> str:
     return f"{what} cannot be stored" + (f", at {place:.{SHOWN_MAX}}" if place else "")
 
 
-def fault_of(key: Any, value: Any) -> str:
+def fault_of(key: object, value: object) -> str:
     """The error message for a value that a handler tried to store."""
     return f"key {key!r:.{SHOWN_MAX}}: {fault_in(value)}; store {STORABLE}"
 
 
-def strip(value: Any, depth: int = 0) -> bool:
+def strip(value: object, depth: int = 0) -> bool:
     """Remove the unstorable parts of a container, and return whether the rest is storable."""
     if storable(value) or depth == NESTED_MAX:
         return depth < NESTED_MAX

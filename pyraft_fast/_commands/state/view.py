@@ -1,4 +1,4 @@
-"""What a handler sees of its node's data: keys, deadlines and the time."""
+"""A handler's view of its node's data: keys, deadlines and the time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class DataView:
         self.data = self.store.data
         self._deadlines = self.store.deadlines
 
-    def __setattr__(self, name: str, value: Any) -> None:
+    def __setattr__(self, name: str, value: object) -> None:
         # A property would refuse this too, but every handler would pay for the call.
         if name == "data" and hasattr(self, "data"):
             raise AttributeError("node.data cannot be replaced: change what it holds")

@@ -164,14 +164,14 @@ class Watches:
         for watch in list(self._by_key.get(key, ())):
             self.end(watch)
 
-    def fetched(self, key: Key, value: Any) -> None:
+    def fetched(self, key: Key, value: object) -> None:
         """Called by `KeyTracker` when a command fetches a container that it may change in place."""
         if self.counts():
             held = held_by(value)
             if held is None or self._before.setdefault(key, held) != held:
                 self.touched(key)
 
-    def put_back(self, key: Key, value: Any) -> None:
+    def put_back(self, key: Key, value: object) -> None:
         """Called by `KeyTracker` when a key is assigned the object that it already holds."""
         if key not in self._before or held_by(value) != self._before[key]:
             self.touched(key)

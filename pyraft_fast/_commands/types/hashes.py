@@ -6,7 +6,7 @@ Deadlines are as for keys: positive on the log's clock, negative on the wall clo
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._native._elements import count_between
@@ -15,10 +15,9 @@ _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 
 
-def _item(time_ms: int, name: Any) -> tuple[int, bool, str, Any]:
+def _item(time_ms: int, name: Hashable) -> tuple[int, bool, str, Hashable]:
     """Ties are broken the same way on every node."""
-    is_text = type(name) is str
-    return time_ms, is_text, name if is_text else repr(name), name
+    return time_ms, type(name) is str, name if type(name) is str else repr(name), name
 
 
 class Timetable(dict[Any, int]):
@@ -34,7 +33,7 @@ class Timetable(dict[Any, int]):
         self._latest_ms = 0  # no time is later
         self._survivor: Any = None  # the name that was last seen to have that time
 
-    def put(self, name: Any, time_ms: int) -> None:
+    def put(self, name: Hashable, time_ms: int) -> None:
         if time_ms >= self._latest_ms:
             self._latest_ms, self._survivor = time_ms, name
         old, self[name] = self.get(name), time_ms
@@ -46,7 +45,7 @@ class Timetable(dict[Any, int]):
             self._heap = [_item(at, one) for one, at in self.items()]
             heapq.heapify(self._heap)
 
-    def first(self) -> tuple[int, Any] | None:
+    def first(self) -> tuple[int, Hashable] | None:
         """The earliest time and its name."""
         heap = self._heap
         while heap:
@@ -78,7 +77,7 @@ class Timetable(dict[Any, int]):
         few = self.due(now_ms, len(self) // _HEAP_WALK_COST)
         return count_between(self, self, 0, now_ms) if few is None else len(few)
 
-    def due(self, now_ms: int, visits_max: int) -> set[Any] | None:
+    def due(self, now_ms: int, visits_max: int) -> set[Hashable] | None:
         """The names whose time has come, or None if more items of the heap than that are due."""
         found, places = set(), [0]
         while places and visits_max >= 0:
@@ -119,25 +118,25 @@ class ExpiringHash(dict[Any, Any]):
             if deadline is not None:
                 (times if deadline >= 0 else dates).put(field, abs(deadline))
 
-    def flat(self) -> list[Any]:
+    def flat(self) -> list[object]:
         """Each field, followed by its value and by its deadline or None."""
         return [part for field in self for part in (field, self[field], self.deadline(field))]
 
-    def deadline(self, field: Any) -> int | None:
+    def deadline(self, field: Hashable) -> int | None:
         times, dates = self.timetables
         return -dates[field] if field in dates else times.get(field)
 
-    def set_deadline(self, field: Any, deadline: int) -> None:
+    def set_deadline(self, field: Hashable, deadline: int) -> None:
         self.timetables[deadline >= 0].pop(field, None)
         self.timetables[deadline < 0].put(field, abs(deadline))
 
-    def persist(self, fields: Iterable[Any]) -> None:
+    def persist(self, fields: Iterable[Hashable]) -> None:
         """Remove the deadlines of these fields."""
         for field in fields:
             for timetable in self.timetables:
                 timetable.pop(field, None)
 
-    def __delitem__(self, field: Any) -> None:
+    def __delitem__(self, field: Hashable) -> None:
         super().__delitem__(field)
         self.persist((field,))
 

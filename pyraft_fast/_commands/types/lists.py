@@ -26,15 +26,15 @@ class RedisList(deque):  # type: ignore[type-arg]
     __slots__ = ()
     __raft_list__: ClassVar[bool] = True
 
-    def __init__(self, items: Iterable[Any] = ()) -> None:
+    def __init__(self, items: Iterable[object] = ()) -> None:
         super().__init__(in_order(items) if isinstance(items, (set, frozenset)) else items)
 
-    def extend(self, iterable: Iterable[Any]) -> None:
+    def extend(self, iterable: Iterable[object]) -> None:
         """Append the elements of `iterable`."""
         is_set = isinstance(iterable, (set, frozenset))
         super().extend(in_order(iterable) if is_set else iterable)
 
-    def extendleft(self, iterable: Iterable[Any]) -> None:
+    def extendleft(self, iterable: Iterable[object]) -> None:
         """Prepend the elements of `iterable` one by one, as a deque does."""
         is_set = isinstance(iterable, (set, frozenset))
         super().extendleft(in_order(iterable) if is_set else iterable)
@@ -59,7 +59,7 @@ class RedisList(deque):  # type: ignore[type-arg]
         items[index] = in_order(value)
         self._refill(items)
 
-    def __delitem__(self, index: Any) -> None:
+    def __delitem__(self, index: SupportsIndex | slice) -> None:
         if not isinstance(index, slice):
             _del(self, index)
             return
@@ -67,7 +67,7 @@ class RedisList(deque):  # type: ignore[type-arg]
         del items[index]
         self._refill(items)
 
-    def _refill(self, items: list[Any]) -> None:
+    def _refill(self, items: list[object]) -> None:
         self.clear()
         self.extend(items)
 
@@ -92,21 +92,21 @@ class RedisList(deque):  # type: ignore[type-arg]
 
     __copy__ = copy
 
-    def __add__(self, other: Any) -> Any:
+    def __add__(self, other: object) -> RedisList:
         if not isinstance(other, (list, deque)):
             return NotImplemented
         joined = RedisList(self)
         joined.extend(other)
         return joined
 
-    def __radd__(self, other: Any) -> Any:
+    def __radd__(self, other: object) -> list[object]:
         return other + list(self) if isinstance(other, list) else NotImplemented
 
-    def __iadd__(self, other: Iterable[Any]) -> RedisList:  # type: ignore[misc]
+    def __iadd__(self, other: Iterable[object]) -> RedisList:  # type: ignore[misc]
         self.extend(in_order(other))
         return self
 
-    def __mul__(self, times: Any) -> Any:
+    def __mul__(self, times: SupportsIndex) -> RedisList:
         try:
             return RedisList(list(self) * times)
         except TypeError:
@@ -114,11 +114,11 @@ class RedisList(deque):  # type: ignore[type-arg]
 
     __rmul__ = __mul__
 
-    def __imul__(self, times: Any) -> RedisList:
+    def __imul__(self, times: SupportsIndex) -> RedisList:
         self._refill(list(self) * times)
         return self
 
-    def _other(self, other: Any) -> list[Any] | None:
+    def _other(self, other: object) -> list[object] | None:
         return list(other) if isinstance(other, (list, RedisList)) else None
 
     def __eq__(self, other: object) -> bool:
@@ -129,19 +129,19 @@ class RedisList(deque):  # type: ignore[type-arg]
         twin = self._other(other)
         return NotImplemented if twin is None else list(self) != twin
 
-    def __lt__(self, other: Any) -> bool:
+    def __lt__(self, other: object) -> bool:
         twin = self._other(other)
         return NotImplemented if twin is None else list(self) < twin
 
-    def __le__(self, other: Any) -> bool:
+    def __le__(self, other: object) -> bool:
         twin = self._other(other)
         return NotImplemented if twin is None else list(self) <= twin
 
-    def __gt__(self, other: Any) -> bool:
+    def __gt__(self, other: object) -> bool:
         twin = self._other(other)
         return NotImplemented if twin is None else list(self) > twin
 
-    def __ge__(self, other: Any) -> bool:
+    def __ge__(self, other: object) -> bool:
         twin = self._other(other)
         return NotImplemented if twin is None else list(self) >= twin
 

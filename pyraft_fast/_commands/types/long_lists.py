@@ -60,7 +60,7 @@ class LongList(RedisList):
 
     __slots__ = ("middle",)
 
-    def __init__(self, items: Iterable[Any] = ()) -> None:
+    def __init__(self, items: Iterable[object] = ()) -> None:
         super().__init__()
         self.middle = Middle()
         self.extend(items)
@@ -82,12 +82,12 @@ class LongList(RedisList):
             self._add_block(items[start : start + BLOCK])
         _extend(self, items[end:])
 
-    def _add_block(self, items: list[Any]) -> None:
+    def _add_block(self, items: list[object]) -> None:
         self.middle.blocks.append(packed_list(items))
         self.middle.sizes.append(len(items))
         self.middle.inner += len(items)
 
-    def extend(self, iterable: Iterable[Any]) -> None:
+    def extend(self, iterable: Iterable[object]) -> None:
         """Append the elements of `iterable`."""
         _extend(self, in_order(iterable))
         if _size(self) >= LONG_END_MAX:
@@ -103,7 +103,7 @@ class LongList(RedisList):
         middle.blocks.appendleft(packed_list(items))
         middle.sizes.appendleft(BLOCK)
 
-    def extendleft(self, iterable: Iterable[Any]) -> None:
+    def extendleft(self, iterable: Iterable[object]) -> None:
         """Prepend the elements of `iterable` one by one, as a deque does."""
         for value in in_order(iterable):
             self.appendleft(value)
@@ -193,11 +193,13 @@ class LongList(RedisList):
     def __contains__(self, value: object) -> bool:
         return bool(self.places(value, 1, len(self), False))
 
-    def count(self, value: Any) -> int:
+    def count(self, value: object) -> int:
         """How many elements equal `value`."""
         return len(self.places(value, len(self), len(self), False))
 
-    def index(self, value: Any, start: SupportsIndex = 0, stop: SupportsIndex = sys.maxsize) -> int:
+    def index(
+        self, value: object, start: SupportsIndex = 0, stop: SupportsIndex = sys.maxsize
+    ) -> int:
         """The index of the first element equal to `value`. Raises ValueError if there is none."""
         if start.__index__() != 0 or stop.__index__() < len(self):
             return list(self).index(value, start, stop)
@@ -205,7 +207,7 @@ class LongList(RedisList):
             return place
         raise ValueError(f"{value!r} is not in the list")
 
-    def remove(self, value: Any) -> None:
+    def remove(self, value: object) -> None:
         """Remove the first element equal to `value`. Raises ValueError if there is none."""
         del self[self.index(value)]
 
@@ -219,7 +221,7 @@ class LongList(RedisList):
         cut = len(items) - n.__index__() % len(items) if items else 0
         self._refill(items[cut:] + items[:cut])
 
-    def places(self, wanted: Any, most: int, scan_max: int, backwards: bool) -> list[int]:
+    def places(self, wanted: object, most: int, scan_max: int, backwards: bool) -> list[int]:
         """Like `_elements.places_of`. Blocks that cannot contain a wanted str are not unpacked."""
         sought = None
         if type(wanted) is str:
@@ -305,7 +307,7 @@ class LongList(RedisList):
             items[place] = value
             self.middle.blocks[number] = packed_list(items)
 
-    def __delitem__(self, index: Any) -> None:
+    def __delitem__(self, index: SupportsIndex | slice) -> None:
         if isinstance(index, slice):
             super().__delitem__(index)
             return
@@ -322,7 +324,7 @@ class LongList(RedisList):
             self._replace(number, items)
         self.middle.inner -= 1
 
-    def insert(self, index: SupportsIndex, value: Any) -> None:
+    def insert(self, index: SupportsIndex, value: object) -> None:
         """Insert an element before `index`."""
         at = index.__index__()
         at = max(at + len(self), 0) if at < 0 else min(at, len(self))
@@ -338,7 +340,7 @@ class LongList(RedisList):
             self._replace(number, items)
         self.middle.inner += 1
 
-    def _replace(self, number: int, items: list[Any]) -> None:
+    def _replace(self, number: int, items: list[object]) -> None:
         """Replace a block with one of a different size, splitting it if it is too large."""
         self.middle.is_even = False
         del self.middle.blocks[number], self.middle.sizes[number]

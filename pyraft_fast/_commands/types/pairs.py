@@ -16,7 +16,7 @@ class Pairs(list[Any]):
     __slots__ = ()
     __resp_pairs__: ClassVar[bool] = True
 
-    def __init__(self, pairs: Iterable[tuple[Any, Any]] = ()) -> None:
+    def __init__(self, pairs: Iterable[tuple[object, object]] = ()) -> None:
         super().__init__(chain.from_iterable(pairs))
 
     @classmethod
@@ -36,7 +36,7 @@ class FlatMap(list[Any]):
     __slots__ = ()
     __resp_map__: ClassVar[bool] = True
 
-    def __init__(self, entries: Iterable[tuple[Any, Any]] = ()) -> None:
+    def __init__(self, entries: Iterable[tuple[object, object]] = ()) -> None:
         super().__init__(chain.from_iterable(entries))
 
 

@@ -7,11 +7,13 @@ nodes that ran the same operations have the same order, and snapshots preserve i
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, MutableSet, Set
-from typing import Any, ClassVar
+from collections.abc import Hashable, Iterable, Iterator, MutableSet, Set
+from typing import Any, ClassVar, TypeVar
+
+T = TypeVar("T")
 
 
-def in_order(members: Iterable[Any]) -> list[Any]:
+def in_order(members: Iterable[T]) -> list[T]:
     """List the members. A built-in set is sorted, so the hash seed does not affect the order."""
     if isinstance(members, (set, frozenset)):
         return sorted(members, key=lambda member: (type(member).__name__, repr(member)))
@@ -27,7 +29,7 @@ class SetReply(Set[Any]):
     __slots__ = ("items",)
     __resp_set__: ClassVar[bool] = True
 
-    def __init__(self, items: Iterable[Any]) -> None:
+    def __init__(self, items: Iterable[Hashable]) -> None:
         self.items = tuple(items)
 
     def __contains__(self, member: object) -> bool:
@@ -78,7 +80,7 @@ class RedisSet(MutableSet[Any]):
 
     __slots__ = ("items", "places")
 
-    def __init__(self, members: Iterable[Any] = ()) -> None:
+    def __init__(self, members: Iterable[Hashable] = ()) -> None:
         items = in_order(members)
         self.places: dict[Any, int] = dict(zip(items, range(len(items)), strict=True))
         if len(self.places) != len(items):
@@ -86,13 +88,13 @@ class RedisSet(MutableSet[Any]):
             self.places = dict(zip(items, range(len(items)), strict=True))
         self.items: list[Any] = items
 
-    def add(self, value: Any) -> None:
+    def add(self, value: Hashable) -> None:
         """Add a member, unless it is already present."""
         if value not in self.places:
             self.places[value] = len(self.items)
             self.items.append(value)
 
-    def insert(self, value: Any) -> bool:
+    def insert(self, value: Hashable) -> bool:
         """Add a member, and return whether it is new."""
         places = self.places
         if value in places:
@@ -101,15 +103,15 @@ class RedisSet(MutableSet[Any]):
         self.items.append(value)
         return True
 
-    def has(self, value: Any) -> bool:
+    def has(self, value: Hashable) -> bool:
         """Whether `value` is a member; faster than `in`."""
         return value in self.places
 
-    def discard(self, value: Any) -> None:
+    def discard(self, value: Hashable) -> None:
         """Remove a member if it is present."""
         self.take(value)
 
-    def take(self, value: Any) -> bool:
+    def take(self, value: Hashable) -> bool:
         """Remove a member, and return whether it was present."""
         place = self.places.pop(value, None)
         if place is None:
@@ -144,33 +146,33 @@ class RedisSet(MutableSet[Any]):
         self.items.clear()
         self.places.clear()
 
-    def update(self, *others: Iterable[Any]) -> None:
+    def update(self, *others: Iterable[Hashable]) -> None:
         """Add the members of all `others`."""
         for other in others:
             for member in in_order(other):
                 self.add(member)
 
-    def union(self, *others: Iterable[Any]) -> RedisSet:
+    def union(self, *others: Iterable[Hashable]) -> RedisSet:
         """A new set with the members of this and all `others`."""
         result = self.copy()
         result.update(*others)
         return result
 
-    def intersection(self, *others: Iterable[Any]) -> RedisSet:
+    def intersection(self, *others: Iterable[Hashable]) -> RedisSet:
         """A new set with the members that are in all of them, in this set's order."""
         kept = [other if isinstance(other, (set, Set)) else set(other) for other in others]
         return RedisSet(m for m in self.items if all(m in other for other in kept))
 
-    def difference(self, *others: Iterable[Any]) -> RedisSet:
+    def difference(self, *others: Iterable[Hashable]) -> RedisSet:
         """A new set with the members that are in none of `others`, in this set's order."""
         gone = [other if isinstance(other, (set, Set)) else set(other) for other in others]
         return RedisSet(m for m in self.items if not any(m in other for other in gone))
 
-    def issubset(self, other: Iterable[Any]) -> bool:
+    def issubset(self, other: Iterable[Hashable]) -> bool:
         """Whether every member is in `other`."""
         return self <= (other if isinstance(other, Set) else set(other))
 
-    def issuperset(self, other: Iterable[Any]) -> bool:
+    def issuperset(self, other: Iterable[Hashable]) -> bool:
         """Whether every element of `other` is a member."""
         return all(member in self for member in other)
 

@@ -14,6 +14,6 @@ class TreeNode(dict[str, Any]):
         """The names of the child nodes, in order of creation."""
         return [name for name, value in self.items() if isinstance(value, dict)]
 
-    def attributes(self) -> dict[str, Any]:
+    def attributes(self) -> dict[str, object]:
         """The entries that are not child nodes."""
         return {name: value for name, value in self.items() if not isinstance(value, dict)}
