@@ -8,11 +8,14 @@ gone. It is corrected before it is believed, so its history never decides what e
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
-from typing import Any, Final
+from collections.abc import Hashable, Iterable
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.types.hashes import ExpiringHash, Timetable
 from pyraft_fast._native._elements import without_due
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Store
 
 _SWEEP_SPARE: Final = 64
 
@@ -22,7 +25,7 @@ class FieldExpiry:
 
     __slots__ = ("_store", "_swept", "_timetables")
 
-    def __init__(self, store: Any) -> None:
+    def __init__(self, store: Store) -> None:
         self._store = store
         self.clear()
 
@@ -33,7 +36,7 @@ class FieldExpiry:
     def exchange(self, other: FieldExpiry) -> None:
         self._timetables, other._timetables = other._timetables, self._timetables
 
-    def schedule(self, key: Any, value: ExpiringHash) -> None:
+    def schedule(self, key: Hashable, value: ExpiringHash) -> None:
         """Call this when a hash comes to a key, or has got a deadline."""
         self._store.has_expiring_fields = True
         for index, timetable in zip(self._timetables, value.timetables, strict=True):
@@ -47,11 +50,11 @@ class FieldExpiry:
                     del index[gone]
             self._swept = sum(map(len, self._timetables))
 
-    def _hash_at(self, key: Any) -> ExpiringHash | None:
+    def _hash_at(self, key: Hashable) -> ExpiringHash | None:
         data = self._store.data
         return data.live(key) if data.kind(key) is ExpiringHash else None
 
-    def _first(self, clock: int) -> tuple[int, Any] | None:
+    def _first(self, clock: int) -> tuple[int, Hashable] | None:
         """The earliest deadline on one clock, and the key of its hash."""
         index = self._timetables[clock]
         while (listed := index.first()) is not None:
@@ -78,9 +81,9 @@ class FieldExpiry:
 
     # Reads
 
-    def is_due(self, value: ExpiringHash, field: Any) -> bool:
+    def is_due(self, value: ExpiringHash, field: Hashable) -> bool:
         deadline = value.deadline(field)
-        return deadline is not None and bool(self._store.is_due(deadline))
+        return deadline is not None and self._store.is_due(deadline)
 
     def count_due(self, value: ExpiringHash) -> int:
         """How many fields have expired that the log has not removed yet."""
@@ -92,13 +95,13 @@ class FieldExpiry:
             return False
         return all(map(Timetable.are_all_due, value.timetables, self._clocks()))
 
-    def is_key_over(self, key: Any) -> bool:
+    def is_key_over(self, key: Hashable) -> bool:
         """Like `is_over`. A hash that is packed stays so, and is read only if it has due fields."""
         (times, dates), (now_ms, wall_ms) = self._timetables, self._clocks()
         may_be = times.get(key, sys.maxsize) <= now_ms or dates.get(key, sys.maxsize) <= wall_ms
         return may_be and self.is_over(self._store.data.get_unpacked(key))
 
-    def keys_over(self) -> list[Any]:
+    def keys_over(self) -> list[Hashable]:
         """The keys whose fields have all expired, but that the log has not removed yet."""
         keys: set[Any] = set()
         for index, now_ms in zip(self._timetables, self._clocks(), strict=True):
@@ -118,7 +121,7 @@ class FieldExpiry:
 
     # Writes
 
-    def drop_due(self, key: Any, value: ExpiringHash, fields: Iterable[Any]) -> None:
+    def drop_due(self, key: Hashable, value: ExpiringHash, fields: Iterable[Hashable]) -> None:
         """Remove the expired ones among these fields, before a write uses them."""
         due = [field for field in fields if self.is_due(value, field)]
         for field in due:
@@ -126,7 +129,7 @@ class FieldExpiry:
         if due:
             self._report(key, due)
 
-    def remove_key(self, key: Any) -> None:
+    def remove_key(self, key: Hashable) -> None:
         """Remove a hash whose last field has expired."""
         self._store.clear_ttl(key)
         del self._store.data[key]
@@ -143,7 +146,7 @@ class FieldExpiry:
                 count += self._remove_from(listed[1], clock, now_ms, count_max - count)
         return count
 
-    def _remove_from(self, key: Any, clock: int, now_ms: int, count_max: int) -> int:
+    def _remove_from(self, key: Hashable, clock: int, now_ms: int, count_max: int) -> int:
         value: ExpiringHash = self._store.data.live(key)
         due: list[Any] = []
         timetable = value.timetables[clock]
@@ -156,6 +159,6 @@ class FieldExpiry:
             self.remove_key(key)
         return len(due)
 
-    def _report(self, key: Any, fields: list[Any] | None) -> None:
+    def _report(self, key: Hashable, fields: list[Hashable] | None) -> None:
         self._store.watches.touched(key)
         self._store.changes.fields_expired(key, self._store.number, fields)

@@ -6,10 +6,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.words import Words
 from pyraft_fast.errors import CommandError
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.databases import Databases
+    from pyraft_fast._commands.state.store import Context
 
 REPAIR: Final = "repair"  # the name of the entry
 RECORD: Final = "repair:record"  # a store; no machine has such a name
@@ -31,7 +36,7 @@ class Declaration(NamedTuple):
     text: str  # what happened, for the operator
 
 
-def do_repair(context: Any, words: Any) -> None:
+def do_repair(context: Context, words: Words) -> None:
     """Apply `REPAIR *declaration`."""
     store, declaration = context.store, Declaration(*words[1:])
     is_valid = store.level >= rules.REPAIRS and store.now_ms <= declaration.deadline_ms
@@ -47,7 +52,7 @@ def nothing_to_accept() -> NoReturn:
 class Repairs:
     """Reads and changes the two stores. The serving side sets the hooks."""
 
-    def __init__(self, databases: Any) -> None:
+    def __init__(self, databases: Databases) -> None:
         self._databases = databases
         self.on_entry: Callable[[Declaration], None] = lambda declaration: None
         self.accept: Callable[[], None] = nothing_to_accept  # for RAFT.ACCEPT
@@ -103,7 +108,7 @@ class Repairs:
         )
 
     def info(self) -> dict[str, Any]:
-        """What INFO shows."""
+        """The fields about repairs in INFO."""
         names = self._databases.enter(SUSPENDED).data if SUSPENDED in self._databases else ()
         uncleared = self.count - int(self._get(RECORD, "cleared") or 0)
         return {

@@ -16,12 +16,15 @@ cursors hold the version of the data when the scan began. All nodes then use tha
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Hashable, Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Store
 
 SMALL: Final = 512  # collections up to this size are returned in one page
 READ_KEYS: Final = 1 << 14  # indexed per step, which takes a few milliseconds
@@ -36,7 +39,7 @@ VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of release 0.1
 _KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
 
 
-def elements_of(value: Any) -> dict[Any, Any] | None:
+def elements_of(value: object) -> dict[Any, Any] | None:
     """The dict whose keys are a value's elements, or None for other types."""
     if isinstance(value, dict):
         return value
@@ -60,7 +63,7 @@ class Scans:
 
     __slots__ = ("_kept", "_store")
 
-    def __init__(self, store: Any) -> None:
+    def __init__(self, store: Store) -> None:
         self._store = store
         self._kept: dict[Any, _CachedIndex] = {}  # by key, least recently used first
 
@@ -72,7 +75,9 @@ class Scans:
         """Return the next cursor (0 when done) and about `count` keys, starting at `cursor`."""
         return self._step(_KEYSPACE, self._store.data, cursor, count)
 
-    def elements(self, key: Any, value: Any, cursor: int, count: int) -> tuple[int, Sequence[Any]]:
+    def elements(
+        self, key: Hashable, value: Any, cursor: int, count: int
+    ) -> tuple[int, Sequence[Any]]:
         """Like `keys`, for the elements of one value. A small collection is returned whole."""
         source = elements_of(value)
         if source is None or len(source) <= SMALL:
@@ -95,12 +100,12 @@ class Scans:
                 return True
         return False
 
-    def _source(self, name: Any) -> dict[Any, Any] | None:
+    def _source(self, name: Hashable) -> dict[Any, Any] | None:
         data = self._store.data
         source = data if name is _KEYSPACE else elements_of(dict.get(data, name))
         return source if source and len(source) > SMALL else None
 
-    def _order(self, name: Any) -> HashOrder:
+    def _order(self, name: Hashable) -> HashOrder:
         kept = self._kept.pop(name, None) or _CachedIndex()
         kept.idle_seconds = 0
         self._kept[name] = kept
@@ -109,7 +114,7 @@ class Scans:
         return kept.order
 
     def _step(
-        self, name: Any, source: dict[Any, Any], cursor: int, count: int
+        self, name: Hashable, source: dict[Any, Any], cursor: int, count: int
     ) -> tuple[int, Sequence[Any]]:
         if cursor == 0 and len(source) <= count:
             return 0, list(source)
