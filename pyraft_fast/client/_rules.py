@@ -118,7 +118,7 @@ class ClientSession:
 
 
 class ClusterState:
-    """What a client knows. Threads may share it."""
+    """A client's view of the cluster. Threads may share it."""
 
     def __init__(
         self,

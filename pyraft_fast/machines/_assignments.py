@@ -91,7 +91,7 @@ class Assignments:
         self._places[title] = table, attributes, name
 
     def value_of(self, table: StoredDict) -> Any:
-        """What the attribute of a table names now."""
+        """The current value of a table's attribute."""
         place = self._places.get(table.title)
         return table if place is None else place[1][place[2]]
 
@@ -157,7 +157,7 @@ def assign_table(machine: Any, name: str, value: Any) -> None:
 
 
 def _adopt(table: StoredDict, value: Any) -> Any:
-    """What an attribute names once `value` is assigned. It keeps the declared kind of dict."""
+    """An attribute's value once `value` is assigned to it. It keeps the declared kind of dict."""
     if isinstance(value, StoredDict | AssignedDict):
         source = value if isinstance(value, StoredDict) else value.table
         if _kind(source) is _kind(table):

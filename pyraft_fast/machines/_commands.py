@@ -249,7 +249,7 @@ class Machines:
     def _preparing(
         self, lineage: Lineage, release: Release, method: Method
     ) -> Callable[[list[Any]], None] | None:
-        """What the gate does with a new write, if anything."""
+        """The gate's check of a new write's arguments, if it needs one."""
         intakes = [one.intake for one in method.parameters]
         preparation = Preparation(intakes, method.more.intake if method.more else None)
         prepare = partial(self._prepare, lineage, release, method, preparation)
@@ -363,7 +363,7 @@ class _Fallback(Future):
 
 
 def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
-    """What parses an argument while its command runs. A write's were checked before the log."""
+    """The parser of an argument while its command runs. A write's were checked before the log."""
     intake = parameter.intake
     return parameter.read if intake is None or method.is_write else intake.accept
 

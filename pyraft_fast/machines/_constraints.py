@@ -166,7 +166,7 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
 
 
 def _classes(hint: Any) -> Any:
-    """What `isinstance` takes to recognize one alternative of a union."""
+    """The classes by which `isinstance` recognizes one alternative of a union."""
     hint = underlying(hint)
     origin = get_origin(hint) or hint
     if origin is Annotated:

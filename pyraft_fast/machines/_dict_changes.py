@@ -23,7 +23,7 @@ class DictChange(Generic[K, V]):
 
 
 class DictChanges(Generic[K, V]):
-    """What `Changes.of` returns. Use `async for` in a coroutine, and `for` in a thread."""
+    """The feed of one dict. Use `async for` in a coroutine, and `for` in a thread."""
 
     def __init__(self, changes: Any, field: str) -> None:
         self._changes = changes

@@ -128,7 +128,7 @@ def _foreign_key(codec: Foreign, value: Any) -> Any:
 
 
 def _follow(values: list[Any], path: list[str]) -> list[Any]:
-    """What each value has at the end of a path, or None."""
+    """For each value, the attribute at the end of a path, or None."""
     try:
         return [*map(attrgetter(".".join(path)), values)] if path else values
     except AttributeError:  # None, or a member of a union that lacks the field

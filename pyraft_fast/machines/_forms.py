@@ -316,7 +316,7 @@ class Form:
     # Stored values
 
     def keep(self, value: Any, before: Any = None, is_exact: bool = True) -> Any:
-        """What is stored for a value. Raises ValidationError or TypeError for any other type.
+        """The stored form of a value. Raises ValidationError or TypeError for any other type.
 
         If the result equals `before`, the previously stored form, validation is skipped.
         """

@@ -1,4 +1,4 @@
-"""What machines need to know about pydantic, which is imported only if a program uses it."""
+"""Support for pydantic, which is imported only if a program uses it."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def _has_own_output(cls: Any) -> bool:
 
 
 def output_of(value: Any) -> Any:
-    """What pydantic shows of a model: computed fields, but neither excluded ones nor secrets."""
+    """A model as pydantic writes it: with computed fields, without excluded ones and secrets."""
     write = partial(value.__pydantic_serializer__.to_python, value, by_alias=False, warnings=False)
     try:
         return write(mode="json")

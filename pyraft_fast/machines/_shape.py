@@ -86,7 +86,7 @@ class Method(NamedTuple):
 
     @property
     def help(self) -> str:
-        """What COMMAND DOCS reads: the syntax and the first line of the docstring."""
+        """The text for COMMAND DOCS: the syntax and the first line of the docstring."""
         names = [one.name for one in self.parameters]
         words = [*names[: self.least], *(f"[{name}]" for name in names[self.least :])]
         words += [] if self.more is None else [f"[{self.more.name} ...]"]

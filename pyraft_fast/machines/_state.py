@@ -161,7 +161,7 @@ class Work:
                     part.put(part.store)
 
     def overlay_of(self, title: str) -> Overlay:
-        """What the calls on the stage see of a store."""
+        """A store with the changes in flight, as the calls on the stage see it."""
         overlays: Any = self.overlays
         overlay: Overlay | None = overlays.get(title)
         if overlay is None:

@@ -176,7 +176,7 @@ class TimerTable(StoredDict):
 
 
 class LaterCalls:
-    """What `after` and `at` return. Calling one of its attributes sets the timer."""
+    """The proxy that `after` and `at` return. Calling one of its attributes sets the timer."""
 
     def __init__(self, setter: Callable[[str], Callable[..., None]]) -> None:
         self.__setter = setter

@@ -30,7 +30,7 @@ Path: TypeAlias = tuple[Any, ...]
 
 
 class UnknownFields:
-    """What one write has fetched and does not know."""
+    """The fields of another release in the values that one write has fetched."""
 
     def __init__(self) -> None:
         self._by_object: dict[int, tuple[Any, dict[Any, Any]]] = {}

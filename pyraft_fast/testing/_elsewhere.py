@@ -62,7 +62,7 @@ class TwinProcess:
             raise self._ended() from None
 
     def done(self) -> Iterator[CommandResult]:
-        """What each command did in the twin. Raises NotRun."""
+        """The result of each command in the twin. Raises NotRun."""
         for part in parts_of(iter(self._receive, END)):
             name, answer, held, added = unpackb(part)
             found: dict[Any, Held] = {hashable(key): tuple(rest) for key, *rest in held}

@@ -26,7 +26,7 @@ EVERYTHING: Final = "@everything"  # stands in for more keys than can be tracked
 
 
 class CommandResult(NamedTuple):
-    """What one command did."""
+    """The outcome of one command."""
 
     name: str
     answer: bytes

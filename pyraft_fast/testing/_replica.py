@@ -62,7 +62,7 @@ Function = Callable[..., Any]
 
 
 class ReplicaLog(Time, Protocol):
-    """What a replica needs from its cluster."""
+    """The part of a cluster that a replica uses."""
 
     @property
     def thread(self) -> int:

@@ -13,7 +13,7 @@ from pyraft_fast.future import Future
 
 
 class Time(Protocol):
-    """What a reply needs from its cluster."""
+    """The part of a cluster that a reply uses."""
 
     def wait_for(self, future: Reply, seconds: float | None) -> bool:
         """Let time pass until there is an answer. Returns False if the caller must wait itself."""
@@ -81,7 +81,7 @@ class Reply(PendingRead):
 
 
 class NextChange(Reply):
-    """What a reader of the change feed waits for."""
+    """The future that a reader of the change feed waits for."""
 
     __slots__ = ()
 

@@ -15,7 +15,7 @@ from pyraft_fast.machines._versions.schema import Labels, Schema
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What the catalog says about one machine."""
+    """One machine's entry in the catalog."""
 
     version: int = 0
     schema: Schema = {}
@@ -44,7 +44,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def decode(data: bytes | None) -> CatalogEntry:
-    """What `encode` wrote; an empty entry for None."""
+    """The entry that `encode` wrote, or an empty one for None."""
     return CatalogEntry() if data is None else msgspec.json.decode(data, type=CatalogEntry)
 
 

@@ -21,7 +21,7 @@ SPARE: Final = "@spare"  # ends the title of a store that holds a table's next o
 
 
 def converted(step: FieldMigration, form: Form, stored: Any, title: str, name: str) -> Any:
-    """What is stored in place of an old value. Raises CommandError."""
+    """The stored form of an old value after its conversion. Raises CommandError."""
     try:
         return form.keep(step.function(step.old.fetch(stored)))
     except MemoryError:

@@ -1,4 +1,4 @@
-"""What the leader does to bring one machine to the version that all nodes have.
+"""The leader's steps that bring one machine to the version that all nodes have.
 
 1. It rehearses the migration, on a forked copy unless the state is small.
 2. It writes a snapshot to go back to.

@@ -40,7 +40,7 @@ class ForkedJob:
         return False
 
     def results(self) -> Iterator[Any]:
-        """What the function yielded. Raises its CommandError, or StorageError if the child died."""
+        """The function's results. Raises its CommandError, or StorageError if the child died."""
         self._file.seek(0)
         while length := int.from_bytes(self._file.read(LENGTH_BYTES), "big"):
             data = self._file.read(length)

@@ -85,12 +85,12 @@ class Release:
 
     @cached_property
     def schema(self) -> Schema:
-        """What this class stores."""
+        """The types that this class stores."""
         return schema_of(self.shape)
 
     @cached_property
     def labels(self) -> dict[str, Labels]:
-        """What the names in its types stand for, by field."""
+        """The stored values of enum members and the stored names of attributes, by field."""
         return labels_of(self.shape)
 
     def losses(self, field: str, stored: catalog.CatalogEntry, may_grow: bool = True) -> list[str]:
@@ -120,7 +120,7 @@ class Release:
 
     @cached_property
     def types(self) -> dict[str, Any]:
-        """What a node must know to run each write without losing a part of a value."""
+        """For each write, the types that a node must know to lose no part of a value."""
         return {
             name: [
                 self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
@@ -219,7 +219,7 @@ class Lineage:
         return self.work.store.level >= rules.COMPUTED_WRITES
 
     def record(self, release: Release) -> dict[str, Any]:
-        """What the catalog's entry says while a class is in charge."""
+        """The fields of the catalog entry while a class is in charge."""
         found: dict[str, Any] = {"version": release.version, "schema": release.schema}
         if self.has_complete_values:
             self.follow_catalog()
@@ -306,7 +306,7 @@ class Lineage:
 
     @property
     def schema(self) -> Schema:
-        """What the state was stored with, as far as that is known."""
+        """The types that the state was stored with, as far as they are known."""
         release = self.releases.get(self.version)
         return self.entry.schema or (release.schema if release else {})
 

@@ -109,7 +109,7 @@ class Registry(MachineVersions):
         self._work.on_timers = changed
 
     def _read_timers(self, look: Callable[[Any], Iterable[Any]]) -> list[tuple[str, Any]]:
-        """What `look` finds in each field of timers, with the name of the field's hidden write."""
+        """The results of `look` for each field of timers, with the name of its hidden write."""
         found: list[tuple[str, Any]] = []
         for lineage in self.lineages.values():
             if not any(one.shape.timers for one in lineage.releases.values()):
@@ -256,7 +256,7 @@ class Registry(MachineVersions):
                 raise CommandError(f"{lineage.name}: no majority took the migration")
 
     def report(self) -> dict[str, Any]:
-        """What RAFT.VERSIONS answers."""
+        """The reply to RAFT.VERSIONS."""
         databases, notes = self._work.databases, self.cluster.machine_offers()
         machines = {}
         for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
