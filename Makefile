@@ -15,7 +15,7 @@ PACKAGES = _commands _commands/* _consensus _consensus/* _ipc _native _raft _rdb
 COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
 SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*) $(COMPILED)
 
-.PHONY: run wheel wheels release test test-long test-lowest test-posix coverage check docs bytecode fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-lowest test-posix coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -39,19 +39,24 @@ release: docs
 ## ARGS="-n 0 --pdb" to look into a failure.
 WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? cores + 1 : 8)))
 test: $(VENV)/.ready-test
-	@$(MAKE) --no-print-directory -j2 check bytecode
+	@$(MAKE) --no-print-directory -j2 pytest check-quietly
+
+# Collecting once fills the bytecode cache, or else each worker would compile the same files.
+pytest: $(VENV)/.ready-test
+	@$(PYTEST) --collect-only --quiet >/dev/null || true
 	$(PYTEST) $(PARALLEL) $(ARGS)
+
+# The checks use the time that the tests spend waiting, and print only if they fail.
+check-quietly:
+	@output=$$(nice $(MAKE) --no-print-directory check 2>&1) || { printf '\n%s\n' "$$output"; exit 1; }
 
 ## The lines and branches that `make test` runs in the tests' own processes. Quickest on Python 3.14.
 coverage: $(VENV)/.ready-test
 	$(PYTEST) $(PARALLEL) -m "not allocations" --cov --cov-report=term:skip-covered --cov-report=html $(ARGS)
 
-# Tests start many processes, so always cache bytecode. The first run fills that cache for all
-# workers while `check` runs.
-PYTEST = env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest
+# Tests start many processes, so always cache bytecode.
+PYTEST = env -u PYTHONDONTWRITEBYTECODE -u MAKEFLAGS $(BIN)/python -m pytest
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
-bytecode: $(VENV)/.ready-test
-	@$(PYTEST) --collect-only --quiet >/dev/null || true
 
 ## All tests with all their cases, on each of PYTHONS. Each gets its own environment inside VENV.
 ## Then the two variants below.

@@ -33,8 +33,10 @@ LONGEST: Final = (
     "tests/repo/test_compiled.py",
     "tests/sim/test_bugs.py",
     "tests/sim/test_simulator.py",
+    "tests/e2e/test_sharing.py",
+    "tests/unit/testing/test_fuzzing.py",
 )
-PROCESS_TESTS: Final = ROOT / "tests" / "e2e"
+PROCESS_TESTS: Final = f"{ROOT}/tests/e2e/"
 
 # Normal runs repeat the same few examples. The long run tries more, and different ones.
 settings.register_profile(
@@ -71,6 +73,7 @@ def pytest_collection() -> Iterator[None]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(10_000)  # most objects of a test are gone before that many pile up
         gc.enable()
 
 
@@ -85,7 +88,7 @@ def small_heap() -> Iterator[None]:
 def is_long(item: pytest.Item) -> bool:
     """Tests on real processes are long, except for the few that are marked `smoke`."""
     marks = {mark.name for mark in item.iter_markers()}
-    is_process = "process" in marks or PROCESS_TESTS in item.path.parents
+    is_process = "process" in marks or str(item.path).startswith(PROCESS_TESTS)
     return "long" in marks or (is_process and "smoke" not in marks)
 
 

@@ -129,6 +129,13 @@ def module_tree(module: str) -> ast.Module | None:
         return None
 
 
+@lru_cache(maxsize=256)
+def definitions(module: ast.Module | None) -> list[ast.stmt | ast.expr]:
+    """All classes and functions in a module. Every command looks for several of them."""
+    kinds = (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+    return [node for node in ast.walk(module or ast.Pass()) if isinstance(node, kinds)]
+
+
 def tree_of(value: FunctionType | type) -> ast.AST | None:
     """The definition of a function or class in its module's source."""
     module = module_tree(value.__module__)
@@ -136,14 +143,13 @@ def tree_of(value: FunctionType | type) -> ast.AST | None:
         return None
     if isinstance(value, type):
         name = value.__qualname__.rpartition(".")[2]
-        for node in ast.walk(module):
+        for node in definitions(module):
             if isinstance(node, ast.ClassDef) and node.name == name:
                 return node
         return None
     line = value.__code__.co_firstlineno
-    kinds = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
-    for node in ast.walk(module):
-        if isinstance(node, kinds) and first_line(node) == line:
+    for node in definitions(module):
+        if not isinstance(node, ast.ClassDef) and first_line(node) == line:
             is_lambda = isinstance(node, ast.Lambda)
             if is_lambda == (value.__name__ == "<lambda>"):
                 return node

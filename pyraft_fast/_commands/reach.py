@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.fingerprint import (
     DEFINITIONS_MAX,
+    definitions,
     first_line,
     is_program,
     module_tree,
@@ -321,7 +322,7 @@ def _class_tree(kind: type) -> ast.ClassDef | None:
     """The definition of a class. Of several with its name, the one that has its methods."""
     trees = [
         node
-        for node in ast.walk(module_tree(kind.__module__) or ast.Pass())
+        for node in definitions(module_tree(kind.__module__))
         if isinstance(node, ast.ClassDef) and node.name == kind.__name__
     ]
     functions = [getattr(one, "method", one) for one in vars(kind).values()]

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
+from pyraft_fast._commands.state import footprint
 from pyraft_fast._consensus import driver, node
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.transport import large_messages, sender, snapshots
@@ -67,6 +68,9 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield node, "RaftConfig", _config(shape)
     yield recovery, "Wal", checks.CheckedWal
     yield shard, "Applier", checks.CheckedApplier
+    # The real process's memory says nothing about a simulated node, and is slow to measure.
+    yield footprint, "process_bytes", lambda: 0
+    yield footprint, "resident_bytes", lambda: (0, 0)
     yield from (
         (propose, "ANSWER_SECONDS", shape.answer_seconds),
         (reads, "ANSWER_SECONDS", shape.answer_seconds),

@@ -219,8 +219,7 @@ def test_a_client_that_goes_leaves_nothing_behind(tmp_path: Path) -> None:
             while not (log.kept and log.reads):
                 node.in_loop(lambda: None)
         client.close()
-        while len(node.engine._service.front.clients) > 1:
-            node.in_loop(lambda: None)
+        eventually(lambda: len(node.engine._service.front.clients) <= 1)
         log.answer_reads = True
         node.in_loop(log.commit_kept)
         node.in_loop(node.consensus().pump)

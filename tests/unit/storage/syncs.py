@@ -15,7 +15,9 @@ from pyraft_fast.errors import RaftException
 from tests.sim.edits import Edit, find, made
 from tests.support.sources import PACKAGE, PYTHON
 
-SYNC = re.compile(r"[\w.]*(disk|DISK)\.(fdatasync|fsync_dir)\(|self\._sync_(file|folder)\(")
+SYNC = re.compile(
+    r"(?<![\w.])[\w.]*(disk|DISK)\.(fdatasync|fsync_dir)\(|self\._sync_(file|folder)\("
+)
 
 
 def seeds(test: Callable[[int], None], count: int) -> list[Callable[[], None]]:
