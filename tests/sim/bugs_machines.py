@@ -44,7 +44,7 @@ MACHINES: Final[list[Bug]] = [
         "refused-call-counts",
         "calls build on one that its transaction has not run",
         ("_server.replica.results:Results.end", "outdate(self._store)", "pass"),
-        (f"{_STAGE}_start", "staged.is_barrier |= call.inside > 0", "pass"),
+        (f"{_STAGE}_start", " or staged.has_watched_call", ""),
     ),
     bug(
         "leader-drops-argument",

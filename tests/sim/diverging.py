@@ -155,7 +155,7 @@ class Diverging:
         """Crash the victims after some writes. The fault strikes one that is in no snapshot."""
         world = self.world
         for machine in self.members:
-            machine.service.shard.settings.log_max = 10 * ENTRIES + machine.raft.log.last
+            machine.service.settings.log_max = 10 * ENTRIES + machine.raft.log.last
         world.run(world.now + 0.2)  # for snapshots that are being written
         self._write(kind)
         self.simulation.check_same_data()
@@ -210,8 +210,8 @@ class Diverging:
             return False
         shards = [one.service.shard for one in self.members]
         return self.simulation.operator.is_settled() and all(
-            not shard.gate.loading
-            and shard.is_current
+            not shard.reader.gate.loading
+            and shard.availability.is_current
             and not shard.guard.judge.differing()
             and shard.guard.judge.agreed_by_all() >= self.target
             for shard in shards

@@ -56,9 +56,9 @@ def is_doubtful(answer: Any) -> bool:
 class Socket:
     """The node's end of a line, with the interface of an asyncio transport."""
 
-    def __init__(self, line: Line, connection: Any) -> None:
+    def __init__(self, line: Line, protocol: Any) -> None:
         self.line = line
-        self.connection = connection
+        self.protocol = protocol
         self.arrived: deque[bytes] = deque()  # b"" marks the end of the client's stream
         self.is_reading = True
         self.is_closed = False
@@ -73,11 +73,11 @@ class Socket:
         while self.arrived and self.is_reading and not self.is_closed:
             data = self.arrived.popleft()
             if data:
-                self.connection.parser.feed(data)
-                self.connection.handle_input(len(data))
+                self.protocol.input.parser.feed(data)
+                self.protocol.handle_input(len(data))
             else:
                 self.is_reading = False
-                if not self.connection.eof_received():
+                if not self.protocol.eof_received():
                     self.close()
 
     # Called by the connection
@@ -90,7 +90,7 @@ class Socket:
         if not self.is_closed:
             self.is_closed = True
             self.line.to_client(b"")
-            self.line.process.soon(self.connection.connection_lost, None)
+            self.line.process.soon(self.protocol.connection_lost, None)
 
     abort = close
 
@@ -132,7 +132,7 @@ class Line:
     @property
     def is_parked(self) -> bool:
         """Whether the client's command is blocked at the node."""
-        parked = None if self.socket is None else self.socket.connection.parked
+        parked = None if self.socket is None else self.socket.protocol.connection.parked
         return parked is not None and parked.wait is not None
 
     # To the node
@@ -171,10 +171,10 @@ class Line:
         if port is None or not port.is_open:
             self.to_client(b"")
             return
-        connection = port.protocol()
-        self.socket = Socket(self, connection)
+        protocol = port.protocol()
+        self.socket = Socket(self, protocol)
         port.sockets[self.socket] = None
-        connection.connection_made(self.socket)
+        protocol.connection_made(self.socket)
 
     # From the node
 

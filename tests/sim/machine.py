@@ -384,7 +384,7 @@ class Machine:
         self.service = service
         host.attach(service)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
-        service.shard.started.add_done_callback(self.world.aloud(self._started))
+        service.shard.lifecycle.started.add_done_callback(self.world.aloud(self._started))
         service.start((self.host_ip, self.port))  # type: ignore[arg-type]
 
     def _started(self, done: Any) -> None:

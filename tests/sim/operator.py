@@ -175,7 +175,7 @@ class Operator:
         machine.log_event("is asked: %s %s", name, fields)
         future = Future((name, *fields))
         future.add_done_callback(lambda done: machine.log_event("answers %s: %r", name, done.value))
-        machine.serving.soon(machine.service.shard.ask, future, ConsensusRequest(name, fields))
+        machine.serving.soon(machine.service.shard.link.ask, future, ConsensusRequest(name, fields))
 
     def is_settled(self) -> bool:
         """Return whether every node that should be in the cluster is serving."""
@@ -200,7 +200,7 @@ class Operator:
                 return f"node {machine.nid} is still a learner"
             if machine.service.shard.stall or machine.service.shard.versions.foreign:
                 return f"node {machine.nid} needs data of others"
-            if machine.service.shard.is_stopping:
+            if machine.service.shard.lifecycle.is_stopping:
                 return f"node {machine.nid} is about to stop"
             if not machine.service.shard.role.serving:
                 return f"node {machine.nid} does not serve ({machine.service.shard.role})"

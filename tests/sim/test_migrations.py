@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 
 from pyraft_fast import converts
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.errors import Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._commands import Machines
@@ -64,7 +64,9 @@ def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(driver, "SWITCH_ITEMS", 5)
     monkeypatch.setattr(driver, "ITEMS_MAX", 2)
     monkeypatch.setattr(driver.MigrationDriver, "_fork", rehearse_here)
-    monkeypatch.setattr(Shard, "save_copy", lambda self, saved, _: self.saving.want(saved, None))
+    monkeypatch.setattr(
+        SnapshotScheduler, "save_copy", lambda self, saved, _: self.want(saved, None)
+    )
 
 
 def entry(node: simulated.Machine) -> Any:
@@ -82,7 +84,7 @@ def test_every_acknowledged_write_survives(seed: int) -> None:
         def work(count: int) -> None:
             for _ in range(count):
                 node, version = rng.choice(nodes), rng.choice([*RELEASES])
-                if node.service is not None and node.service.shard.started.done():
+                if node.service is not None and node.service.shard.lifecycle.started.done():
                     seat = f"s{rng.randrange(SEATS)}"
                     calls.append(call(node, f"seats.add@{version}", seat, EURO[version]))
                 world.run(world.now + 0.02, lambda: False)

@@ -10,6 +10,7 @@ from collections import deque
 from contextlib import nullcontext
 from copy import copy
 from functools import partial
+from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any
 
@@ -17,6 +18,7 @@ from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.dispatcher import Dispatcher
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.transactions import Transaction, discard
 from pyraft_fast._server.replica.apply import Applier
@@ -70,6 +72,8 @@ class Client(Connection):
     """A connection, together with its client's end."""
 
     client: Transport
+    dispatcher: Dispatcher
+    name: str
 
 
 class Transport:
@@ -90,7 +94,7 @@ class Transport:
         if self.stalls:
             self.unread += len(data)
             if self.unread > LOW_BOUNDS["output_bytes_pause"] and not self.line.writing_paused:
-                self.line.pause_writing()
+                self.line.dispatcher.pause_writing()
 
     def get_write_buffer_size(self) -> int:
         return self.unread
@@ -121,8 +125,8 @@ class Transport:
         if self.closed or self.paused or not self.inbox:
             return False
         data, self.inbox = self.inbox[:size], self.inbox[size:]
-        self.line.parser.feed(data)
-        self.line.handle_input(len(data))
+        self.line.input.parser.feed(data)
+        self.line.dispatcher.handle_input(len(data))
         return True
 
 
@@ -330,7 +334,8 @@ class World:
         line = Client(self.front)
         line.name = f"line {len(self.lines)}"
         line.client = Transport(self, line)
-        line.connection_made(line.client)  # type: ignore[arg-type]
+        line.dispatcher = Dispatcher(line)
+        line.dispatcher.connection_made(line.client)  # type: ignore[arg-type]
         self.lines.append(line)
         return line
 
@@ -411,7 +416,7 @@ class World:
         client = self.slots[slot].client
         client.stalls, client.unread = False, 0
         if self.slots[slot].writing_paused and not client.closed:
-            self.slots[slot].resume_writing()
+            self.slots[slot].dispatcher.resume_writing()
 
     def finish(self) -> None:
         if self.futures:
@@ -433,10 +438,10 @@ class World:
 
     def end(self, slot: int) -> None:
         if not self.slots[slot].client.closed:
-            self.slots[slot].eof_received()
+            self.slots[slot].dispatcher.eof_received()
 
     def lose(self, slot: int) -> None:
-        self.slots[slot].connection_lost(None)
+        self.slots[slot].dispatcher.connection_lost(None)
         self.slots[slot] = self.connect()
 
     def reap(self) -> None:
@@ -467,17 +472,17 @@ class World:
 
     def line(self, line: Any) -> dict[str, Any]:
         plain = (
-            "answered", "unanswered", "unconfirmed", "due_bytes", "unestimated", "blocked",
-            "has_input", "mute",
-            "closing", "reading", "writing_paused", "is_held", "seen", "held", "proto",
+            "answered", "unconfirmed", "blocked", "mute", "closing", "writing_paused", "proto",
+            "budget.due_bytes", "budget.unestimated", "info.seen", "input.unanswered_bytes",
+            "input.has_more", "input.is_reading", "input.is_held", "input.held",
         )  # fmt: skip
         queued = None if line.transaction is None else len(line.transaction.commands)
         return {
             **self.origin(line),
-            **{name: getattr(line, name) for name in plain},
+            **{name: attrgetter(name)(line) for name in plain},
             "queued": queued,
             "late": [(count, shown(value)) for count, value in line.late],
-            "parser": line.parser.pending,
+            "parser": line.input.parser.pending,
             "connected": line.transport is not None,
         }
 

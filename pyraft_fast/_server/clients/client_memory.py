@@ -24,11 +24,11 @@ def held_bytes(client: Any) -> int:
     """The memory that disconnecting a client would free."""
     if client.transport is None:
         return 0
-    words, size = client.parser.unfinished
-    for command in client.held:
+    words, size = client.input.parser.unfinished
+    for command in client.input.held:
         words += len(command)
         size += sum(map(len, command))
-    size += unsent_bytes(client) + client.parser.pending + words * WORD_BYTES
+    size += unsent_bytes(client) + client.input.parser.pending + words * WORD_BYTES
     size += sum(map(len, getattr(client.rows, "prefixes", ())))  # of a `TrackedClient`
     watched = client.front.watching.by_client.get(client)
     for part in (client.transaction, watched, subscriptions.find(client)):
@@ -70,7 +70,7 @@ class ClientMemory:
             client: size
             for client in self._clients.values()
             if (size := held_bytes(client))
-            and client.is_evictable
+            and client.info.is_evictable
             and client.last_command != "raft.link"
         }
         total = sum(sizes.values())
@@ -92,5 +92,5 @@ class ClientMemory:
             logger.warning(
                 "client %s closed: it holds %s bytes, and clients together exceed "
                 "maxmemory-clients; evicted_clients in INFO counts any others",
-                client.peer, f"{size:,}",
+                client.info.peer, f"{size:,}",
             )  # fmt: skip

@@ -78,7 +78,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     connection.proto = wanted.proto or connection.proto
     subscriptions.limit(connection)
     if wanted.name is not None:
-        connection.name = wanted.name
+        connection.info.name = wanted.name
     return Map(
         {
             "server": SERVER_NAME,
@@ -135,13 +135,13 @@ def quit_(connection: Connection, words: Words) -> Any:
 def reset(connection: Connection, words: Words) -> Status:
     subscriptions.end(connection)
     connection.proto = 2
-    connection.name = ""
+    connection.info.name = ""
     connection.mute = SPEAK
     connection.wants_details = False
-    connection.is_evictable = True
+    connection.info.is_evictable = True
     transactions.discard(connection)
     connection.front.monitors.pop(connection, None)
-    _read_at(connection, connection.front.reader.read_queue.default)
+    _read_at(connection, connection.front.read_queue.default)
     connection.enter(0)
     connection.front.permissions.begin(connection)
     return Status("RESET")
@@ -217,13 +217,13 @@ def unwatch(connection: Connection, words: Words) -> Status:
 
 def client_setname(connection: Connection, words: Words) -> Status:
     """CLIENT SETNAME name."""
-    connection.name = valid_name(words[2])
+    connection.info.name = valid_name(words[2])
     return OK
 
 
 def client_getname(connection: Connection, words: Words) -> str | None:
     """CLIENT GETNAME: nil when there is none."""
-    return connection.name or None
+    return connection.info.name or None
 
 
 def client_setinfo(connection: Connection, words: Words) -> Status:
@@ -232,9 +232,9 @@ def client_setinfo(connection: Connection, words: Words) -> Status:
     if not is_plain(words[3]):
         raise CommandError(f"{field} cannot contain spaces, newlines or special characters.")
     if field == "lib-name":
-        connection.lib_name = words[3]
+        connection.info.lib_name = words[3]
     elif field == "lib-ver":
-        connection.lib_ver = words[3]
+        connection.info.lib_ver = words[3]
     elif field == "errors" and words[3].lower() == "detailed":
         connection.wants_details = True
     else:
@@ -266,14 +266,14 @@ def describe(connection: Connection) -> str:
     )
     flags += tracking.flags_of(connection)
     return (
-        f"id={connection.id} addr={connection.peer} laddr={local_address(connection)} "
-        f"name={connection.name} "
-        f"age={int(now - connection.born)} idle={int(now - connection.seen)} "
+        f"id={connection.id} addr={connection.info.peer} laddr={local_address(connection)} "
+        f"name={connection.info.name} "
+        f"age={int(now - connection.info.born)} idle={int(now - connection.info.seen)} "
         f"flags={flags or 'N'} db={database} {subscriptions.describe(subscriber)} "
         f"multi={queued} omem={unsent_bytes(connection)} "
         f"cmd={connection.last_command or 'NULL'} user={connection.caller.user.name} "
         f"redir={tracking_commands.client_getredir(connection, [])} resp={connection.proto} "
-        f"lib-name={connection.lib_name} lib-ver={connection.lib_ver}"
+        f"lib-name={connection.info.lib_name} lib-ver={connection.info.lib_ver}"
     )
 
 
@@ -317,7 +317,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
     """CLIENT KILL addr:port, or CLIENT KILL with filters, which returns a count."""
     clients = list(connection.front.clients.values())
     if len(words) == 3:
-        found = [one for one in clients if one.peer == words[2]]
+        found = [one for one in clients if one.info.peer == words[2]]
         if not found:
             raise CommandError("No such client")
         kill(connection, found)
@@ -333,7 +333,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
                 raise CommandError(NO_CLIENT_ID)
             clients = [one for one in clients if one.id == wanted]
         elif option == "ADDR":
-            clients = [one for one in clients if one.peer == value]
+            clients = [one for one in clients if one.info.peer == value]
         elif option == "SKIPME" and value.lower() in ("yes", "no"):
             skip_me = value.lower() == "yes"
         elif option == "TYPE":
@@ -347,7 +347,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
             clients = [one for one in clients if local_address(one) == value]
         elif option == "MAXAGE":
             born_max = connection.front.clock - positive(value)
-            clients = [one for one in clients if one.born <= born_max]
+            clients = [one for one in clients if one.info.born <= born_max]
         else:
             raise CommandError("syntax error")
     if skip_me:
@@ -386,7 +386,7 @@ def client_on_off(connection: Connection, words: Words) -> Status:
     if words[2].upper() not in ("ON", "OFF"):
         raise CommandError("syntax error")
     if words[1].lower() == "no-evict":
-        connection.is_evictable = words[2].upper() == "OFF"
+        connection.info.is_evictable = words[2].upper() == "OFF"
     return OK
 
 
@@ -425,7 +425,7 @@ def client_consistency(connection: Connection, words: Words) -> str:
     """CLIENT CONSISTENCY [linearizable | lease | local | max-age MS | default]."""
     if len(words) == 2:
         return str(connection.read_mode.wanted).replace(":", " ")
-    read_queue = connection.front.reader.read_queue
+    read_queue = connection.front.read_queue
     if len(words) == 3 and words[2].lower() == "default":
         _read_at(connection, read_queue.default)
         return OK
@@ -438,7 +438,7 @@ def client_consistency(connection: Connection, words: Words) -> str:
 
 def _read_at(connection: Connection, level: ReadMode) -> None:
     connection.read_mode = level
-    connection.caller.reads_locally = level is connection.front.reader.read_queue.local
+    connection.caller.reads_locally = level is connection.front.read_queue.local
 
 
 def client_help(connection: Connection, words: Words) -> Any:

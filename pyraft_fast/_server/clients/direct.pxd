@@ -12,7 +12,7 @@ cdef class DirectRead:
 
 
 cdef class DirectReads:
-    cdef object _shard
+    cdef object _rows, _lifecycle
     cdef Front _front
     cdef object _host
     cdef Gate _gate

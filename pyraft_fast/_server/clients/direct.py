@@ -53,10 +53,10 @@ class DirectReads:
     """The reads of one node that run in their callers' threads. Any thread may use it."""
 
     def __init__(self, shard: Shard, front: Front) -> None:
-        self._shard = shard
+        self._rows, self._lifecycle = shard.rows, shard.lifecycle
         self._front = front
-        self._host = shard.host
-        self._gate = shard.gate
+        self._host = front.host
+        self._gate = front.gate
         self._queue = shard.read_queue
         self._caller = Caller()
         # Replies may have to be held back, and a greenlet must not hold the locks of a thread.
@@ -113,14 +113,14 @@ class DirectReads:
 
     def _find(self, name: str) -> DirectRead | None:
         """A command by its name. A new name is looked up for the next time."""
-        if self._rows_version == self._shard.rows.version and name in self._reads:
+        if self._rows_version == self._rows.version and name in self._reads:
             return self._reads[name]
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            self._shard.loop.call_soon_threadsafe(self._look_up, name)
+            self._front.loop.call_soon_threadsafe(self._look_up, name)
         return None
 
     def _look_up(self, name: str) -> None:
-        rows = self._shard.rows
+        rows = self._rows
         version = rows.version
         row = rows.find_at(0, name)
         known = self._reads if version == self._rows_version else {}
@@ -129,10 +129,10 @@ class DirectReads:
 
     def _admits(self, level: ReadMode, read: DirectRead, words: list[Any]) -> bool:
         """Whether the data may be read now, and are as current as the level requires."""
-        shard = self._shard
-        if shard.rows.version != self._rows_version or self._reads.get(words[0]) is not read:
+        lifecycle = self._lifecycle
+        if self._rows.version != self._rows_version or self._reads.get(words[0]) is not read:
             return False  # an entry has changed what the name means
-        if shard.is_ending() or not shard.started.done() or self._front.calls.held:
+        if lifecycle.is_ending() or not lifecycle.started.done() or self._front.calls.held:
             return False
         gate = self._gate
         if gate.router is not None or gate.admit(self._caller, read.row, words) is not None:
@@ -195,4 +195,4 @@ class DirectReads:
         stopwatch = self._front.reader.stopwatch
         if took_ns >= stopwatch.slow_ns and stopwatch.on_slow is not None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._shard.loop.call_soon_threadsafe(stopwatch.on_slow, took_ns, words, None)
+                self._front.loop.call_soon_threadsafe(stopwatch.on_slow, took_ns, words, None)

@@ -19,6 +19,7 @@ cdef class Front:
     cdef public object flush_soon
     cdef public object rows
     cdef public Reader reader
+    cdef public object read_queue
     cdef public object host
     cdef public Gate gate
     cdef public Proposer proposer

@@ -58,6 +58,7 @@ class Front:
         self.flush_soon = flush_soon
         self.rows, self.reader = rows, reader
         self.host, self.gate, self.proposer = reader.host, reader.gate, reader.proposer
+        self.read_queue = reader.read_queue
         self.retry_later = DeferredCall(loop, self.resume, SWEEP_SECONDS)
         self.calls = CallQueue(rows, reader, self.retry_later)
         self.clients: dict[int, Connection] = {}
@@ -92,24 +93,24 @@ class Front:
         since = self.clock - idle_seconds_max - 1  # `seen` may be a second too early
         for client in list(self.clients.values()) if idle_seconds_max else ():
             if self._is_behind(client):
-                if client.read_at < since:
+                if client.info.read_at < since:
                     client.abort()  # a clean close would wait for it to read
                 continue
-            is_busy = client.waiting or client.unconfirmed or client.held
+            is_busy = client.waiting or client.unconfirmed or client.input.held
             is_listening = subscriptions.find(client) or client in self.monitors
-            if client.seen < since and not (is_busy or is_listening):
+            if client.info.seen < since and not (is_busy or is_listening):
                 client.close()
                 client.flush()
 
     def _is_behind(self, client: Connection) -> bool:
         """Whether output waits for a client. If so, `read_at` is when it last took some."""
         if client.transport is None or not unsent_bytes(client):
-            client.read_bytes = -1
+            client.info.read_bytes = -1
             return False
-        read_bytes = max(0, client.sent_bytes - client.transport.get_write_buffer_size())
-        if read_bytes > client.read_bytes:
-            client.read_bytes = read_bytes
-            client.read_at = client.seen = self.clock
+        read_bytes = max(0, client.info.sent_bytes - client.transport.get_write_buffer_size())
+        if read_bytes > client.info.read_bytes:
+            client.info.read_bytes = read_bytes
+            client.info.read_at = client.info.seen = self.clock
         return True
 
     def register(self, connection: Connection) -> RaftException | None:
@@ -120,7 +121,7 @@ class Front:
         self.stats.connections += 1
         self._ids += 1
         connection.id = self._ids
-        connection.born = connection.seen = self.clock
+        connection.info.born = connection.info.seen = self.clock
         self.clients[connection.id] = connection
         refusal: RaftException | None = self.permissions.begin(connection)
         return refusal
@@ -162,7 +163,7 @@ class Front:
     def is_answered(self) -> bool:
         """Whether every command that has arrived has its answer."""
         clients = self.clients.values()
-        busy = (one.waiting or one.unconfirmed or one.held or one.has_input for one in clients)
+        busy = (one.waiting or one.unconfirmed or one.input.has_commands() for one in clients)
         return not (self.calls.count or self.calls.held or any(busy))
 
     def close_clients(self) -> None:

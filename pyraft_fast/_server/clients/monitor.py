@@ -189,7 +189,7 @@ def show(connection: Connection, words: list[str]) -> None:
     if words[0].lower() == "raft.link":  # traffic between groups, which includes users
         return
     now = time.time()
-    where = f"{database_at(connection.offset)} {connection.peer}"
+    where = f"{database_at(connection.offset)} {connection.info.peer}"
     shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
     line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
     for one in list(connection.front.monitors):

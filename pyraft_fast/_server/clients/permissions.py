@@ -53,7 +53,7 @@ class ClientIdentity(Caller):
     def __init__(self, permissions: Permissions, connection: Connection) -> None:
         super().__init__(LOADING_WAIT_SECONDS)
         self.is_client = True
-        self.reads_locally = connection.read_mode is connection.front.reader.read_queue.local
+        self.reads_locally = connection.read_mode is connection.front.read_queue.local
         self.provisional: str | None = None  # its rules, if they may have been out of date
         self.proof: ProofState | None = None  # that it is a node of another group
         self._permissions = permissions
@@ -132,7 +132,9 @@ class Permissions:
         connection.caller = ClientIdentity(self, connection)
         self.become(connection, self.users.known[DEFAULT])
         connection.caller.is_authenticated = self.users.lets_in
-        return self._refuse_stranger(self.users.lets_in, connection.peer, local_address(connection))
+        return self._refuse_stranger(
+            self.users.lets_in, connection.info.peer, local_address(connection)
+        )
 
     def review(self) -> None:
         """The users are current now: undo what was granted under rules that have changed."""
@@ -158,7 +160,7 @@ class Permissions:
             return None
         denial = self._denial(caller.user, words)
         if denial is None and command.name == "cluster" and self._front.gate.router is None:
-            return refuse_probe(connection.lib_name, caller.user, words)
+            return refuse_probe(connection.info.lib_name, caller.user, words)
         if denial is None or (caller.is_queueing and denial.about == OPTION):  # EXEC reports that
             return None
         in_multi = isinstance(connection.transaction, Transaction)

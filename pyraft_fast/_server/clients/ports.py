@@ -17,6 +17,7 @@ from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast._security.tunnel import make_buffer
 from pyraft_fast._server.clients.acceptor import ClientPort
 from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.dispatcher import Dispatcher
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.tls import SecuredStream
 from pyraft_fast.errors import broken
@@ -71,8 +72,8 @@ class Ports:
         for port in self._ports:
             port.on_refusal = front.count_refusal
 
-    def _plain(self) -> Connection:
-        return Connection(self._front)
+    def _plain(self) -> Dispatcher:
+        return Dispatcher(Connection(self._front))
 
     def tls_context(self) -> ssl.SSLContext | None:
         """The context for the next TLS client, or None without a TLS port. For any thread."""

@@ -65,7 +65,7 @@ class Export(ParkedReply):
         self._loop = connection.front.loop
         self._pipe = self._pid = 0
         read = Call(["raft.clock"], 0, Future())
-        read.read_mode = connection.front.reader.read_queue.strict
+        read.read_mode = connection.front.read_queue.strict
         read.future.add_done_callback(lambda done: self._loop.call_soon(self._start, done.value))
         connection.front.calls.submit(read)
         connection.front.flush_soon()

@@ -7,14 +7,17 @@ replays a long log or finds no majority. For that the node keeps a copy of the u
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from typing import Final
 
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._commands.words import Words
+from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.shard import Shard
 from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
 
@@ -26,12 +29,15 @@ LEADER_WAIT_SECONDS: Final = 1.6
 class StartupAccess:
     """Decides what clients may run while the users may be out of date. Loop thread only."""
 
-    def __init__(self, shard: Shard, readiness: Readiness) -> None:
-        self._readiness = readiness
-        self._shard = shard
-        self._disk = shard.system.disk
-        self._users = shard.host.store.databases.users
-        self._path = names.joined(shard.settings.folder, names.users_name(shard.host.nid))
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, folder: str, disk: Disk, shard: Shard,
+        readiness: Readiness,
+    ) -> None:  # fmt: skip
+        self._loop, self._disk, self._readiness = loop, disk, readiness
+        self._link, self._roles, self._availability = shard.link, shard.roles, shard.availability
+        self._gate, self._applier, self._stall = shard.reader.gate, shard.applier, shard.stall
+        self._users = host.store.databases.users
+        self._path = names.joined(folder, names.users_name(host.nid))
         self._grace_until = float("inf")
         self._cluster = 0
         self.has_copy = False
@@ -40,8 +46,8 @@ class StartupAccess:
 
     def begin(self) -> None:
         """The node starts: use the saved copy, if it belongs to this cluster."""
-        cluster, self._grace_until = self._shard.cluster, self._shard.loop.time() + GRACE_SECONDS
-        match None if self._shard.is_current else read_small(self._path, self._disk):
+        cluster, self._grace_until = self._link.cluster, self._loop.time() + GRACE_SECONDS
+        match None if self._availability.is_current else read_small(self._path, self._disk):
             case [saved, dict(rules)] if saved == cluster:
                 self.has_copy = True
                 self._users.pin(rules)
@@ -50,11 +56,11 @@ class StartupAccess:
 
     def allows(self, words: Words, is_local_read: bool = False) -> bool:
         """Whether a command may run under the users as this node last knew them."""
-        if self._is_outdated or self._shard.loop.time() < self._grace_until:
+        if self._is_outdated or self._loop.time() < self._grace_until:
             return False
         spec = SPECS.get(str(words[0]).lower(), UNDESCRIBED).chosen_by(words)
-        if self._shard.role.serving:
-            is_stuck = bool(self._shard.stall)  # it may never catch up without an operator
+        if self._roles.current.serving:
+            is_stuck = bool(self._stall)  # it may never catch up without an operator
             return self.has_copy and (spec.harmless or (is_stuck and spec.leaderless))
         if not self.has_copy:  # it has yet to meet its cluster
             return spec.harmless
@@ -63,7 +69,7 @@ class StartupAccess:
 
     def refusal(self) -> tuple[RaftException, float]:
         """The error for other commands, and how long they wait for the node to catch up."""
-        if not (self._shard.role.serving or self._readiness.is_replaying):
+        if not (self._roles.current.serving or self._readiness.is_replaying):
             text = "no leader is known or reachable; the command was not executed"
             return ClusterDown(text), LEADER_WAIT_SECONDS
         text = self._readiness.progress()
@@ -73,13 +79,13 @@ class StartupAccess:
         """The node is behind the cluster, so its users may be out of date."""
         self.save()
         self._users.are_current.clear()
-        self._shard.gate.startup = self
+        self._gate.startup = self
 
     def open(self) -> None:
         """The node has caught up: go by the users in the log from now on."""
-        self._cluster = self._shard.applier.members.cluster or self._shard.cluster
+        self._cluster = self._applier.members.cluster or self._link.cluster
         self.has_copy = self._is_outdated = True
-        self._shard.gate.startup = None
+        self._gate.startup = None
         self._users.pin(None)
         self._users.are_current.set()
         self.save()

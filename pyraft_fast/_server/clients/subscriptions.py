@@ -152,7 +152,7 @@ def _pipelined_subscriptions(connection: Connection) -> list[Words]:
         return front.gate.admit(caller, front.rows.find(words[0]), words) is None
 
     # A denied subscription would pass the gate twice, and appear twice in ACL LOG.
-    return [] if caller.is_restricted else connection.pop_held_while(is_subscription)
+    return [] if caller.is_restricted else connection.input.pop_held_while(is_subscription)
 
 
 def _join(connection: Connection, words: Words, out: bytearray, new: Channels) -> None:

@@ -1,4 +1,4 @@
-"""A client's connection with TLS, between the loop's transport and `Connection`."""
+"""A client's connection with TLS, between the loop's transport and `Dispatcher`."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from collections.abc import Callable
 
 from pyraft_fast._security.handshakes import PendingHandshakes
 from pyraft_fast._security.tunnel import Tunnel
-from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.dispatcher import Dispatcher
 
 
 class SecuredStream(Tunnel):
-    """The transport of a TLS client. It creates the `Connection` after the handshake."""
+    """The transport of a TLS client. It creates the `Dispatcher` after the handshake."""
 
-    _above: Connection
+    _above: Dispatcher
 
     def __init__(
         self,
-        make: Callable[[], Connection],
+        make: Callable[[], Dispatcher],
         context: ssl.SSLContext,
         buffer: memoryview,
         handshakes: PendingHandshakes,
@@ -34,8 +34,8 @@ class SecuredStream(Tunnel):
 
     def _deliver(self) -> None:
         """Decrypt all received records before dispatching, so that a pipeline stays one batch."""
-        connection = self._above
-        parser = connection.parser
+        dispatcher = self._above
+        parser = dispatcher.input.parser
         size, count, is_full = 0, 1, True
         while self._is_reading and (is_full or self._incoming.pending):
             buffer = parser.get_buffer()
@@ -46,6 +46,6 @@ class SecuredStream(Tunnel):
             parser.buffer_updated(count)
             size += count
         if size:
-            connection.handle_input(size)
+            dispatcher.handle_input(size)
         if count == 0:
             self._end()

@@ -2,6 +2,7 @@ cimport cython
 
 from pyraft_fast._native._resp cimport encode_into
 from pyraft_fast._server.clients.front cimport Front
+from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
 from pyraft_fast._server.replica.bounds cimport Bounds
 from pyraft_fast._server.replica.origin cimport Origin
 from pyraft_fast._server.replica.row cimport Row
@@ -37,6 +38,7 @@ cdef class Transaction(Origin):
     cdef _add(self, Row row, list words)
     @cython.locals(row=Row, writes=bint, is_watched=bint)
     cdef bint _exec(self, Row command) except -1
+    @cython.locals(budget=ReplyBudget)
     cdef bint _may_pipeline(self) except -1
     @cython.locals(caller=Caller, row=Row, at=Py_ssize_t)
     cdef _admit_again(self)

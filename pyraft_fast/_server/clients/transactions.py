@@ -145,7 +145,7 @@ class Transaction(Origin):
         """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
         connection = self.connection
         try:
-            offset = self.offset = connection.front.rows.select(words[1])
+            offset = self.offset = self._front.rows.select(words[1])
         except RaftException:
             connection.deselect()
             raise
@@ -203,13 +203,14 @@ class Transaction(Origin):
         check of its slot, must be answered before an invalidation, or may have a large reply.
         """
         connection, front = self.connection, self._front
+        budget = connection.budget
         return (
             self._has_data_commands_only
             and self._priced <= 1
             and front.gate.router is None
             and connection.rows is front.rows
             and len(self.commands) <= bounds.batch_reads_max
-            and connection.reserve_replies(self.commands)
+            and budget.admits_all(connection, self.commands)
         )
 
     def _admit_again(self) -> Any:

@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.divergence.culprit import CulpritSearch
 from pyraft_fast._server.divergence.digests import (
     DigestReport,
@@ -25,6 +26,8 @@ from pyraft_fast._server.divergence.marker import mark_diverged, way_on
 from pyraft_fast._server.divergence.peers import Peers
 from pyraft_fast._server.divergence.running_digest import ALL, Track
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.lifecycle import Lifecycle
+from pyraft_fast._server.replica.link import Link
 from pyraft_fast._server.replica.members import Members
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast.errors import ProtocolError
@@ -41,48 +44,31 @@ CURE: Final = (
 )
 
 
-class GuardOwner(Protocol):
-    """The shard, as its guard sees it."""
-
-    @property
-    def arm(self) -> Callable[[], None]: ...
-
-    def send_note(self, nid: str, note: bytes) -> None: ...
-    def halt(self) -> None: ...
-    def is_loading(self) -> bool: ...
-    def update_loading(self) -> None: ...
-    def fail(self, text: str, status: int) -> None: ...
-
-
 class Guard:
     """Loop thread only. `halted` from the moment this node is going to stop."""
 
     def __init__(
-        self,
-        host: Host,
-        mode: str,
-        loop: asyncio.AbstractEventLoop,
-        owner: GuardOwner,
-        folder: str,
-        disk: Disk,
-    ) -> None:
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, disk: Disk,
+        link: Link, lifecycle: Lifecycle, is_partial: Callable[[], bool], arm: Callable[[], None],
+    ) -> None:  # fmt: skip
+        mode = settings.digests
         self.track = Track(mode, host.store)
         self.judge = Judge(host.nid, self.track)
-        self.search = CulpritSearch(self.track, owner.send_note)
+        self.search = CulpritSearch(self.track, link.send_note)
         self.peers = Peers(loop.time)
         self.on_difference: Callable[[], None] = lambda: None
+        self.on_wrong: Callable[[], None] = lambda: None  # no answer that is under way may leave
+        self.on_hold_changed: Callable[[], None] = lambda: None  # see `is_undecided`
         self.halted = False
         self.is_undecided = False  # clients are held, because this node may be wrong
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
         self.holder: HeldReplies | None = None
         if mode == ALL:
-            self.holder = HeldReplies(
-                loop, lambda: self.track.index, lambda: self.agreed, owner.arm
-            )
+            self.holder = HeldReplies(loop, lambda: self.track.index, lambda: self.agreed, arm)
         self._host = host
         self._loop = loop
-        self._owner = owner
-        self._folder, self._disk = folder, disk
+        self._link, self._lifecycle, self._is_partial = link, lifecycle, is_partial
+        self._folder, self._disk = settings.folder, disk
         self._reported_at = 0.0  # loop time of the last note about this node
         self._will_report = False
         self._judged = 0  # the index at the last `turn`
@@ -136,8 +122,8 @@ class Guard:
         self._reported_at = self._loop.time()
         if self.judge.alone:
             self.track.take_fresh(0)
-        elif not self._owner.is_loading():
-            self._owner.send_note("", encode(self.judge.report()))
+        elif not self._is_partial():
+            self._link.send_note("", encode(self.judge.report()))
 
     def receive(self, nid: str, data: bytes) -> None:
         """Handle a note from another node."""
@@ -163,7 +149,7 @@ class Guard:
     def _changed(self) -> None:
         """Act on new information: warn of a difference, or release clients and replies."""
         judge = self.judge
-        if self.halted or self._owner.is_loading():
+        if self.halted or self._is_partial():
             return
         if self.track.mode == ALL:
             self.agreed = judge.agreed()
@@ -179,7 +165,7 @@ class Guard:
         if self.is_undecided and judge.agreed() >= self._awaited and not judge.is_undecided():
             self.is_undecided = self._has_dropped = False
             self._host.log_info("a majority has confirmed this node's data; serving clients again")
-            self._owner.update_loading()
+            self.on_hold_changed()
         if self.holder is not None:
             self.holder.release()
 
@@ -197,10 +183,10 @@ class Guard:
         self._awaited = self.track.index
         if is_wrong and not self._has_dropped:
             self._has_dropped = True
-            self._owner.halt()
+            self.on_wrong()
         if not self.is_undecided:
             self.is_undecided = True
-            self._owner.update_loading()
+            self.on_hold_changed()
 
     def forget(self) -> None:
         """Compare afresh from this entry on, because some node's data are being replaced."""
@@ -215,7 +201,7 @@ class Guard:
         def stop() -> None:
             advice = way_on(self._folder, self._host.nid)
             reason = f"this node's {text}: {describe()}. {CURE}. {advice}"
-            self._owner.fail(reason, EXIT_DIVERGED)
+            self._lifecycle.fail(reason, EXIT_DIVERGED)
 
         self.hold(is_wrong=True)
         self.halted = True

@@ -17,11 +17,17 @@ from typing import Any, Final, Protocol
 from pyraft_fast._commands.state.repairs import nothing_to_accept
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.divergence.guard import Guard
 from pyraft_fast._server.divergence.peers import Stuck
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.availability import Availability
 from pyraft_fast._server.replica.clocks import Clocks
+from pyraft_fast._server.replica.events import Events
+from pyraft_fast._server.replica.lifecycle import Lifecycle
+from pyraft_fast._server.replica.link import Link
+from pyraft_fast._server.replica.propose import Proposer
+from pyraft_fast._server.replica.roles import Roles
+from pyraft_fast._server.replica.turn import Turn
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
@@ -40,26 +46,20 @@ class Overruled(CannotApply):
 
 
 class Replica(Protocol):
-    """The shard, as repairs see it."""
+    """The parts of a shard that repairs use."""
 
-    host: Host
-    loop: asyncio.AbstractEventLoop
-    settings: Settings
+    turn: Turn
+    lifecycle: Lifecycle
+    link: Link
+    events: Events
+    roles: Roles
+    availability: Availability
     guard: Guard
     stall: ApplyStall
     versions: Versions
+    proposer: Proposer
     clocks: Clocks
     saving: SnapshotScheduler
-    role: RoleStatus
-    is_current: bool
-
-    def send_note(self, nid: str, note: bytes) -> None: ...
-    def write_ahead(self, words: list[Any]) -> None: ...
-    def ask_status(self, callback: Callable[[dict[str, Any]], None]) -> None: ...
-    def fetch(self, index: int, nid: str) -> None: ...
-    def note(self, text: str) -> None: ...
-    def is_loading(self) -> bool: ...
-    def is_ending(self) -> bool: ...
 
 
 def nodes(nids: Iterable[str]) -> str:
@@ -71,8 +71,13 @@ def nodes(nids: Iterable[str]) -> str:
 class Reload:
     """Loop thread only."""
 
-    def __init__(self, shard: Replica) -> None:
-        self._shard = shard
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
+    ) -> None:
+        self._host, self._loop, self._settings = host, loop, settings
+        self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
+        self._availability, self._stall = shard.availability, shard.stall
+        self._versions = shard.versions
         self._peers = shard.guard.peers
         self._error: CannotApply | None = None
         self._since = self._ask_at = 0.0
@@ -83,46 +88,48 @@ class Reload:
 
     def poll(self, error: CannotApply) -> None:
         """Called many times a second while this node stands still."""
-        shard, now = self._shard, self._shard.loop.time()
-        if shard.is_ending():
+        now = self._loop.time()
+        if self._lifecycle.is_ending():
             return
         if error is not self._error:
             self._error, self._since, self._ask_at, self._asks = error, now, now, 0
             self._goes_on = False
-            self._say(shard.host.log_warn, f"{error}; getting the data from the other nodes")
-        rank = int(self._can_go_on(error)) * (1 + shard.settings.accept_changes)
-        mine = Stuck(rank, error.index, shard.settings.addr)
-        shard.send_note("", mine.encode())
-        sources = [shard.host.nid] if self._goes_on else self._peers.sources(error.index)
+            self._say(self._host.log_warn, f"{error}; getting the data from the other nodes")
+        rank = int(self._can_go_on(error)) * (1 + self._settings.accept_changes)
+        mine = Stuck(rank, error.index, self._settings.addr)
+        self._link.send_note("", mine.encode())
+        sources = [self._host.nid] if self._goes_on else self._peers.sources(error.index)
         if sources and now >= self._ask_at:
-            shard.stall.is_fetching = True
-            shard.fetch(error.index, sources[self._asks // ASKS_PER_SOURCE % len(sources)])
+            self._stall.is_fetching = True
+            source = sources[self._asks // ASKS_PER_SOURCE % len(sources)]
+            if self._roles.reported.role == "leader" and source != self._host.nid:
+                self._link.transfer("")
+            self._link.fetch(error.index, source)
             self._ask_at, self._asks = now + ASK_SECONDS, self._asks + 1
         elif not sources:
-            shard.ask_status(self._take_voters)
+            self._link.ask_status(self._take_voters)
             if now - self._since >= SOURCE_SECONDS and self._voters:
-                self._choose(error, {**self._peers.stuck(self._voters), shard.host.nid: mine})
+                self._choose(error, {**self._peers.stuck(self._voters), self._host.nid: mine})
 
     def _take_voters(self, status: dict[str, Any]) -> None:
         self._voters = status.get("voters", [])
 
     def _can_go_on(self, error: CannotApply) -> bool:
         """Not in the middle of an entry, and not without any code for its command."""
-        offers = self._shard.versions.mine.offers
+        offers = self._versions.mine.offers
         return error.is_applied or (not error.is_begun and error.name in offers)
 
     def _choose(self, error: CannotApply, stuck: dict[str, Stuck]) -> None:
         """No node has the data. Go on if this is the chosen one, or tell the operator."""
-        shard = self._shard
         stuck = {nid: one for nid, one in stuck.items() if nid in self._voters}
         best, nid = max(((one, nid) for nid, one in stuck.items()), default=(Stuck(), ""))
         is_majority = len(stuck) > len(self._voters) // 2
-        if is_majority and nid == shard.host.nid and best.rank > 1:
+        if is_majority and nid == self._host.nid and best.rank > 1:
             self.accept()
-        elif is_majority and nid == shard.host.nid and isinstance(error, Overruled):
-            shard.host.log_error("no node has the declared data any more, so this node's count")
+        elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
+            self._host.log_error("no node has the declared data any more, so this node's count")
             self._goes_on, self._ask_at = True, 0.0
-        elif shard.loop.time() - self._since >= (
+        elif self._loop.time() - self._since >= (
             SOURCE_SECONDS + isinstance(error, Overruled) if is_majority else HELP_SECONDS
         ):
             text = f"{error}, and no running node has the data. "
@@ -135,7 +142,7 @@ class Reload:
                 text += (
                     f". Or accept the new results in place of the acknowledged ones: `{command}`"
                 )
-            self._say(shard.host.log_error, text)
+            self._say(self._host.log_error, text)
 
     def _say(self, log: Callable[[str], None], text: str) -> None:
         if text != self._said:
@@ -144,21 +151,20 @@ class Reload:
 
     def accept(self) -> None:
         """Run the rest of the log with this program, whatever its results. Raises CommandError."""
-        shard, error = self._shard, self._shard.stall.error
+        error = self._stall.error
         if error is None:
             nothing_to_accept()
         if sources := self._peers.sources(error.index):
             raise CommandError(f"this node is getting the acknowledged data from {nodes(sources)}")
         if not self._can_go_on(error):
             raise CommandError(f"{error}, so there are no new results to accept. {error.cure}")
-        shard.host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
+        self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
         self._error, self._goes_on, self._ask_at = error, True, 0.0
-        shard.versions.is_lenient = True
-        shard.versions.find_foreign()
+        self._versions.is_lenient = True
+        self._versions.find_foreign()
 
     def second_passed(self) -> None:
         """An operator's consent ends with the log that it was given for."""
-        shard = self._shard
-        if shard.versions.is_lenient and shard.is_current and not shard.stall:
-            shard.versions.is_lenient = False
-            shard.versions.find_foreign()
+        if self._versions.is_lenient and self._availability.is_current and not self._stall:
+            self._versions.is_lenient = False
+            self._versions.find_foreign()

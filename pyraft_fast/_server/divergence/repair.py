@@ -12,14 +12,18 @@ a wrong source show up as another difference.
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.state.repairs import REPAIR, SCRIPTS, Declaration
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.divergence.guard import CURE
 from pyraft_fast._server.divergence.peers import Stuck
 from pyraft_fast._server.divergence.reload import POLL_SECONDS, Overruled, Reload, Replica, nodes
+from pyraft_fast._server.host import Host
 from pyraft_fast._storage import names
 from pyraft_fast.future import Future
 
@@ -35,33 +39,45 @@ LOSS: Final = "Results that some node acknowledged just before may have been dis
 
 
 class Repair:
-    """One node's part in repairs, from its start on. Loop thread only."""
+    """One node's part in repairs. Loop thread only."""
 
-    def __init__(self, shard: Replica) -> None:
-        self._shard = shard
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
+    ) -> None:
+        self._host, self._loop, self._settings = host, loop, settings
+        self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
+        self._availability, self._stall = shard.availability, shard.stall
+        self._versions, self._proposer, self._clocks = shard.versions, shard.proposer, shard.clocks
+        self._turn, self._events, self._saving = shard.turn, shard.events, shard.saving
         self._guard, self._judge = shard.guard, shard.guard.judge
-        self._repairs = shard.host.store.databases.repairs
-        self.reload = Reload(shard)
+        self._repairs = host.store.databases.repairs
+        self.reload = Reload(host, loop, settings, shard)
         self._will_check = False
         self._undecided_at: float | None = None  # since when no majority is on this node's side
         self._due_at: float | None = None  # since when this node could declare
         self._outvoted_at = self._reminded_at = -float("inf")
+
+    def begin(self) -> None:
+        """Take part in repairs from now on. A replay of a node's files never does."""
+        self._stall.find_data = self.reload.poll
         self._guard.on_difference = self._differs
         self._repairs.on_entry = self._on_entry
         self._repairs.accept = self.reload.accept
 
     def second_passed(self) -> None:
         """Keep telling the operator about repairs until they are cleared."""
-        shard = self._shard
         self.reload.second_passed()
-        if shard.is_current and shard.loop.time() - self._reminded_at >= REMIND_SECONDS:
+        if (
+            self._availability.is_current
+            and self._loop.time() - self._reminded_at >= REMIND_SECONDS
+        ):
             info = self._repairs.info()
             if info["repairs_uncleared"]:
                 self._tell(info["last_repair"])
 
     def _tell(self, text: str) -> None:
-        self._reminded_at = self._shard.loop.time()
-        self._shard.host.log_error(
+        self._reminded_at = self._loop.time()
+        self._host.log_error(
             f"data were repaired: {text}. {LOSS}. {CURE}. Check the data, and send RAFT.REPAIR "
             "CLEAR to end this warning"
         )
@@ -71,10 +87,9 @@ class Repair:
     @property
     def _is_possible(self) -> bool:
         """Whether the settings and the releases of all nodes allow a repair."""
-        shard = self._shard
-        known = min(shard.versions.overview()["nodes"].values())
-        is_known = max(known, shard.host.store.level) >= rules.REPAIRS
-        return is_known and shard.settings.on_divergence == "repair"
+        known = min(self._versions.overview()["nodes"].values())
+        is_known = max(known, self._host.store.level) >= rules.REPAIRS
+        return is_known and self._settings.on_divergence == "repair"
 
     def _differs(self) -> None:
         """Another node differs. If no majority can agree with this one, act before any answer."""
@@ -87,54 +102,56 @@ class Repair:
             guard.halt(f"data differ from those of {nodes(others)}", describe)
         if not self._will_check:
             self._will_check = True
-            self._shard.loop.call_soon(self._check)
+            self._loop.call_soon(self._check)
 
     def _check(self) -> None:
         """Runs ten times a second while a node differs, or clients are held."""
-        shard, guard, judge = self._shard, self._guard, self._judge
-        differing, now = judge.differing(), shard.loop.time()
-        self._will_check = bool(differing or guard.is_undecided) and not shard.is_ending()
+        guard, judge = self._guard, self._judge
+        differing, now = judge.differing(), self._loop.time()
+        self._will_check = bool(differing or guard.is_undecided) and not self._lifecycle.is_ending()
         if self._will_check:
-            shard.loop.call_later(POLL_SECONDS, self._check)
+            self._loop.call_later(POLL_SECONDS, self._check)
         if guard.is_undecided:
             guard.tick()
-        is_active = self._will_check and bool(differing) and not (shard.stall or shard.is_loading())
+        is_active = (
+            self._will_check and bool(differing) and not (self._stall or self._turn.is_partial())
+        )
         if is_active and judge.is_undecided():
             self._undecided_at = now if self._undecided_at is None else self._undecided_at
             is_due = self._is_deadlocked(now - self._undecided_at)
         else:
             self._undecided_at = None
             is_due = is_active and judge.agreed() >= max(one.differs for one in differing.values())
-        if not (is_due and shard.host.nid in judge.voters and self._is_possible):
+        if not (is_due and self._host.nid in judge.voters and self._is_possible):
             self._due_at = None
         elif self._due_at is None:
             self._due_at = now
         elif now - self._due_at >= (
-            LEADER_SECONDS if shard.role.role == "leader" else FOLLOWER_SECONDS
+            LEADER_SECONDS if self._roles.current.role == "leader" else FOLLOWER_SECONDS
         ):
             self._declare(is_majority=self._undecided_at is None)
 
     def _is_deadlocked(self, waited: float) -> bool:
         """Hold clients and say that this node is stuck, each in its time. Is a majority stuck?"""
-        shard, guard, judge = self._shard, self._guard, self._judge
+        guard, judge = self._guard, self._judge
         if waited >= UNDECIDED_SECONDS and not guard.is_undecided:
-            shard.host.log_error(
+            self._host.log_error(
                 f"data differ from those of {nodes(judge.differing())}, and too few voters are "
                 "running to tell which are right; no clients are served until that is decided"
             )
             guard.hold(is_wrong=False)
         if waited < TIE_SECONDS and not judge.verdict():
             return False
-        shard.send_note("", Stuck().encode())
+        self._link.send_note("", Stuck().encode())
         return 1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2
 
     def _declare(self, is_majority: bool) -> None:
-        shard, track, nid = self._shard, self._guard.track, self._shard.host.nid
-        if shard.host.store.level < rules.REPAIRS:
+        track, nid = self._guard.track, self._host.nid
+        if self._host.store.level < rules.REPAIRS:
             self._due_at = None
-            shard.versions.need(rules.REPAIRS, REPAIR)
+            self._versions.need(rules.REPAIRS, REPAIR)
             return
-        self._due_at = shard.loop.time() + AGAIN_SECONDS
+        self._due_at = self._loop.time() + AGAIN_SECONDS
         differing = self._judge.differing()
         cause = self._guard.search.describe([*differing.values()])
         culprit = "" if is_majority else self._culprit()
@@ -144,10 +161,10 @@ class Repair:
             text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
             text += f"; {culprit!r} was suspended" if culprit else ""
         declaration = Declaration(
-            self._repairs.count + 1, shard.clocks.now_ms() + VALID_MS, nid, track.index,
+            self._repairs.count + 1, self._clocks.now_ms() + VALID_MS, nid, track.index,
             [*track.saved()], is_majority, culprit, text,
         )  # fmt: skip
-        shard.write_ahead([REPAIR, *declaration])
+        self._proposer.write_ahead([REPAIR, *declaration], SYSTEM_OFFSET)
 
     def _culprit(self) -> str:
         """The handler or script that differed first. Built-in commands are never suspended.
@@ -155,7 +172,7 @@ class Repair:
         Neither are the writes of machines, which the leader computes from this level on. An entry
         that is digested in full lists a script twice: as "eval", and after all others by its SHA-1.
         """
-        found, versions = self._guard.search.names, self._shard.versions
+        found, versions = self._guard.search.names, self._versions
         first = found[0] if found else ""
         if any(f":{key}".endswith(f":{first}") for key in versions.mine.offers):
             return "" if versions.machines.machine_of(first) else first
@@ -164,29 +181,29 @@ class Repair:
     # Applying
 
     def _on_entry(self, declaration: Declaration) -> None:
-        self._shard.stall.after_entry = partial(self._applied, declaration)
+        self._stall.after_entry = partial(self._applied, declaration)
 
     def _applied(self, declaration: Declaration) -> None:
         """The entry is applied. Raises CannotApply if this node has other data."""
-        shard, guard, index = self._shard, self._guard, self._guard.track.index
+        guard, index = self._guard, self._guard.track.index
         is_wrong = declaration.nid in self._judge.differing()
         is_wrong = is_wrong or guard.track.differs(declaration.at, declaration.sums)
         guard.forget()
         self._undecided_at = self._due_at = None
         self._tell(declaration.text)
-        shard.note(f"data were repaired at entry {index}")
+        self._events.note(f"data were repaired at entry {index}")
         if guard.track.every and (is_wrong or not declaration.is_majority):
             guard.hold(is_wrong)
         if not is_wrong:  # no replay may run the culprit again, and the others need a snapshot
-            shard.loop.call_soon(shard.saving.want, Future(("snapshot",)), None)
+            self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
             return
-        now = shard.loop.time()
+        now = self._loop.time()
         if declaration.is_majority:
             if now - self._outvoted_at < RECURS_SECONDS:
                 guard.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
-        path = names.joined(shard.settings.folder, names.discarded_name(shard.host.nid))
-        shard.saving.write_aside(path)
+        path = names.joined(self._settings.folder, names.discarded_name(self._host.nid))
+        self._saving.write_aside(path)
         text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
         cure = "If you have changed the code or a setting, undo that on one node and start it"
         raise Overruled(text, index, is_begun=True, is_applied=True, cure=cure)

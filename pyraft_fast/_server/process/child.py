@@ -23,8 +23,8 @@ from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native._entry import packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._server.replica.consensus_link import ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.replica.link import Spawn
 from pyraft_fast._server.replica.propose import Shortcut
-from pyraft_fast._server.replica.shard import Spawn
 from pyraft_fast.errors import ProtocolError
 
 logger = logging.getLogger(__name__)

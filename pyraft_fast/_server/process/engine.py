@@ -43,10 +43,10 @@ from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.replica.consensus_link import ConsensusRequest
+from pyraft_fast._server.replica.link import Spawn
 from pyraft_fast._server.replica.members import NOBODY, Members
 from pyraft_fast._server.replica.roles import NO_ROLE
 from pyraft_fast._server.replica.row import UNLIMITED, Row
-from pyraft_fast._server.replica.shard import Spawn
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
 from pyraft_fast.future import Future
@@ -164,7 +164,7 @@ class Engine:
         if (info := self._reported()) is not None:
             return int(info.get("snapshot_index", 0))
         service = self._service
-        return service.shard.saving.index if service is not None else 0
+        return service.saving.index if service is not None else 0
 
     @property
     def members(self) -> Members:
@@ -219,9 +219,9 @@ class Engine:
     def knows_users(self) -> bool:
         """Whether the node knows enough of the users to say who may see its status."""
         service = self._service
-        if service is None or not service.shard.started.done():
+        if service is None or not service.lifecycle.started.done():
             return False
-        return service.shard.is_current or (
+        return service.availability.is_current or (
             service.startup_access.has_copy and service.startup_access.allows(["info"])
         )
 
@@ -271,7 +271,7 @@ class Engine:
         service = self._service
         try:
             if service is not None:
-                service.shard.started.get()
+                service.lifecycle.started.get()
                 self._host.log_info(f"serves clients at {self.where}")
         except RaftException as error:
             self.stop(0.5)
@@ -336,7 +336,7 @@ class Engine:
                     loop.run_forever()
                 except BaseException:  # sys.exit() in a callback that ran in this thread
                     logger.exception("the serving thread of node %s failed", self.settings.nid)
-                    service.shard.fail("its serving thread failed; see the lines above", 1)
+                    service.lifecycle.fail("its serving thread failed; see the lines above", 1)
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:
@@ -542,7 +542,7 @@ class Engine:
 
     def _ask(self, name: str, *fields: Any) -> Future:
         future, request = Future((name, *fields)), ConsensusRequest(name, fields)
-        return self._in_loop_soon(future, lambda service: service.shard.ask(future, request))
+        return self._in_loop_soon(future, lambda service: service.link.ask(future, request))
 
     def _settings_changed(self) -> None:
         """Apply changed settings. Called from any thread."""
@@ -590,7 +590,7 @@ class Engine:
             else:
                 if not isinstance(reading.value, BaseException):
                     self._indexed = service
-                future.set(service.shard.gate.unavailable() or reading.value)
+                future.set(service.front.gate.unavailable() or reading.value)
 
         def read(service: NodeService) -> None:
             service.front.reader.catch_up().add_done_callback(partial(has_read, service))
@@ -638,15 +638,15 @@ class Engine:
     def begin_backup(self) -> Future:
         """Start a backup for a client to download. The answer is its name."""
         future = Future(("backup",))
-        return self._in_loop_soon(future, lambda at: at.shard.saving.backups.begin(future))
+        return self._in_loop_soon(future, lambda at: at.saving.backups.begin(future))
 
     def read_backup(self, name: str, offset: int) -> Future:
         """Read a piece of a backup; see `Backups.read`."""
         future = Future(("backup",))
-        self._in_loop_soon(future, lambda at: at.shard.saving.backups.read(future, name, offset))
+        self._in_loop_soon(future, lambda at: at.saving.backups.read(future, name, offset))
         return future
 
     def checkpoint(self, filename: str | None = None) -> Future:
         """Write a snapshot, and copy it to `filename` if given. The answer is the path."""
         future = Future(("checkpoint",))
-        return self._in_loop_soon(future, lambda at: at.shard.saving.want(future, filename))
+        return self._in_loop_soon(future, lambda at: at.saving.want(future, filename))

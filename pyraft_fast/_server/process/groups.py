@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, Protocol
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.table import unknown_command
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.front import Front
+from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.consensus_link import ConsensusRequest
 from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.shard import Shard
@@ -28,10 +32,13 @@ from pyraft_fast.future import Future
 class GroupHost(Protocol):
     """The parts of `Service` that are used here."""
 
+    host: Host
+    settings: Settings
+    loop: asyncio.AbstractEventLoop
     shard: Shard
     front: Front
     readiness: Readiness
-    waits: Any
+    waits: Waits
     status: dict[str, Any]
 
     def propose(self, level: int, words: list[Any]) -> Future: ...
@@ -42,9 +49,10 @@ class GroupReplica(Replica):
 
     def __init__(self, service: GroupHost) -> None:
         shard = self._shard = service.shard
-        super().__init__(shard.host, shard.settings, shard.loop, shard.rows.router)
+        super().__init__(service.host, service.settings, service.loop, shard.rows.router)
         self.agent: Agent | None = None
-        self._service = service
+        self._service, self._gate, self._link = service, shard.reader.gate, shard.link
+        self._availability, self._lifecycle = shard.availability, shard.lifecycle
         self._has_joined = self._is_grouped = False
         self._owned = self._served = NONE
         self.router.on_change = self._changed
@@ -59,17 +67,17 @@ class GroupReplica(Replica):
     def _begin(self) -> None:
         agent = self.agent = Agent(self)
         self.router.commands = GroupCommands(agent).table()
-        self._shard.gate.router = self.router
+        self._gate.router = self.router
         self.host.store.channels.relay = agent.relay.publish
         self._service.waits.put_back_elsewhere = agent.relay.put_back
 
     def _end(self, agent: Agent) -> None:
         """The cluster has given up its groups. A node that is told to be in one begins anew."""
         self._is_grouped, self._owned, self._served = False, NONE, NONE
-        if self._shard.is_current:
+        if self._availability.is_current:
             self.host.log_warn("this cluster has no groups any more, and serves plain clients")
         if self.settings.group_number is not None:
-            self._shard.gate.router = self.router
+            self._gate.router = self.router
             return
         agent.stop()
         self.agent, self.router.commands = None, {}
@@ -91,14 +99,14 @@ class GroupReplica(Replica):
             if self.agent is not None:
                 self._end(self.agent)
             return
-        if not self._is_grouped and state.number == FIRST and self._shard.is_current:
+        if not self._is_grouped and state.number == FIRST and self._availability.is_current:
             self._announce()
         self._is_grouped = True
         if self.agent is None:  # another node has turned this cluster into group 0
             try:
                 self._begin()
             except ConfigError as error:
-                self._shard.fail(str(error), 1)
+                self._lifecycle.fail(str(error), 1)
             for client in list(front.clients.values()):
                 if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
                     client.lapse(RaftException("the cluster is being divided into groups"))
@@ -160,7 +168,11 @@ class GroupReplica(Replica):
     @property
     def is_current(self) -> bool:
         shard = self._shard
-        return shard.is_current and shard.role.serving and shard.gate.unavailable() is None
+        return (
+            self._availability.is_current
+            and shard.role.serving
+            and self._gate.unavailable() is None
+        )
 
     @property
     def leader(self) -> str:
@@ -192,7 +204,7 @@ class GroupReplica(Replica):
 
     def transfer(self, nid: str) -> Future:
         done = Future(("transfer",))
-        self._shard.ask(done, ConsensusRequest("transfer", [nid]))
+        self._link.ask(done, ConsensusRequest("transfer", [nid]))
         return done
 
     def resume_clients(self) -> None:

@@ -22,9 +22,10 @@ PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "que
 
 def known_members(service: NodeService) -> list[MemberInfo]:
     """List the members. A removed node leaves itself out, although its own log still lists it."""
-    is_out = service.shard.role.role == REMOVED
+    shard = service.shard
+    is_out = shard.role.role == REMOVED
     nid = service.settings.nid
-    return [m for m in service.shard.applier.members.members if not (is_out and m.nid == nid)]
+    return [m for m in shard.applier.members.members if not (is_out and m.nid == nid)]
 
 
 def members_of(service: NodeService) -> list[dict[str, Any]]:
@@ -56,24 +57,25 @@ def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
 
 def _statistics(service: NodeService) -> dict[str, Any]:
     """Return client, command and memory statistics. The command statistics are live objects."""
+    shard = service.shard
     return {
-        **service.shard.memory.info(),
+        **shard.memory.info(),
         "connected_clients": len(service.front.clients),
         "clients_max": service.front.clients_max,
         "evicted_clients": service.front.stats.evicted,
-        "command_stats": service.shard.rows.command_stats,
-        "other_stats": (service.shard.rows.unknown, service.shard.proposer.refused),
+        "command_stats": shard.rows.command_stats,
+        "other_stats": (shard.rows.unknown, shard.proposer.refused),
         "tracking_clients": len(service.host.store.changes.tracking.clients),
     }
 
 
 def _writes_refused(service: NodeService) -> str:
     """Why a node that may well be ready takes no writes, or ""."""
-    gate = service.shard.gate
+    gate, fill = service.front.gate, service.shard.memory.fill
     if service.status.get("is_disk_full"):
         return "its disk is full; make room"
     if gate.is_full:
-        whose = "its" if service.shard.memory.fill.is_full else "the leader's"
+        whose = "its" if fill.is_full else "the leader's"
         return f"{whose} memory has reached maxmemory; delete keys, or raise that limit"
     if gate.paused_until > gate.clock():
         return "clients are paused; CLIENT UNPAUSE ends that"
@@ -81,7 +83,7 @@ def _writes_refused(service: NodeService) -> str:
 
 
 def _snapshots(service: NodeService) -> dict[str, Any]:
-    writer = service.shard.saving.writer
+    writer = service.saving.writer
     return {
         "saving": writer.busy,
         "last_save_ok": not writer.last_error,
@@ -110,13 +112,13 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
     }
     if service is None:
         return found
-    role, stats, status = service.shard.role, service.front.stats, service.status
-    wal = dict(status.get("wal", {}))
-    members = known_members(service)
+    shard, consensus = service.shard, service.link.process
+    role, stats, status = shard.role, service.front.stats, service.status
+    wal, members = dict(status.get("wal", {})), known_members(service)
     found.update(
-        run_id=f"{service.shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
-        cluster=service.shard.cluster or status.get("cluster", 0),
-        incarnation=service.shard.applier.incarnation,
+        run_id=f"{shard.applier.incarnation:020x}{os.getpid():020x}"[-40:],
+        cluster=service.link.cluster or status.get("cluster", 0),
+        incarnation=shard.applier.incarnation,
         uptime_seconds=int(service.system.monotonic() - service.born),
         waiting_clients=service.waits.count_parked(),
         connections_total=stats.connections,
@@ -125,19 +127,19 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         commands_per_second=stats.per_second,
         input_bytes=stats.bytes_in,
         output_bytes=stats.bytes_out,
-        handlers_failed=sum(service.shard.rows.failures.values()),
-        callbacks_failed=service.shard.callbacks.failures,
+        handlers_failed=sum(shard.rows.failures.values()),
+        callbacks_failed=shard.events.callbacks.failures,
         loading=service.front.gate.loading
-        or (service.readiness.is_replaying and not service.shard.is_current),
-        last_save_seconds=service.shard.saving.seconds,
+        or (service.readiness.is_replaying and not service.availability.is_current),
+        last_save_seconds=service.saving.seconds,
         **_snapshots(service),
-        log_commands=service.shard.applier.commands,
-        snapshot_index=service.shard.saving.index,
+        log_commands=shard.applier.commands,
+        snapshot_index=service.saving.index,
         role=_part_of(role.role, settings.nid, members),
         state=LETTERS.get(role.role, "c"),
         term=role.term,
-        index=service.shard.applier.index,
-        commit_index=max(service.shard.applier.index, int(status.get("commit", 0) or 0)),
+        index=shard.applier.index,
+        commit_index=max(shard.applier.index, int(status.get("commit", 0) or 0)),
         last_index=int(status.get("last", 0) or 0),
         leader_nid=role.leader_nid,
         leader_addr=role.leader_addr,
@@ -150,13 +152,13 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         syncs=wal.pop("syncs", []),
         wal=wal,
         links_unproven=status.get("links_unproven", []),
-        consensus_pid=service.shard.consensus.pid if service.shard.consensus is not None else 0,
-        consensus_restarts=service.shard.restarts.total,
-        **{f"reads_{level}": count for level, count in service.shard.read_queue.reads.items()},
-        pending_batches=service.shard.proposer.pending_batches,
-        **service.shard.guard.info(),
-        **service.shard.versions.info(),
-        clock_off_ms=service.shard.clocks.off_ms,
+        consensus_pid=consensus.pid if consensus is not None else 0,
+        consensus_restarts=service.link.restarts.total,
+        **{f"reads_{level}": count for level, count in shard.read_queue.reads.items()},
+        pending_batches=shard.proposer.pending_batches,
+        **shard.guard.info(),
+        **shard.versions.info(),
+        clock_off_ms=shard.clocks.off_ms,
         **service.readiness.info(),
         **_statistics(service),
     )

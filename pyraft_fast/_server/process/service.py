@@ -32,10 +32,11 @@ from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
+from pyraft_fast._server.replica.link import Spawn
 from pyraft_fast._server.replica.readiness import Readiness
 from pyraft_fast._server.replica.roles import REMOVED
 from pyraft_fast._server.replica.row import UNLIMITED, Row, fail
-from pyraft_fast._server.replica.shard import Shard, Spawn
+from pyraft_fast._server.replica.shard import Shard
 from pyraft_fast._server.replica.timers import TimerDriver
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain
 from pyraft_fast.future import Future
@@ -61,24 +62,25 @@ class NodeService:
         self.host, self.settings, self.loop, self.system = host, settings, loop, system
         commands = connection_commands.COMMANDS
         shard = self.shard = Shard(
-            host,
-            settings,
-            callbacks,
-            loop,
-            spawn,
-            commands,
-            self,
-            system,
+            host, settings, callbacks, loop, spawn, commands, self, system,
             system.make_snapshot_writer,
+        )  # fmt: skip
+        self.lifecycle, self.link, self.availability = (
+            shard.lifecycle,
+            shard.link,
+            shard.availability,
         )
+        self.saving, self._arm = shard.saving, shard.housekeeping.arm
         front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon)
         self.direct = DirectReads(shard, front)
-        self.readiness = Readiness(shard)
+        self.readiness = Readiness(host, loop, shard)
         self.timers = TimerDriver(
             host, loop, shard.versions.machines,
-            lambda words, answer: self.call(Call(words, 0, answer)), shard.log_time_ms,
+            lambda words, answer: self.call(Call(words, 0, answer)), shard.clocks.now_ms,
         )  # fmt: skip
-        self.startup_access = StartupAccess(shard, self.readiness)
+        self.startup_access = StartupAccess(
+            host, loop, settings.folder, system.disk, shard, self.readiness
+        )
         self.waits = shard.rows.waits = Waits(loop, front)
         front.slow_log.choose(settings)
         front.limit_clients(settings)
@@ -123,13 +125,13 @@ class NodeService:
         self.front.limit_clients(self.settings)
         self.host.store.changes.choose_events(self.settings.notify_events)
         self.shard.memory.check()
-        self.shard.saving.check_at_bytes = 0
+        self.saving.check_at_bytes = 0
 
     # Called by the shard
 
     def currency_changed(self) -> None:
         """The shard has caught up with the log, or has fallen behind."""
-        if self.shard.is_current:
+        if self.availability.is_current:
             self.startup_access.open()
             self.front.permissions.review()
             self.front.resume()
@@ -146,9 +148,9 @@ class NodeService:
                 self.system.make_client_port,
             )  # fmt: skip
         except ConfigError as error:  # a file has changed since the node began to start
-            self.shard.fail(str(error), 1)
+            self.lifecycle.fail(str(error), 1)
         else:
-            self.shard.started.set(True)
+            self.lifecycle.started.set(True)
         self.refresh_status()
 
     def role_changed(self) -> None:
@@ -160,7 +162,7 @@ class NodeService:
         self._check_outage()
 
     def _check_outage(self) -> None:
-        if not (self._is_removed or self.shard.is_stopping):
+        if not (self._is_removed or self.lifecycle.is_stopping):
             self._outage.check(self.shard.role.serving, self.loop.time())
 
     def _send_away(self) -> None:
@@ -178,14 +180,15 @@ class NodeService:
         arrived, the writes that were sent may have come before it.
         """
         shard, out = self.shard, "this node was removed from the cluster"
-        is_applied = shard.drain_to_removal()
+        shard.turn.apply_remaining()
+        is_applied = shard.applier.incarnation in shard.applier.members.removed
         self._is_removed = not self._is_removed
         if not self._is_removed:
-            shard.gate.closed = refusal() if shard.is_stopping else None
+            self.front.gate.closed = refusal() if self.lifecycle.is_stopping else None
             return
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
-        shard.gate.closed = error
+        self.front.gate.closed = error
         shard.proposer.drop_session(error if is_applied else sent)
         shard.refuse_unsent(error)
         shard.settle()  # attempts that were in flight get their own errors first
@@ -215,7 +218,7 @@ class NodeService:
 
     def call(self, call: Call) -> None:
         """Run an in-process command."""
-        if self.shard.is_ending():
+        if self.lifecycle.is_ending():
             call.finish(refusal())
         else:
             self.front.stats.commands += 1
@@ -226,7 +229,7 @@ class NodeService:
         if self.waits.posted or not self.front.calls.send_direct(call, self.system.monotonic()):
             return False
         self.front.stats.commands += 1
-        self.shard.arm.from_any_thread()  # a sweep that begins after this sees the batch
+        self._arm.from_any_thread()  # a sweep that begins after this sees the batch
         return True
 
     def propose(self, level: int, words: list[Any]) -> Future:
@@ -234,14 +237,16 @@ class NodeService:
         call = Call(words, SYSTEM_OFFSET, Future(words))
         row = Row(words[0], fail, 1, UNLIMITED, {})
         row.write, row.offset = True, SYSTEM_OFFSET
-        row.refusal = self.shard.gate.unavailable() or self.shard.versions.need(level, words[0])
+        row.refusal = self.front.gate.unavailable() or self.shard.versions.need(level, words[0])
         self.front.calls.resume(call, row)
         return call.future
 
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. None: for now they can be changed only on this one."""
         shard, level = self.shard, rules.SHARED_SETTINGS
-        if not (shard.reader.alone and shard.is_current) or shard.versions.need(level, "config"):
+        if not (shard.reader.alone and self.availability.is_current) or shard.versions.need(
+            level, "config"
+        ):
             return None
         return self.grouping.share(level, [shared_settings.SHARE, values])
 
@@ -249,12 +254,12 @@ class NodeService:
 
     def refresh_status(self) -> None:
         """Keep the status that INFO shows no older than a second."""
-        if self.shard.is_stopping:
+        if self.lifecycle.is_stopping:
             return
-        if self.shard.consensus is not None:
-            self.shard.ask_status(self._status_received)
-        self.shard.second_passed()
-        self.timers.second_passed(self.shard.role.serving and self.shard.is_current)
+        if self.link.process is not None:
+            self.link.ask_status(self._status_received)
+        self.shard.housekeeping.second_passed()
+        self.timers.second_passed(self.shard.role.serving and self.availability.is_current)
         self._check_outage()
         self.front.second_passed(self.settings.idle_seconds_max)
         self.startup_access.save()
@@ -272,8 +277,8 @@ class NodeService:
 
     def stop(self, seconds: float) -> None:
         """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""
-        if not self.shard.is_stopping:
-            self.shard.is_stopping = True
+        if not self.lifecycle.is_stopping:
+            self.lifecycle.is_stopping = True
             self.startup_access.save()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

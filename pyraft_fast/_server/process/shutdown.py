@@ -59,7 +59,10 @@ class ShutdownSequence:
 
     def __init__(self, service: ShutdownHost, ports: Ports | None) -> None:
         self._service = service
-        self._ports = ports
+        self._ports, self._front = ports, service.front
+        shard = self._shard = service.shard
+        self._link, self._lifecycle, self._turn = shard.link, shard.lifecycle, shard.turn
+        self._proposer, self._applier, self._saving = shard.proposer, shard.applier, shard.saving
         self._until = 0.0  # deadline for commands in flight, in loop time
         self._silent_at = 0.0  # when idle connections are closed
         self._seen = (0, 0.0)  # the last applied index, and when it changed
@@ -70,15 +73,15 @@ class ShutdownSequence:
         service = self._service
         now = service.loop.time()
         self._until = now + seconds - LEAVE_SECONDS_MAX
-        self._seen = service.shard.applier.index, now
+        self._seen = self._applier.index, now
         if self._ports is not None:
             self._ports.stop_accepting()
-        service.shard.restarts.cancel()
+        self._link.restarts.cancel()
         service.waits.end_all(refusal())
-        service.shard.gate.closed = service.shard.gate.closed or refusal()
-        service.shard.proposer.reclaim()
-        service.front.calls.retry()
-        service.front.resume()
+        self._front.gate.closed = self._front.gate.closed or refusal()
+        self._proposer.reclaim()
+        self._front.calls.retry()
+        self._front.resume()
         service.readiness.report()
         self._finish()
 
@@ -88,9 +91,9 @@ class ShutdownSequence:
         service = self._service
         if self._is_over:  # consensus has ended
             return
-        if not (service.shard.role.serving or service.shard.proposer.is_awaited_sent):
+        if not (self._shard.role.serving or self._proposer.is_awaited_sent):
             self._refuse_rest()  # there is no leader to send it to
-        can_answer = service.shard.consensus is not None and service.shard.turn.is_sound()
+        can_answer = self._link.process is not None and self._turn.is_sound()
         may_wait = can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
             service.loop.call_later(POLL_SECONDS, self._finish)
@@ -100,36 +103,36 @@ class ShutdownSequence:
     def _is_finished(self) -> bool:
         """Whether all commands are answered, and no other node needs this one for a majority."""
         service = self._service
-        now, index = service.loop.time(), service.shard.applier.index
+        now, index = service.loop.time(), self._applier.index
         if index != self._seen[0]:
             self._seen = index, now
         if service.all_stop and now - self._seen[1] < QUIET_SECONDS:
             return False
-        is_idle = service.shard.requests.idle and service.grouping.is_idle
-        return is_idle and service.front.is_answered()
+        is_idle = self._link.requests.idle and service.grouping.is_idle
+        return is_idle and self._front.is_answered()
 
     def _refuse_rest(self) -> None:
         """Refuse unsent commands, and then any that were waiting behind them.
 
         All sent commands must have been answered, or replies would be out of order.
         """
-        service, refused = self._service, refusal()
+        refused = refusal()
         is_awaited = True
         while is_awaited:
-            service.shard.refuse_unsent(refused)
-            service.shard.settle()
+            self._shard.refuse_unsent(refused)
+            self._shard.settle()
             is_awaited = (
-                service.shard.proposer.is_awaited
-                or not service.shard.read_queue.idle
-                or bool(service.front.reader.postponed)
+                self._proposer.is_awaited
+                or not self._shard.read_queue.idle
+                or bool(self._front.reader.postponed)
             )
 
     # Leave
 
     def _leave(self) -> None:
-        service, consensus = self._service, self._service.shard.consensus
-        service.shard.expiry.lead(False)
-        service.front.is_parting = True
+        service, consensus = self._service, self._link.process
+        self._shard.expiry.lead(False)
+        self._front.is_parting = True
         self._silent_at = service.loop.time() + SILENT_SECONDS
         if consensus is None:
             self.over()
@@ -137,37 +140,37 @@ class ShutdownSequence:
         left = Future(("leave",))
         left.add_done_callback(lambda _: self._left())
         consensus.request(
-            service.shard.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
+            self._link.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
         )
         service.loop.call_later(LEAVE_SECONDS_MAX, left.set, None)
 
     def _left(self) -> None:
         """Continue after consensus has left the cluster, timed out or died."""
         if not self._is_over:
-            self._service.shard.apply_remaining()
+            self._turn.apply_remaining()
             self._write_last()
 
     def _write_last(self) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
-        service, shard = self._service, self._service.shard
-        is_needed = bool(shard.versions.used) and shard.turn.is_whole() and not shard.stall
-        service.writes_last = is_needed and shard.consensus is not None
+        service, shard = self._service, self._shard
+        is_needed = bool(shard.versions.used) and self._turn.is_whole() and not shard.stall
+        service.writes_last = is_needed and self._link.process is not None
         if not service.writes_last:
             self._end()
-        elif shard.saving.writer.busy:
+        elif self._saving.writer.busy:
             service.loop.call_later(POLL_SECONDS, self._write_last)
         else:
             future = Future(("snapshot",))
             future.add_done_callback(lambda _: self._end())
-            shard.saving.write([(future, None)])
+            self._saving.write([(future, None)])
 
     # End
 
     def _end(self) -> None:
         service = self._service
         service.writes_last = False
-        if service.shard.consensus is not None:
-            service.shard.consensus.shutdown()
+        if self._link.process is not None:
+            self._link.process.shutdown()
             service.loop.call_later(END_SECONDS_MAX, self.over)
 
     def over(self) -> None:
@@ -177,13 +180,13 @@ class ShutdownSequence:
         self._is_over = True
         service = self._service
         service.grouping.stop()
-        service.shard.drop_consensus()
+        self._shard.drop_consensus()
         self._refuse_rest()
-        service.shard.guard.stop()
-        before = service.shard.role
-        service.shard.role = RoleStatus(NO_ROLE.role, before.term, "", "", False)
+        self._shard.guard.stop()
+        before = self._shard.role
+        self._shard.roles.current = RoleStatus(NO_ROLE.role, before.term, "", "", False)
         if before.role == "leader":
-            service.shard.callbacks.notify("on_leader_lost")
+            self._shard.events.callbacks.notify("on_leader_lost")
         # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
         self._close()
@@ -193,12 +196,12 @@ class ShutdownSequence:
         service = self._service
         now = service.loop.time()
         if now >= self._silent_at:
-            service.front.close_clients()
-        if service.front.clients and now < self._silent_at + UNREAD_SECONDS_MAX:
+            self._front.close_clients()
+        if self._front.clients and now < self._silent_at + UNREAD_SECONDS_MAX:
             service.loop.call_later(POLL_SECONDS, self._close)
             return
         if self._ports is not None:
             self._ports.close()
-        if not service.shard.started.done():
-            service.shard.started.set(RaftException("the node was stopped while it started"))
+        if not self._lifecycle.started.done():
+            self._lifecycle.started.set(RaftException("the node was stopped while it started"))
         service.stopped.set(True)

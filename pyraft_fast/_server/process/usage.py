@@ -39,7 +39,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
     """Return the fields of INFO plus those for monitoring. Loop thread only."""
     found = node_status.gather(host, settings, service)
     service.readiness.report()  # the other nodes must know before a probe does
-    writer, ports = service.shard.saving.writer, service.ports
+    shard, writer, ports = service.shard, service.saving.writer, service.ports
     found.update(
         credentials=service.status.get("credentials", []) + (ports.info() if ports else []),
         evicts=settings.eviction != NO_EVICTION,
@@ -52,14 +52,14 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
             for store in host.store.databases.selectable()
             if store.data or not store.number
         },
-        commits=service.shard.proposer.commits,
-        rounds=service.shard.read_queue.round_times,
-        written_total=service.shard.applier.commands_total,
+        commits=shard.proposer.commits,
+        rounds=shard.read_queue.round_times,
+        written_total=shard.applier.commands_total,
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
         services={one.name: dict(one.facts()) for one in settings.services},
-        recent=list(service.shard.recent),
+        recent=list(shard.events.recent),
         time=time.time(),
         **_disk(settings.folder),
         **_reached(found),

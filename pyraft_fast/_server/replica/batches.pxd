@@ -1,6 +1,7 @@
-cdef class OpenBatch:
-    cdef public long long code
-    cdef public Py_ssize_t calls
+from pyraft_fast._server.replica.calls cimport CallTally
+
+
+cdef class OpenBatch(CallTally):
     cdef public object commands
     cdef public list ops
     cdef public double born

@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple, TypeAlias
 
 from pyraft_fast._native._entry import Batch
+from pyraft_fast._server.replica.calls import CallTally
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.row import Row
 
@@ -28,15 +29,14 @@ class PiggybackedRead(NamedTuple):
 Ops: TypeAlias = "list[Origin | PiggybackedRead]"
 
 
-class OpenBatch:
+class OpenBatch(CallTally):
     """A batch that still takes commands; `born` is the loop time of its first one."""
 
     def __init__(self, born: float) -> None:
         self.commands = Batch()
         self.ops: Ops = []
         self.born = born
-        self.code = 0  # unless it has to pass the leader's stage; see `pipe.Uncomputed`
-        self.calls = 0  # to machines
+        self.clear_tally()
 
 
 class SentBatch:

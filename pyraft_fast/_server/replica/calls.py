@@ -2,42 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.watches import EXEC
-from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE
 
 INSIDE_BITS: Final = 40  # the place within an EXEC is stored above these bits of a position
 
-
-class MachineCall(NamedTuple):
-    """A write of a machine. `once` is the RAFT.ONCE that wraps it, if any."""
-
-    inside: int  # add it to the position of the command
-    code: int
-    words: list[Any]
-    once: list[Any] | None
+Calls: TypeAlias = "dict[int, tuple[list[Any], Any]]"  # words and their RAFT.ONCE, by position
 
 
-def calls_in(offset: int, words: Any, codes: Mapping[str, int]) -> Iterator[MachineCall]:
-    """The calls in one command. `codes` has the writes that this program knows."""
-    if offset == SYSTEM_OFFSET and words[0] == EXEC:
-        for number, write in enumerate(words[2], 1):
-            inner = (write[0], write[1:]) if isinstance(write[0], int) else (0, write)
-            for call in calls_in(*inner, codes):
-                yield call._replace(inside=number << INSIDE_BITS)
-    elif offset <= 0 and "." in words[0]:
-        once = words if words[0].lower() == ONCE else None
-        words = words if once is None else words[WRAPPED_AT:]
-        code = codes.get(unpinned(str(words[0]).lower()))
-        if code is not None:
-            yield MachineCall(0, code, words, once)
+class CallTally:
+    """The calls in one batch. Its own node and the leader's stage must count them alike."""
 
+    def clear_tally(self) -> None:
+        self.code = 0  # unless it has to pass the leader's stage; see `pipe.Uncomputed`
+        self.calls = 0
+        self.has_watched_call = False  # no call behind it could know whether it will run
+        self.changes_meaning = False  # a command may change what the calls behind it do
 
-def changes_meaning(offset: int, words: Any) -> bool:
-    """Whether a command may change what the calls behind it do."""
-    return offset == SYSTEM_OFFSET and (words[0] == AGREE or words[0].startswith(MIGRATE))
+    def tally(
+        self, offset: int, words: Any, codes: dict[str, int], found: Calls | None, position: int
+    ) -> None:
+        """Count one command. `codes` has the writes that this program knows.
+
+        Whatever the stage has to run is added to `found`, if that is given.
+        """
+        name = words[0]
+        if not offset and name in codes:
+            self._count(codes[name], words, None, found, position)
+        elif offset != SYSTEM_OFFSET:
+            if offset <= 0 and "." in name:
+                once = words if name.lower() == ONCE else None
+                words = words if once is None else words[WRAPPED_AT:]
+                code = codes.get(unpinned(str(words[0]).lower()))
+                if code is not None:
+                    self._count(code, words, once, found, position)
+        elif name == EXEC:
+            before = self.calls
+            for number, write in enumerate(words[2], 1):
+                offset, write = (write[0], write[1:]) if isinstance(write[0], int) else (0, write)
+                self.tally(offset, write, codes, found, position | number << INSIDE_BITS)
+            self.has_watched_call |= self.calls > before
+        elif name == AGREE or name.startswith(MIGRATE):
+            self.code, self.changes_meaning = self.code or 1, True
+            if found is not None and name == COMPUTED_STEP:
+                found[position] = words, None
+
+    def _count(
+        self, code: int, words: list[Any], once: object, found: Calls | None, position: int
+    ) -> None:
+        self.code = (self.code or 1) + code
+        self.calls += 1
+        if found is not None:
+            found[position] = words, once

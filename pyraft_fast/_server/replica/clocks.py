@@ -13,11 +13,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.link import Link
 from pyraft_fast._server.upgrades.versions import SHIFT_SECONDS, Versions
 
 TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
@@ -39,26 +40,23 @@ def majority_shift(shifts: Mapping[str, int], voters: int) -> int | None:
     return best[size // 2]
 
 
-class ClockOwner(Protocol):
-    """The shard, as its clocks see it."""
-
-    versions: Versions
-
-    def ask_status(self, callback: Callable[[dict[str, Any]], None]) -> None: ...
-    def set_clock(self, follows_wall: bool, advance_ms: int) -> None: ...
-    def update_serving(self) -> None: ...
-
-
 class Clocks:
     """This node's view of the cluster's time. Loop thread only."""
 
     def __init__(
-        self, host: Host, loop: asyncio.AbstractEventLoop, owner: ClockOwner, system: System = OS
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        link: Link,
+        versions: Versions,
+        system: System = OS,
     ) -> None:
         self._steady_ms = system.steady_ms
         self._host = host
         self._loop = loop
-        self._owner = owner
+        self._link = link
+        self._versions = versions
+        self.on_settled: Callable[[], None] = lambda: None
         self.is_settled = False
         self.shift_ms: int | None = None  # of this machine, as consensus last said
         self.voters = 1
@@ -85,22 +83,22 @@ class Clocks:
             self._settle(0)
         elif began or not self.is_settled:
             self._since = self._loop.time()
-            self._owner.ask_status(self.update_status)
+            self._link.ask_status(self.update_status)
 
     def agreed(self) -> None:
         """Tell consensus which clock to use under a new agreement level."""
         if self.is_settled:
-            self._owner.set_clock(self._host.store.level < rules.STEADY_CLOCK, 0)
+            self._link.set_clock(self._host.store.level < rules.STEADY_CLOCK, 0)
             if self._leads and self._host.store.level >= rules.COMPUTED_WRITES:
-                self._owner.ask_status(self.update_status)  # the stage reads that clock
+                self._link.ask_status(self.update_status)  # the stage reads that clock
 
     def _settle(self, advance_ms: int) -> None:
-        self._owner.set_clock(self._host.store.level < rules.STEADY_CLOCK, advance_ms)
+        self._link.set_clock(self._host.store.level < rules.STEADY_CLOCK, advance_ms)
         if self._steady_to_log_ms is not None:
             self._steady_to_log_ms += advance_ms
         if not self.is_settled:
             self.is_settled = True
-            self._owner.update_serving()
+            self.on_settled()
 
     def update_status(self, status: dict[str, Any]) -> None:
         """Read the clock from a status of consensus. Called about every second."""
@@ -130,10 +128,10 @@ class Clocks:
         elif majority is not None or self._loop.time() - self._since > WAIT_SECONDS:
             self._settle(0)
         else:
-            self._loop.call_later(0.05, self._owner.ask_status, self.update_status)
+            self._loop.call_later(0.05, self._link.ask_status, self.update_status)
             return
         if abs(ahead) > MOVED_MS and majority is not None:
-            self._owner.versions.propose_shift(majority)
+            self._versions.propose_shift(majority)
 
     def _others(self) -> Mapping[str, int]:
         """The other voters' shifts. Once the log's clock is set, older reports are ignored.
@@ -141,7 +139,7 @@ class Clocks:
         Example: in a new cluster, node 1 leads and sets the log's clock. Nodes 2 and 3 have just
         reported that their wall clocks are 57 years ahead of it.
         """
-        others = self._owner.versions.shifts()
+        others = self._versions.shifts()
         if not self._is_sure:
             return others
         latest = self._host.store.shift_ms + UNSET_MS

@@ -34,7 +34,6 @@ from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.replica.batches import OpenBatch, Ops, PiggybackedRead, SentBatch
 from pyraft_fast._server.replica.bounds import bounds
-from pyraft_fast._server.replica.calls import calls_in, changes_meaning
 from pyraft_fast._server.replica.command_stats import CommandStats, Times
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.rounds import ReadGroup
@@ -148,17 +147,10 @@ class Proposer:
     def _note_calls(self, batch: OpenBatch, offset: int, words: Sequence[Any]) -> None:
         """Record what a command needs from the stage."""
         name = words[0]
-        if "." not in name and offset != SYSTEM_OFFSET:
-            return
-        if not offset and name in self._codes:
-            batch.code, batch.calls = (batch.code or 1) + self._codes[name], batch.calls + 1
-        elif changes_meaning(offset, words):
-            batch.code = batch.code or 1
-        else:
-            for call in calls_in(offset, words, self._codes):
-                batch.code, batch.calls = (batch.code or 1) + call.code, batch.calls + 1
-                if call.inside:  # no call behind it could know whether it will run
-                    batch.calls += BATCH_CALLS_MAX
+        if "." in name or offset == SYSTEM_OFFSET:
+            batch.tally(offset, words, self._codes, None, 0)
+            if batch.has_watched_call:
+                batch.calls += BATCH_CALLS_MAX  # it has to be the last one
 
     def follow(self, origin: Origin) -> None:
         """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""

@@ -6,9 +6,11 @@ change, for handing over leadership and for RAFT SHUTDOWN.
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, Final
 
 from pyraft_fast._ipc.readiness import ReadinessReport
+from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.shard import Shard
 
 RECHECK_SECONDS: Final = 0.05
@@ -18,62 +20,63 @@ PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
 class Readiness:
     """Loop thread only, except for `why_not` and `info`."""
 
-    def __init__(self, shard: Shard) -> None:
-        self._shard = shard
+    def __init__(self, host: Host, loop: asyncio.AbstractEventLoop, shard: Shard) -> None:
+        self._host, self._loop, self._gate = host, loop, shard.reader.gate
+        self._lifecycle, self._link, self._roles = shard.lifecycle, shard.link, shard.roles
+        self._availability, self._guard, self._stall = shard.availability, shard.guard, shard.stall
+        self._proposer, self._applier = shard.proposer, shard.applier
+        self._versions, self._router = shard.versions, shard.rows.router
         self._target = 0  # the last entry known to be committed
         # Under load a node always trails that a little. With targets of 500 and, a second later,
         # 900, it is behind only if it has not applied 500 by then.
         self._due = 0
         self._is_confirmed = False  # `_due` was set after the node last found a leader
         self._began: int | None = None  # the entry from which progress counts
-        self._logged = shard.loop.time()
+        self._logged = self._loop.time()
         self._reported: bool | None = None
         self._will_recheck = False
         self._holds_vote = False  # see "a restarted node" in `_raft.leases`
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
-        shard = self._shard
-        if shard.gate.closed is not None:
-            return str(shard.gate.closed)
+        if self._gate.closed is not None:
+            return str(self._gate.closed)
         if self.is_replaying:
             return self.progress()
-        if shard.role.role == "joining":
+        if self._roles.current.role == "joining":
             return "the node has not joined its cluster yet"
-        if not shard.role.serving:
+        if not self._roles.current.serving:
             return "no leader is known or reachable"
-        if not (shard.is_current and self._is_confirmed and shard.proposer.serving):
+        if not (self._availability.is_current and self._is_confirmed and self._proposer.serving):
             return "the node is checking that it is up to date"
-        if indexing := shard.host.store.background_jobs.why_not_ready():
+        if indexing := self._host.store.background_jobs.why_not_ready():
             return indexing
-        if shard.rows.router.is_joining:
+        if self._router.is_joining:
             return "the node's group has not joined the cluster yet"
-        if shard.rows.router.topology.is_removed:
+        if self._router.topology.is_removed:
             return "the node's group has been removed from the cluster"
-        roles = [one.role for one in shard.applier.members.members if one.nid == shard.host.nid]
+        roles = [one.role for one in self._applier.members.members if one.nid == self._host.nid]
         if "learner" in roles:
             return "the node has no vote yet"
         if "voter" in roles and self._holds_vote:
             return "the node has just started, and votes only after an election timeout"
-        return "too many writes are queued" if shard.proposer.full else ""
+        return "too many writes are queued" if self._proposer.full else ""
 
     @property
     def is_replaying(self) -> bool:
         """Whether the node is loading data, or is behind the committed log."""
-        shard = self._shard
-        due = self._due if shard.is_current else self._target
-        return shard.gate.loading or shard.applier.index < due
+        due = self._due if self._availability.is_current else self._target
+        return self._gate.loading or self._applier.index < due
 
     def progress(self) -> str:
         """Describe how far a replay has come."""
-        shard = self._shard
-        if shard.guard.is_undecided:
+        if self._guard.is_undecided:
             return "the node's data differ from another's, and no majority has confirmed them"
-        if shard.gate.loading:
-            is_blocked = shard.stall or shard.versions.foreign
+        if self._gate.loading:
+            is_blocked = self._stall or self._versions.foreign
             what = "cannot run commands in the log" if is_blocked else "is loading its data"
             return f"the node {what}"
-        index, began = shard.applier.index, self._began or 0
+        index, began = self._applier.index, self._began or 0
         text = f"the node is replaying its log: entry {index:,}"
         if not began <= index < self._target:
             return text
@@ -81,8 +84,8 @@ class Readiness:
 
     def info(self) -> dict[str, Any]:
         """Return the fields for INFO and metrics."""
-        replaying, left = self.is_replaying, max(0, self._target - self._shard.applier.index)
-        siblings = self._shard.rows.router.siblings  # a probe asks about the whole machine
+        replaying, left = self.is_replaying, max(0, self._target - self._applier.index)
+        siblings = self._router.siblings  # a probe asks about the whole machine
         unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
         return {
             "unready": unready, "replaying": replaying,
@@ -91,49 +94,49 @@ class Readiness:
 
     def second_passed(self, status: dict[str, Any]) -> None:
         """Take the status that consensus gives every second."""
-        shard, self._due, self._reported = self._shard, self._target, None
+        self._due, self._reported = self._target, None
         self._take(status)
-        if self.is_replaying and shard.loop.time() - self._logged >= PROGRESS_SECONDS:
-            self._logged = shard.loop.time()
-            shard.host.log_info(self.progress())
+        if self.is_replaying and self._loop.time() - self._logged >= PROGRESS_SECONDS:
+            self._logged = self._loop.time()
+            self._host.log_info(self.progress())
 
     def changed(self) -> None:
         """The role or `is_current` has changed. A node that was cut off may have missed a lot."""
-        shard = self._shard
-        if not (shard.role.serving and shard.is_current):
+        if not (self._roles.current.serving and self._availability.is_current):
             self._is_confirmed = False
-        if shard.role.serving and not self._is_confirmed:
-            shard.ask_status(self._take)
+        if self._roles.current.serving and not self._is_confirmed:
+            self._link.ask_status(self._take)
         self.report()
 
     def _take(self, status: dict[str, Any]) -> None:
-        shard = self._shard
-        if shard.gate.loading:
+        if self._gate.loading:
             self._began = None
         elif self._began is None or not self.is_replaying:
-            self._began = shard.applier.index
+            self._began = self._applier.index
         # A follower's commit index ends with its own log, however far ahead the leader is.
         self._target = max(status.get("commit", 0), status.get("leader_applied", 0))
-        if shard.role.serving and shard.is_current and not self._is_confirmed:
+        if self._roles.current.serving and self._availability.is_current and not self._is_confirmed:
             self._due, self._is_confirmed = self._target, True
         self._holds_vote = status.get("vote_hold_ms", 0) > 0
         self.report()
 
     def report(self) -> None:
         """Tell the other nodes if readiness has changed."""
-        shard, is_ready = self._shard, not self.why_not()
-        follows = shard.role.leader_nid not in ("", shard.host.nid)
-        if shard.consensus is None or not (follows or len(shard.applier.members.members) > 1):
+        is_ready = not self.why_not()
+        follows = self._roles.current.leader_nid not in ("", self._host.nid)
+        if self._link.process is None or not (follows or len(self._applier.members.members) > 1):
             return
         if is_ready != self._reported:
             self._reported = is_ready
-            shard.consensus.digests("", ReadinessReport(is_ready, shard.applier.index).encode())
-        if self._is_confirmed and not (is_ready or self._will_recheck or shard.is_stopping):
+            self._link.send_note("", ReadinessReport(is_ready, self._applier.index).encode())
+        if self._is_confirmed and not (
+            is_ready or self._will_recheck or self._lifecycle.is_stopping
+        ):
             self._will_recheck = True
-            shard.loop.call_later(RECHECK_SECONDS, self._recheck)
+            self._loop.call_later(RECHECK_SECONDS, self._recheck)
 
     def _recheck(self) -> None:
         self._will_recheck = False
         if self._holds_vote:  # the next regular status may be a second away
-            self._shard.ask_status(self._take)
+            self._link.ask_status(self._take)
         self.report()

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import (
     ID,
     PARTS,
@@ -88,5 +89,5 @@ class Results:
 
 def not_executed(words: list[Any]) -> TryAgain:
     """The error for a call that has reached the log without a usable result."""
-    name = str(words[0]).lower().partition("@")[0]
+    name = unpinned(str(words[0]).lower())
     return TryAgain(f"'{name}' was not executed: it crossed a change in the cluster; send it again")

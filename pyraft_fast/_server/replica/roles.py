@@ -6,9 +6,11 @@ A node reports itself as leader only after it has applied an entry of its own te
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._server.replica.apply import Applier
 
 REMOVED: Final = "removed"
 NO_ROLE: Final = RoleStatus("joining", 0, "", "", False)
@@ -21,6 +23,25 @@ def shown(reported: RoleStatus, before: RoleStatus, applied_term: int) -> RoleSt
     if reported.role != "leader" or applied_term >= reported.term:
         return reported
     return reported._replace(role="candidate" if before.role == "leader" else before.role)
+
+
+class Roles:
+    """The role that consensus has `reported`, and the `current` one, which may trail it."""
+
+    def __init__(self, applier: Applier, changed: Callable[[RoleStatus, RoleStatus], None]) -> None:
+        self._applier = applier
+        self._changed = changed
+        self.current = self.reported = NO_ROLE
+
+    def report(self, now: RoleStatus) -> None:
+        self.reported = now
+        self.show()
+
+    def show(self) -> None:
+        """Act on the reported role, as far as the applied log allows."""
+        before = self.current
+        self.current = shown(self.reported, before, self._applier.term)
+        self._changed(before, self.current)
 
 
 def callbacks_of(before: str, now: str) -> list[str]:

@@ -4,9 +4,10 @@ from pyraft_fast._commands.state.computed cimport Computer
 from pyraft_fast._native._entry cimport seal
 from pyraft_fast._native._system cimport monotonic_ns
 from pyraft_fast._server.replica.apply cimport Applier
+from pyraft_fast._server.replica.calls cimport CallTally
 
 
-cdef class Staged:
+cdef class Staged(CallTally):
     cdef public object batch, heading, entry, took_ms
     cdef public tuple key
     cdef public list parts, changes

@@ -25,7 +25,6 @@ from msgspec.msgpack import encode
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state import leases, rules
 from pyraft_fast._commands.state.computed import PART, Heading, count_parts, system_command
-from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
@@ -34,7 +33,7 @@ from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.calls import calls_in, changes_meaning
+from pyraft_fast._server.replica.calls import Calls, CallTally
 from pyraft_fast._server.replica.propose import Proposer
 from pyraft_fast._server.replica.reader import Reader
 from pyraft_fast._server.replica.row import UNLIMITED, Row
@@ -50,7 +49,6 @@ RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
-Calls: TypeAlias = dict[int, tuple[list[Any], Any]]  # words and their RAFT.ONCE, by position
 
 
 class StageOwner(Protocol):
@@ -62,14 +60,14 @@ class StageOwner(Protocol):
     def log_time_ms(self) -> int:
         """The time that an entry would get now, or a little less."""
 
-    def submit(self, message: Computed | Uncomputed) -> None:
+    def submit(self, batch: Computed | Uncomputed) -> None:
         """Pass a batch on to consensus."""
 
     def computing(self, is_so: bool) -> None:
         """The program's code begins or stops to run."""
 
 
-class Staged:
+class Staged(CallTally):
     """A batch on the stage, and what it has come to."""
 
     def __init__(self, batch: Uncomputed, misses: int = 0, took_ms: int = 0) -> None:
@@ -142,6 +140,10 @@ class Stage:
             self._leads = leads
             self._queue.clear()
             self._drop_flight()
+        self.wake()
+
+    def wake(self) -> None:
+        """Look at the waiting batches again, if there are any."""
         if self.is_busy:
             self.soon()
 
@@ -261,26 +263,16 @@ class Stage:
         batch, codes = staged.batch, self._computer.codes
         commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
         calls: Calls = {}
-        code = 1
+        staged.clear_tally()
         for position, (offset, words) in enumerate(commands):
-            if not offset and words[0] in codes:
-                calls[position] = words, None
-                code += codes[words[0]]
-            elif changes_meaning(offset, words):
-                if self._flight:
-                    return False
-                staged.is_barrier = True
-                if words[0] == COMPUTED_STEP:
-                    calls[position] = words, None
-            else:
-                for call in calls_in(offset, words, codes):
-                    calls[position | call.inside] = call.words, call.once
-                    code += call.code
-                    staged.is_barrier |= call.inside > 0  # a watch decides whether it runs
+            staged.tally(offset, words, codes, calls, position)
+        if staged.changes_meaning and self._flight:
+            return False
+        staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
         is_own = batch.incarnation == self._applier.incarnation
         if self._host.store.level < rules.COMPUTED_WRITES:
             self._seal(staged, None, 0)
-        elif not is_own and batch.code != code:
+        elif not is_own and batch.code != (staged.code or 1):
             self._return(staged)
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             self._compute(staged, calls)

@@ -14,12 +14,19 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
+from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._serialization import packb
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.availability import Availability
+from pyraft_fast._server.replica.events import Events
+from pyraft_fast._server.replica.link import Link
 from pyraft_fast._server.replica.propose import Proposer
+from pyraft_fast._server.replica.roles import Roles
+from pyraft_fast._server.upgrades.versions import Versions
 
 # Sweeps are counted instead of seconds, so that this node's own pauses blame nobody else.
 PROBE_SWEEPS: Final = 6
@@ -32,29 +39,18 @@ REST_SECONDS: Final = 5.0  # without a write, before the thread ends
 PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
 
 
-class TakeoverOwner(Protocol):
-    """The shard, as its takeover sees it."""
-
-    role: RoleStatus
-
-    def send_note(self, nid: str, note: bytes) -> None: ...
-    def may_compute(self) -> bool: ...
-    def has_stage(self, nid: str) -> bool: ...
-    def take_over(self) -> None: ...
-
-
 class Takeover:
-    """Watches the leader, and vouches for this node. `on_busy`: another node is computing."""
+    """Watches the leader, and vouches for this node."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, proposer: Proposer, owner: TakeoverOwner,
-        system: System, on_busy: Callable[[], None],
+        self, host: Host, loop: asyncio.AbstractEventLoop, proposer: Proposer, link: Link,
+        roles: Roles, availability: Availability, versions: Versions, events: Events,
+        system: System,
     ) -> None:  # fmt: skip
-        self._loop = loop
-        self._proposer = proposer
-        self._owner = owner
-        self._system = system
-        self._on_busy = on_busy
+        self._host, self._loop, self._system = host, loop, system
+        self._proposer, self._link, self._roles = proposer, link, roles
+        self._availability, self._versions, self._events = availability, versions, events
+        self.on_busy: Callable[[], None] = lambda: None  # another node is computing
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent = self._stuck = 0  # sweeps
         self._resend_at = RESEND_SWEEPS
@@ -65,7 +61,7 @@ class Takeover:
 
     def sweep(self) -> None:
         """Check on this node's batches. Call it regularly while any are pending."""
-        role = self._owner.role
+        role = self._roles.current
         watched = role.term, self._proposer.oldest_staged
         if watched != self._watched or not (watched[1] and role.serving):
             self._watched, self._silent, self._stuck, self._resend_at = watched, 0, 0, RESEND_SWEEPS
@@ -74,27 +70,33 @@ class Takeover:
         if self._stuck == self._resend_at:
             self._resend_at *= 2
             self._proposer.resend()
-        if not self._owner.has_stage(role.leader_nid):
+        if self._versions.level_of(role.leader_nid) < rules.COMPUTED_WRITES:
             return
         self._silent += 1
         if self._silent % PROBE_SWEEPS == 0:
-            self._owner.send_note(role.leader_nid, PROBE)
+            self._link.send_note(role.leader_nid, PROBE)
         if self._silent >= TAKEOVER_SWEEPS * (3 if self._loop.time() < self._wary_until else 1):
             self._silent, self._wary_until = 0, self._loop.time() + WARY_SECONDS
-            self._owner.send_note("", TAKEOVER)
-            self._owner.take_over()
+            self._link.send_note("", TAKEOVER)
+            self._take_over(role)
+
+    def _take_over(self, role: RoleStatus) -> None:
+        text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
+        self._host.log_warn(text)
+        self._events.note(text)
+        self._link.transfer(self._host.nid if role.role == "follower" else "")
 
     def receive(self, nid: str, note: bytes) -> bool:
         """Handle a note from another node. Returns False if it is about something else."""
-        if note == PROBE and self._owner.may_compute():  # it cannot while it loads a snapshot
-            self._owner.send_note(nid, ALIVE)
+        if note == PROBE and self._availability.may_compute():  # not while it loads a snapshot
+            self._link.send_note(nid, ALIVE)
         elif note == TAKEOVER:
             self._wary_until = self._loop.time() + WARY_SECONDS
         elif note == BUSY:
             self._silent = self._stuck = 0
             self._proposer.restart_timeouts()
-            self._on_busy()
-        elif note == ALIVE and nid == self._owner.role.leader_nid:
+            self.on_busy()
+        elif note == ALIVE and nid == self._roles.current.leader_nid:
             self._silent = 0
         return note in NOTES
 
@@ -116,6 +118,6 @@ class Takeover:
         now = self._system.monotonic()
         with self._lock:
             if self._began and BUSY_SECONDS <= now - self._began < WRITE_SECONDS_MAX:
-                self._owner.send_note("", BUSY)
+                self._link.send_note("", BUSY)
             self._has_thread = bool(self._began) or now - self._ended < REST_SECONDS
             return self._has_thread

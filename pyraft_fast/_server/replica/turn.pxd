@@ -10,8 +10,9 @@ cdef class Turn:
     cdef public object consensus
     cdef public bint is_loading, has_failed, is_role_pending, has_waiters
     cdef Applier _applier
-    cdef object _monotonic, _taken, _shard, _store, _lock, _guard, _track, _stall, _deadline
+    cdef object _monotonic, _taken, _store, _lock, _guard, _track, _stall, _deadline
     cdef object _stage, _expiry, _saving, _changes, _channels, _outcomes, _rows
+    cdef object _roles, _availability, _loader, _versions, _apply_failed
 
     cpdef bint is_sound(self) except -1
     cpdef bint is_whole(self) except -1

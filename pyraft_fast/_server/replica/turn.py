@@ -11,6 +11,7 @@ import math
 from collections import deque
 from typing import Any, Final
 
+from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import MIB
@@ -41,9 +42,12 @@ class Turn:
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
         self._taken: deque[Any] = deque()
 
-    def connect(self, shard: Any) -> None:
+    def connect(self, shard: Any, store: Store) -> None:
         """Take the parts of the `Shard`, some of which need this object to be built."""
-        self._shard, self._store, self._lock = shard, shard.host.store, shard.read_queue.lock
+        self._store, self._lock = store, shard.read_queue.lock
+        self._roles, self._availability = shard.roles, shard.availability
+        self._loader, self._versions = shard.loader, shard.versions
+        self._apply_failed = shard.apply_failed
         self._applier: Applier = shard.applier
         self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
         self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
@@ -61,6 +65,10 @@ class Turn:
     def is_whole(self) -> bool:
         """Whether the data are complete and correct as of some entry."""
         return self.is_sound() and not self.is_loading
+
+    def is_partial(self) -> bool:
+        """Whether the data hold only part of a snapshot or of an entry."""
+        return self.is_loading or bool(self._stall.is_inside_entry)
 
     def _may_apply(self) -> bool:
         return self.is_whole() and (self._stall.error is None or self._stall.is_fetching)
@@ -109,7 +117,7 @@ class Turn:
         if self._guard.halted:
             return
         if self.is_role_pending:
-            self._shard.show_role()
+            self._roles.show()
         self.settle()
         if self._stage.is_busy:
             self._stage.run()
@@ -127,12 +135,18 @@ class Turn:
                     self.drain_soon()
                     break
         except Exception as error:
-            self._shard.apply_failed(error)
+            self._apply_failed(error)
         self._changes.deferred = None
         for call in deferred:
             call()
         if self._outcomes.unwritten:
             self._outcomes.write()
+
+    def apply_remaining(self) -> None:
+        """Apply and answer everything left in the ring."""
+        if self.consensus is not None and self.is_whole():
+            self.drain_rest(self.consensus)
+            self.settle()
 
     def drain_rest(self, consensus: Consensus) -> None:
         """Apply all records left in the ring. Any that we cannot run stay in the log."""
@@ -141,13 +155,13 @@ class Turn:
                 while self._may_apply() and self._drain_some(consensus):
                     continue
             except Exception as error:
-                self._shard.apply_failed(error)
+                self._apply_failed(error)
             if not self.has_failed:
                 self._guard.turn()
 
     def _drain_some(self, consensus: Consensus) -> bool:
         """Apply one portion of the ring. Returns False if nothing more can be applied."""
-        shard, applier, stall, taken = self._shard, self._applier, self._stall, self._taken
+        applier, stall, taken = self._applier, self._stall, self._taken
         if not taken:
             taken.extend(consensus.take(TAKE_BYTES))
         while taken and not self.is_loading:
@@ -162,9 +176,9 @@ class Turn:
                 after_entry()
             if applier.snapshot_wanted is not None:
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
-                shard.load(path, consensus)
-            elif taken and shard.versions.has_migrated:  # such entries are short, but slow to apply
-                shard.versions.has_migrated = False
+                self._loader.load(path, consensus)
+            elif taken and self._versions.has_migrated:  # such entries are short, but slow to apply
+                self._versions.has_migrated = False
                 return True
         if not taken:  # even during a load: the next record may be a long time coming
             consensus.release()
@@ -191,7 +205,7 @@ class Turn:
         if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self._applier.index:
             self._applier.index += error.is_applied
             self._stall.end()
-            self._shard.update_loading()
+            self._availability.update_loading()
         elif not (error and head.kind in LOGGED):
             self._applier.record(record)
 

@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.lifecycle import Lifecycle
+from pyraft_fast._server.replica.link import Link
 from pyraft_fast._server.replica.rows import Rows
 from pyraft_fast._server.snapshots.backups import Backups
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
@@ -24,37 +26,22 @@ logger = logging.getLogger(__name__)
 LATER_SECONDS: Final = 0.05  # before checking again whether a snapshot can start
 
 
-class SnapshotOwner(Protocol):
-    """The parts of a shard that `SnapshotScheduler` uses."""
-
-    cluster: int
-
-    def is_ending(self) -> bool: ...
-    def is_loading(self) -> bool: ...
-    def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
-
-
 class SnapshotScheduler:
     """The snapshots of one shard. Loop thread only."""
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        settings: Settings,
-        store: Store,
-        rows: Rows,
-        applier: Applier,
-        owner: SnapshotOwner,
-        system: System,
-        make_writer: Callable[..., SnapshotWriter],
-    ) -> None:
+        self, loop: asyncio.AbstractEventLoop, settings: Settings, store: Store, rows: Rows,
+        applier: Applier, link: Link, lifecycle: Lifecycle, is_partial: Callable[[], bool],
+        system: System, make_writer: Callable[..., SnapshotWriter],
+    ) -> None:  # fmt: skip
         self._system = system
         self._loop = loop
         self._settings = settings
         self._store = store
         self._rows = rows
         self._applier = applier
-        self._owner = owner
+        self._link, self._lifecycle, self._is_partial = link, lifecycle, is_partial
+        self.on_taken: Callable[[int], None] = lambda index: None
         self.writer = make_writer(loop, settings.folder, settings.nid, self._taken, system.disk)
         self._aside = make_writer(loop, settings.folder, settings.nid, lambda *_: None, system.disk)
         self.backups = Backups(loop, self.want)
@@ -69,7 +56,7 @@ class SnapshotScheduler:
         left = self.writer.bytes_left(*self._applier.behind(self.index), self._settings.log_max)
         self.check_at_bytes = self._applier.log_bytes + left
         is_due = left <= 0 and self.writer.may_start
-        if is_due and not (self._owner.is_loading() or self._owner.is_ending()):
+        if is_due and not (self._is_partial() or self._lifecycle.is_ending()):
             self.write([])
 
     def write(self, waiters: list[Waiter]) -> None:
@@ -77,15 +64,15 @@ class SnapshotScheduler:
         self.writer.wait(waiters)
         self._rows.used_anew()
         self._inside = self._applier.commands, self._applier.log_bytes
-        self.writer.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
+        self.writer.start(self._applier.meta(self._link.cluster), self._store.dump_items)
 
     def write_aside(self, path: str) -> None:
         """Write the data to a file that the node never loads."""
-        if not (self._aside.busy or self._owner.is_ending()):
+        if not (self._aside.busy or self._lifecycle.is_ending()):
             with contextlib.suppress(OSError):  # left by a crash
                 self._system.disk.unlink(path + TEMPORARY)
             self._aside.target = path
-            self._aside.start(self._applier.meta(self._owner.cluster), self._store.dump_items)
+            self._aside.start(self._applier.meta(self._link.cluster), self._store.dump_items)
 
     def ask(self) -> None:
         """Handle consensus' request for a snapshot, to send to a peer or to free disk space."""
@@ -98,13 +85,19 @@ class SnapshotScheduler:
         if len(self._wanted) == 1:
             self._write_wanted()
 
+    def save_copy(self, saved: Future, path: str) -> bool:
+        """Like `want`. Returns whether the snapshot has started at once."""
+        is_free = not self.writer.busy
+        self.want(saved, path)
+        return is_free and self.writer.busy
+
     def _write_wanted(self) -> None:
         """Start one snapshot for all waiters, as soon as none is being written or loaded."""
-        if self._owner.is_ending():
+        if self._lifecycle.is_ending():
             error = TryAgain("the node is stopping; no snapshot was written")
         elif self._applier.index == 0:
             error = TryAgain("there is nothing to write yet")
-        elif self.writer.busy or self._owner.is_loading():
+        elif self.writer.busy or self._is_partial():
             self._loop.call_later(LATER_SECONDS, self._write_wanted)
             return
         else:
@@ -119,7 +112,9 @@ class SnapshotScheduler:
         self.known(index)
         self.seconds = self._system.wall_ms() // 1000
         logger.debug("snapshot of entry %d written to %s", index, path)
-        self._owner.snapshot_taken(path, index, term)
+        if self._link.process is not None:
+            self._link.process.snapshot_taken(path, index, term)
+        self.on_taken(index)
 
     def known(self, index: int) -> None:
         """Record that a snapshot exists at this index."""

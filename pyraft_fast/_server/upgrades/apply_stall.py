@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
@@ -55,35 +55,27 @@ def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
                 raise lacking(index, key, foreign[key])
 
 
-class StallOwner(Protocol):
-    """The shard, as an apply stall sees it."""
-
-    def go_on(self) -> None: ...
-    def find_data(self, error: CannotApply) -> None: ...
-    def fail(self, text: str, status: int) -> None: ...
-
-
 class ApplyStall:
-    """Handles an `CannotApply` until the log can continue. Loop thread only."""
+    """Handles a `CannotApply` until the log can continue. Loop thread only."""
 
     def __init__(
         self,
         host: Host,
         loop: asyncio.AbstractEventLoop,
         versions: Versions,
-        owner: StallOwner,
+        fail: Callable[[str, int], None],
     ) -> None:
         self._host = host
         self._loop = loop
         self._versions = versions
-        self._owner = owner
+        self._fail = fail
+        self.on_known: Callable[[], None] = lambda: None  # the program has the command now
+        self.find_data: Callable[[CannotApply], None] = lambda error: None  # on other nodes
         self.error: CannotApply | None = None
         self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.is_fetching = False  # records are skipped until a snapshot comes
-        self.after_entry: Callable[[], None] | None = (
-            None  # the shard calls it; it may raise CannotApply
-        )
+        self.after_entry: Callable[[], None] | None = None  # it may raise CannotApply
 
     def __bool__(self) -> bool:
         return self.error is not None
@@ -115,13 +107,13 @@ class ApplyStall:
         is_known = error.name not in self._versions.foreign and not error.is_begun
         if is_known and not self.is_fetching:
             self.end()
-            self._owner.go_on()
+            self.on_known()
             return
         waited = self._loop.time() - self._since
         if not self._versions.has_others:
             if waited > ALONE_SECONDS or error.is_begun:
                 self.end()
-                self._owner.fail(f"{error}. {error.cure}. {ACCEPT}", 1)
+                self._fail(f"{error}. {error.cure}. {ACCEPT}", 1)
         elif self._host.store.level < rules.AGREEMENTS and not self._versions.has_new_others:
             if waited > LEGACY_SECONDS:
                 self._host.log_warn(
@@ -130,4 +122,4 @@ class ApplyStall:
                 )
                 self._versions.forget_before()
         elif waited > OTHERS_SECONDS or error.is_begun:
-            self._owner.find_data(error)
+            self.find_data(error)

@@ -19,7 +19,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 
 from pyraft_fast._commands.acl.entries import do_change as do_change_users
@@ -89,22 +90,18 @@ AGAIN_SECONDS: Final = 2.0  # before a proposal is repeated
 NAMES_SHOWN: Final = 10
 
 
+@dataclass(slots=True)
 class VersionOwner:
-    """The shard, as its versions see it. This base class serves where there is no cluster."""
+    """Callbacks into the other parts of a shard. The defaults serve where there is no cluster."""
 
-    def write_ahead(self, words: list[Any]) -> None: ...
-    def send_note(self, nid: str, note: bytes) -> None: ...
-    def update_loading(self) -> None: ...
-    def agreement_changed(self) -> None: ...
-    def peer_memory_changed(self) -> None: ...
-    def update_serving(self) -> None: ...
-    def save_copy(self, saved: Future, path: str) -> bool:
-        """See `upgrades.MigrationHost.save`."""
-        return False
-
-    def describe(self, program: Program) -> Program:
-        """Add this node's clock and memory to the note for the other nodes."""
-        return program
+    write_ahead: Callable[[list[Any]], None] = lambda words: None
+    send_note: Callable[[str, bytes], None] = lambda nid, note: None
+    update_loading: Callable[[], None] = lambda: None
+    update_serving: Callable[[], None] = lambda: None
+    agreement_changed: Callable[[], None] = lambda: None
+    peer_memory_changed: Callable[[], object] = lambda: None
+    save_copy: Callable[[Future, str], bool] = lambda saved, path: False  # `MigrationHost.save`
+    describe: Callable[[Program], Program] = lambda program: program  # adds clock and memory
 
 
 def refusal(name: str, nids: Iterable[str]) -> TryAgain:
@@ -161,7 +158,7 @@ class Versions:
         self._cluster = 0
         self._before: dict[str, Meaning] = {}
         self.loop = loop
-        self._owner = owner
+        self.owner = owner
         self._functions = Functions(host.worker_map)
         self.mine = Program(LEVEL, {})
         self.foreign: dict[str, Meaning] = {}  # agreed on, and not in this program
@@ -273,7 +270,7 @@ class Versions:
         if self._leads and self.mine.machines:
             self.loop.call_soon(self._follow_up)
         self._count_databases()
-        self._owner.agreement_changed()
+        self.owner.agreement_changed()
 
     def _examine_machines(self) -> NodeOffers:
         with self.host.data_lock:  # a thread of the program may be reading them
@@ -302,7 +299,7 @@ class Versions:
                         "code; if it changes the data differently, give it a new version"
                     )
         if before != bool(self.foreign):
-            self._owner.update_loading()
+            self.owner.update_loading()
 
     def _fits(self, key: str, meaning: Meaning) -> bool:
         """False for the command of a class that does not fit the stored state."""
@@ -332,7 +329,7 @@ class Versions:
     def announce(self) -> None:
         """Announce this node's program, clock and memory use."""
         if self._others:
-            self._owner.send_note("", encode(self._owner.describe(self.mine)))
+            self.owner.send_note("", encode(self.owner.describe(self.mine)))
 
     def level_of(self, nid: str) -> int:
         """The level that another member knows, or 0 if it has not reported."""
@@ -380,7 +377,7 @@ class Versions:
         self._mute.pop(nid, None)
         self._received[nid] = (program, now)
         if (LEGACY if before is None else before[0]).memory.is_full != program.memory.is_full:
-            self._owner.peer_memory_changed()
+            self.owner.peer_memory_changed()
         if before is None or before[0][:2] != program[:2] or before[0].machines != program.machines:
             if before is None:
                 self.announce()  # it may have just started, and be waiting for our note
@@ -463,7 +460,7 @@ class Versions:
         store = self.host.store
         is_news = store.databases.count != self.databases
         if self._leads and is_news and store.level >= rules.DATABASES:
-            self._owner.write_ahead([COUNT, self.databases])
+            self.owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
         """As leader, propose a new agreement if the nodes' programs call for one."""
@@ -526,11 +523,11 @@ class Versions:
         in_use = {self._machine_of(key) for key, one in agreed.items() if isinstance(one, Meaning)}
         for program in programs.values():
             for key, offer in program.offers.items():
-                meaning = agreed.get(key)
-                is_ours = self._machine_of(key) in in_use and self.machines.is_built_in(key)
+                meaning, machine = agreed.get(key), self._machine_of(key)
+                is_ours = machine in in_use and self.machines.is_built_in(key)
                 if is_ours and not isinstance(meaning, Meaning):
                     continue  # a write that came with this release must not close the way back
-                if self._machine_of(key) in program.machines and not (
+                if machine in program.machines and not (
                     isinstance(meaning, Meaning)
                     and any(self._is_unchanged(key, one, meaning) for one in offer)
                 ):
@@ -556,7 +553,7 @@ class Versions:
 
     def _offer(self, agreement: Agreement, changed: Agreement) -> None:
         self._proposed = (agreement.index, self.loop.time() + AGAIN_SECONDS)
-        self._owner.write_ahead([AGREE, agreement.index, changed.encode()])
+        self.owner.write_ahead([AGREE, agreement.index, changed.encode()])
 
     # For migrations; see `upgrades.MigrationHost`
 
@@ -565,13 +562,13 @@ class Versions:
         return {nid: counted.get(nid, LEGACY).machines for nid in (*counted, *silent)}
 
     def propose(self, words: list[Any]) -> None:
-        self._owner.write_ahead(words)
+        self.owner.write_ahead(words)
 
     def save(self, saved: Future, path: str) -> bool:
-        return self._owner.save_copy(saved, path)
+        return self.owner.save_copy(saved, path)
 
     def switched(self) -> None:
-        self._owner.update_serving()
+        self.owner.update_serving()
 
     def overview(self) -> dict[str, Any]:
         agreement = self.host.store.agreement

@@ -373,7 +373,7 @@ def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Clust
     cluster.run(0.01)
     drawn = send(leader, "shop.draw")
     cluster.run(0.1)
-    leader.raft.clock_ms = leader.service.shard.log_time_ms()  # as a read at this moment does
+    leader.raft.clock_ms = leader.service.shard.clocks.now_ms()  # as a read at this moment does
     cluster.resume()
     assert (cluster.wait(renewed), cluster.wait(drawn)[0]) == (1, 1)
 
@@ -386,24 +386,24 @@ def test_an_entry_is_skipped_with_the_one_that_it_builds_on(cluster: Cluster) ->
     cluster.run(0.01)
     cluster.pause(leader, which="consensus")
     second = send(leader, "shop.draw")
-    leader.service.shard.stage._owner = owner = Losing(leader.service.shard)
+    leader.service.shard.stage._owner = owner = Losing(leader.service.shard.stage._owner)
     cluster.resume()
     assert sorted(cluster.wait(one)[0] for one in (first, second)) == [1, 2]
     assert owner.has_lost and state(cluster, follower)["count"] == 2
 
 
 class Losing:
-    """A shard whose consensus process refuses one entry."""
+    """A stage's link to a consensus process that refuses one entry."""
 
-    def __init__(self, shard: Any) -> None:
-        self.shard, self.has_lost = shard, False
+    def __init__(self, link: Any) -> None:
+        self.link, self.has_lost = link, False
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.shard, name)
+        return getattr(self.link, name)
 
     def submit(self, batch: Any) -> None:
         if self.has_lost:
-            self.shard.submit(batch)
+            self.link.submit(batch)
         self.has_lost = True
 
 
@@ -443,9 +443,9 @@ def test_a_write_that_hangs_is_not_started_on_node_after_node() -> None:
         hung = []
         for one in cluster.others(node):
             shard = one.service.shard
-            shard.stage._owner = owner = Losing(shard)
+            shard.stage._owner = owner = Losing(shard.stage._owner)
 
-            def hang(batch: Any, one: Node = one, submit: Any = shard.submit) -> None:
+            def hang(batch: Any, one: Node = one, submit: Any = owner.link.submit) -> None:
                 if b"shop.draw" not in batch.payload:
                     return submit(batch)
                 hung.append(one)

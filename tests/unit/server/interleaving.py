@@ -110,7 +110,11 @@ class Scene:
         return op
 
     def connect(self) -> None:
-        if self.service.ports is None or len(self.clients) > 4 or self.service.shard.is_stopping:
+        if (
+            self.service.ports is None
+            or len(self.clients) > 4
+            or self.service.shard.lifecycle.is_stopping
+        ):
             return
         client = Client(self.address)
         self.clients.append(client)
@@ -165,7 +169,7 @@ class Scene:
         if name == "checkpoint":
             self.service.shard.saving.want(future, None)
         else:
-            self.service.shard.ask(future, ConsensusRequest(name, ["promote", "2", ""]))
+            self.service.shard.link.ask(future, ConsensusRequest(name, ["promote", "2", ""]))
 
     def other_node(self) -> None:
         """Clients of another node write. Their replies are not visible here."""
@@ -177,7 +181,7 @@ class Scene:
     @property
     def may_die(self) -> bool:
         """Whether the consensus process is alive, and the node would restart it if it died."""
-        recent = [at for at in self.service.shard.restarts._deaths if self.loop.now - at <= 10]
+        recent = [at for at in self.service.shard.link.restarts._deaths if self.loop.now - at <= 10]
         return not self.consensus.dead and len(recent) < DEATHS_MAX
 
     def die(self) -> None:

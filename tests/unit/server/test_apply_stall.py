@@ -24,12 +24,11 @@ class Scene:
         host: Any = SimpleNamespace(
             log_warn=self.said.append, log_error=self.said.append, store=SimpleNamespace(level=2)
         )
-        owner: Any = SimpleNamespace(
-            go_on=lambda: self.done.append("on"),
-            find_data=lambda error: self.done.append(error.index),
-            fail=lambda text, _: self.said.append(text),
+        self.stall = ApplyStall(
+            host, self.loop, self.versions, lambda text, _: self.said.append(text)
         )
-        self.stall = ApplyStall(host, self.loop, self.versions, owner)
+        self.stall.on_known = lambda: self.done.append("on")
+        self.stall.find_data = lambda error: self.done.append(error.index)
         self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
 
 

@@ -34,7 +34,7 @@ def stall(node: FakeNode, client: Client) -> None:
     client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
     connection = service(node).front.clients[client.ask("CLIENT ID")]
     client.send("GET large")
-    eventually(lambda: connection.sent_bytes > VALUE_BYTES)
+    eventually(lambda: connection.info.sent_bytes > VALUE_BYTES)
 
 
 def gets_all(client: Client) -> bool:
@@ -124,8 +124,8 @@ def test_the_timeout_closes_a_client_only_if_it_reads_nothing(node: FakeNode) ->
 
     def wait_a_minute() -> None:
         for one in front.clients.values():
-            one.seen -= 60
-            one.read_at -= 60
+            one.info.seen -= 60
+            one.info.read_at -= 60
         front.second_passed(50)
 
     with node.client() as stuck, node.client() as slow:

@@ -62,13 +62,14 @@ class Leader:
             "clock_ms": 50, "steady_ms": 20, "clock_shift_ms": 0, "clock_is_sure": True, **status
         }  # fmt: skip
         host: Any = SimpleNamespace(store=self.store, log_warn=self.warned.append)
-        owner: Any = SimpleNamespace(
+        link: Any = SimpleNamespace(
             ask_status=lambda tell: tell(self.status),
             set_clock=lambda *clock: self.clock.append(clock),
-            versions=SimpleNamespace(propose_shift=self.shifts.append, shifts=lambda: self.others),
-            update_serving=lambda: None,
         )
-        self.clocks = Clocks(host, self.loop, owner)
+        versions: Any = SimpleNamespace(
+            propose_shift=self.shifts.append, shifts=lambda: self.others
+        )
+        self.clocks = Clocks(host, self.loop, link, versions)
         self.clocks.voters = len(others) + 1
         self.clocks.role_changed(True, True)
 

@@ -49,7 +49,7 @@ def test_the_timeout_closes_idle_clients_but_not_blocked_ones(tmp_path: Path) ->
 
         def wait_a_minute() -> None:
             for client in clients.values():
-                client.seen -= 60
+                client.info.seen -= 60
 
         node.in_loop(wait_a_minute)
         assert silent.ask("CONFIG SET timeout 50") == "OK"
@@ -233,7 +233,7 @@ def test_connections_are_freed(tmp_path: Path) -> None:
         client = node.client()
         assert client.ask("SET k 1", "GET k", "PING") == ["OK", "1", "PONG"]
         (held,) = node.engine._service.front.clients.values()
-        gone = weakref.ref(held.parser) if hasattr(held.parser, "__weakref__") else None
+        gone = weakref.ref(held.input.parser) if hasattr(held.input.parser, "__weakref__") else None
         seen = weakref.ref(held.transport) if hasattr(held.transport, "__weakref__") else gone
         del held
         client.close()

@@ -134,14 +134,16 @@ def test_a_read_does_not_overtake_calls_that_are_still_queued(bench: Bench) -> N
 def test_a_node_that_must_not_answer_runs_no_read(bench: Bench, obstacle: str) -> None:
     shard = service(bench.node).shard
     action = {
-        "diverged": shard.halt,
-        "undecided": lambda: setattr(shard.guard, "is_undecided", True) or shard.update_loading(),
-        "stopping": lambda: setattr(shard, "is_stopping", True),
+        "diverged": shard._halt,
+        "undecided": lambda: (
+            setattr(shard.guard, "is_undecided", True) or shard.availability.update_loading()
+        ),
+        "stopping": lambda: setattr(shard.lifecycle, "is_stopping", True),
         "leaderless": lambda: bench.node.consensus().events.role(NO_LEADER),
     }
     bench.node.in_loop(action[obstacle])
     assert service(bench.node).direct.run(["look"], parse_level("lease")) is None
-    shard.is_stopping = False
+    shard.lifecycle.is_stopping = False
 
 
 def test_a_stopped_node_refuses_even_local_reads(bench: Bench) -> None:

@@ -181,7 +181,7 @@ def test_many_deaths_in_a_row_stop_the_node(tmp_path: Path) -> None:
 
         node.fail = fail  # type: ignore[method-assign]
         while not failed.is_set():
-            node.in_loop(lambda: node.engine._service.shard.consensus and node.consensus().die())
+            node.in_loop(lambda: node.engine._service.shard.link.process and node.consensus().die())
         ((text, status),) = node.failures
         assert "5 times" in text
         assert status == 1

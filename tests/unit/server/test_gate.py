@@ -128,18 +128,18 @@ def test_clients_and_the_program_both_wait_out_a_short_load(node):
     shard, front = service(node).shard, service(node).front
     with node.client() as client:
         client.ask("ping")
-        shard.gate.loading, shard.gate.clock = True, lambda: 1.0
+        shard.reader.gate.loading, shard.reader.gate.clock = True, lambda: 1.0
         client.send("incr client")
         future = node.engine.submit(["incr", "program"])
         eventually(lambda: front.held and front.calls.held)
-        node.in_loop(shard.update_loading)
+        node.in_loop(shard.availability.update_loading)
         assert (client.reply(), future.get(30)) == (1, 1)
 
 
 def test_clients_and_the_program_are_both_refused_in_a_long_load(node):
     with node.client() as client:
         client.ask("ping")
-        service(node).shard.gate.loading = True
+        service(node).front.gate.loading = True
         future = node.engine.submit(["incr", "program"])
         assert client.ask("incr client").startswith("-LOADING")
         eventually(future.done)

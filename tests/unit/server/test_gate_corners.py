@@ -37,7 +37,7 @@ def test_a_monitor_is_not_idle_but_can_be_too_old(tmp_path):
         assert monitor.ask("MONITOR") == "OK"
         front = service(node).front
         (connection,) = front.clients.values()
-        connection.seen = connection.born = connection.born - 1000
+        connection.info.seen = connection.info.born = connection.info.born - 1000
         node.in_loop(lambda: front.second_passed(10))
         assert not connection.closing
         with node.client() as other:

@@ -303,7 +303,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
         timers: list[Any] = []
 
         def ask_all() -> None:
-            call_later = serving.loop.call_later
+            call_later = service(node).loop.call_later
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(serving.saving, "_loop", SimpleNamespace(
                     call_later=lambda *args: timers.append(args) or call_later(*args)
@@ -312,7 +312,7 @@ def test_all_who_want_a_snapshot_meanwhile_get_the_next_one(tmp_path: Path) -> N
                     serving.saving.want(future, None)
                 serving.saving.want(futures[-1], copy)
 
-        serving.loop.call_soon_threadsafe(ask_all)
+        service(node).loop.call_soon_threadsafe(ask_all)
         paths = [future.get(20) for future in futures]
         assert len(timers) == 1
         assert paths[-1] == copy
@@ -332,7 +332,7 @@ def test_callers_that_await_the_next_snapshot_fail_when_the_node_stops(tmp_path:
                 serving.saving.want(future, None)
             service(node).stop(0.0)
 
-        serving.loop.call_soon_threadsafe(ask_and_stop)
+        service(node).loop.call_soon_threadsafe(ask_and_stop)
         for future in futures[1:]:
             with pytest.raises(TryAgain, match="stopping"):
                 future.get(20)

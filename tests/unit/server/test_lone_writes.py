@@ -144,7 +144,7 @@ def test_a_write_times_out_although_no_sweep_was_scheduled(
     mailbox: FakeMailbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "ANSWER_SECONDS", 0.1)
-    eventually(lambda: not service(mailbox.node).shard.arm.is_due)
+    eventually(lambda: not service(mailbox.node).shard.housekeeping.arm.is_due)
     mailbox.node.log.commit = False
     with pytest.raises(Uncertain):
         mailbox.submit("append", "k", "1").get(60)
@@ -178,7 +178,7 @@ def test_consensus_is_not_closed_while_a_thread_is_sending(mailbox: FakeMailbox)
 
     def end_meanwhile() -> None:
         consensus.loop.call_soon_threadsafe(end)
-        eventually(lambda: is_ending.is_set() and service(mailbox.node).shard.consensus is None)
+        eventually(lambda: is_ending.is_set() and service(mailbox.node).shard.link.process is None)
         closed.append(consensus.closed)
 
     mailbox.on_put = end_meanwhile

@@ -257,7 +257,7 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
             patch.setattr(strings, "integer", broken)
         with started(tmp_path, log) as node, node.client() as client:
             client.ask("RAFT.UPGRADE", "INCRBY number 5")
-            node.in_loop(service(node).shard.second_passed)
+            node.in_loop(service(node).shard.housekeeping.second_passed)
     if not fails_first:
         monkeypatch.setattr(strings, "integer", broken)
     assert "has another outcome" in replay(tmp_path, log)[0]
@@ -266,7 +266,7 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
 def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
     with started(tmp_path, log_at(3, tmp_path)) as node, node.client() as client:
         assert client.ask(SCRIPT) == 1 and node.store.level == 3
-        node.in_loop(service(node).shard.second_passed)
+        node.in_loop(service(node).shard.housekeeping.second_passed)
         assert service(node).shard.guard.track.sampled == Sum(0, 0)
     assert not list(tmp_path.glob("*.outcomes*"))
 
@@ -325,6 +325,6 @@ def test_two_nodes_that_differ_serve_nobody_until_the_third_decides(tmp_path: Pa
         eventually(lambda: any("too few voters are running" in line for line in node.lines))
         assert node.in_loop(service(node).readiness.why_not).startswith("the node's data differ")
         client.send("GET key")
-        eventually(lambda: service(node).shard.gate.loading)
+        eventually(lambda: service(node).front.gate.loading)
         receive(node, "3", node.in_loop(lambda: report_of(node)))
         assert client.reply() == "value" and not node.failures

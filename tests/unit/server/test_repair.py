@@ -119,7 +119,7 @@ def test_only_the_first_handler_or_script_that_differs_is_suspended(
         all_differ(node, *odd)
         eventually(lambda: info(node)["repairs_uncleared"])
         assert info(node)["commands_suspended"] == suspended
-        assert service(node).shard.gate.loading, "no majority has the declared data yet"
+        assert service(node).front.gate.loading, "no majority has the declared data yet"
 
 
 def test_a_repair_raises_the_level_that_it_needs(tmp_path: Path) -> None:

@@ -164,7 +164,7 @@ def test_subscribers_are_disconnected_when_a_snapshot_skips_messages(tmp_path: P
     write_snapshot(path, Meta(9, 40, 1, 1, b"", {}, 0), [])
     with running(tmp_path / "node") as node, node.client() as other:
         with listening(node, "SUBSCRIBE a") as ear:
-            node.in_loop(lambda: service(node).shard.load(path, None))
+            node.in_loop(lambda: service(node).shard.loader.load(path, None))
             assert ear.ended()
         assert any("disconnecting 1 subscribers" in line for line in node.lines)
         eventually(lambda: not service(node).front.gate.loading)
@@ -268,5 +268,5 @@ def test_clients_that_listen_are_shown_and_may_be_silent(tmp_path: Path) -> None
 
 def subscribing_only_stays(front: Any) -> None:
     for client in front.clients.values():
-        client.seen -= 100
+        client.info.seen -= 100
     front.second_passed(50)

@@ -208,7 +208,9 @@ def test_a_transaction_waits_for_room(tmp_path: Path) -> None:
     with running(tmp_path) as node, node.client() as client:
         proposer = service(node).shard.proposer
         client.ask("SET k 1", "MULTI", "INCR k")
-        eventually(lambda: not service(node).shard.arm.is_due)  # a sweep would reset `full`
+        eventually(
+            lambda: not service(node).shard.housekeeping.arm.is_due
+        )  # a sweep would reset `full`
         node.in_loop(lambda: setattr(proposer, "full", True))
         client.send("EXEC")
         eventually(lambda: service(node).front.held)

@@ -106,7 +106,7 @@ def test_replies_go_to_the_sender_of_each_command() -> None:
     logged(world, a="A", r="R", v=ValueError("odd"), e=RaftException("no"))
     world.rows["r"].read, world.rows["r"].write = True, False
     line, call = world.slots[0], world.call
-    assert line.run([["a", "1"], ["r", "1"], ["v", "1"]]) == 3
+    assert line.dispatcher.run([["a", "1"], ["r", "1"], ["v", "1"]]) == 3
     for name in "ae":
         world.proposer.write(call, [name], 0)
     world.turn_ends()
@@ -127,7 +127,7 @@ def test_a_piggybacked_read_that_runs_out_of_memory_fails_alone() -> None:
     logged(world, a="A", m=MemoryError())
     world.rows["m"].read, world.rows["m"].write = True, False
     line = world.slots[0]
-    assert line.run([["a", "1"], ["m", "1"]]) == 2
+    assert line.dispatcher.run([["a", "1"], ["m", "1"]]) == 2
     world.turn_ends()
     world.applied()
     assert bytes(line.out).startswith(b"$1\r\nA\r\n-ERR handler 'm' failed: MemoryError")
@@ -168,10 +168,10 @@ def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
     world = World()
     commands = [["get", "ok"], ["ping"], ["sum", "ok"], ["get", "ok"]]
     line, group = world.slots[0], world.rounds.open
-    assert line.run(commands) == 4
+    assert line.dispatcher.run(commands) == 4
     assert (group.count, group.origins, line.waiting) == (3, [line], 3)
     world.turn_ends()
-    assert line.run(commands) == 4
+    assert line.dispatcher.run(commands) == 4
     assert (group.count, world.rounds.open.count, line.waiting) == (3, 3, 6)
     world.confirm(0, False)
     world.settle()
@@ -182,33 +182,35 @@ def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
     world = World()
     world.proposer.full = True
     commands = [["get", "ok"], ["get", "ok"], ["set", "ok"], ["get", "ok"]]
-    assert world.slots[0].run(commands) == 3  # it keeps the write, and takes nothing after it
+    assert (
+        world.slots[0].dispatcher.run(commands) == 3
+    )  # it keeps the write, and takes nothing after it
 
 
 def test_a_change_of_level_in_a_pipeline_counts_from_there() -> None:
     world = World()
     line = world.slots[0]
-    assert line.run([["level", "ok", "2"], *[["get", "ok"]] * 6]) == 7
+    assert line.dispatcher.run([["level", "ok", "2"], *[["get", "ok"]] * 6]) == 7
     assert (world.rounds.open.count, line.waiting, line.answered) == (
         0,
         0,
         6,
     )  # asked once, was fresh
     world.levels[2].is_current = None
-    assert line.run([["get", "ok"]] * 2) == 2
+    assert line.dispatcher.run([["get", "ok"]] * 2) == 2
     assert (world.rounds.open.count, line.waiting) == (2, 2)
-    assert line.run([["level", "ok", "1"], ["get", "ok"]]) == 0
+    assert line.dispatcher.run([["level", "ok", "1"], ["get", "ok"]]) == 0
     world.turn_ends()
     world.confirm(0, False)
     world.settle()
-    assert line.run([["level", "ok", "1"], ["get", "ok"]]) == 2
+    assert line.dispatcher.run([["level", "ok", "1"], ["get", "ok"]]) == 2
     assert (world.rounds.open.count, line.waiting) == (0, 0)
 
 
 def test_a_refused_group_answers_with_its_error() -> None:
     world = World()
     line = world.slots[0]
-    line.run([["get", "ok"], ["get", "ok"]])
+    line.dispatcher.run([["get", "ok"], ["get", "ok"]])
     world.turn_ends()
     world.front.gate.loading = True  # an error needs no data
     world.confirm(0, True)
@@ -231,7 +233,7 @@ def test_reads_of_a_turn_are_in_one_group_with_each_origin_once_in_a_row() -> No
     assert rounds.take() is group
     other = rounds.open
     one.read_mode.rounds = rounds
-    assert one.run([["get", "ok"], ["get", "ok"]]) == 2
+    assert one.dispatcher.run([["get", "ok"], ["get", "ok"]]) == 2
     assert (begun, other.origins, other.count) == ([group, other], [one], 2)
 
 
@@ -243,11 +245,11 @@ def test_reads_go_on_behind_an_answer_past_the_pause(monkeypatch: pytest.MonkeyP
     most = LOW_BOUNDS["pipeline_commands_max"]
     words = [["set", "huge"], *[["ping"]] * (most - 1), *[["get", "ok"]] * 3]
     world.come(0, b"".join(map(encode_command, words)), [4000])
-    assert (line.waiting, line.has_input, line.answered) == (1, True, 0)
+    assert (line.waiting, line.input.has_more, line.answered) == (1, True, 0)
     world.turn_ends()
     world.applied()  # its reply alone exceeds the pause limit
     world.settle()
-    assert (line.waiting, line.held, line.answered, line.reading) == (0, [], 4, True)
+    assert (line.waiting, line.input.held, line.answered, line.input.is_reading) == (0, [], 4, True)
 
 
 BIG_READS = 12  # 300 bytes each; together they exceed every lowered output limit
@@ -282,7 +284,7 @@ def test_reads_around_a_write_wait_for_a_slow_client(
         assert line.client.unread <= most + 100
         world.drain(0)
         world.stall(0)
-    assert (line.answered, line.waiting, line.held) == (len(words), 0, [])
+    assert (line.answered, line.waiting, line.input.held) == (len(words), 0, [])
     ran = [entry[1] for entry in world.log if entry[0] == "host"]
     assert ran == words
 
@@ -291,7 +293,7 @@ def test_a_few_reads_are_piggybacked_on_the_write_before_them() -> None:
     world = World()
     most = bounds.batch_reads_max
     words = [["set", "ok"], *[["get", "ok"]] * most]
-    assert world.slots[0].run(words) == len(words)
+    assert world.slots[0].dispatcher.run(words) == len(words)
     assert len(world.proposer.open.ops) == len(words)
     assert (world.rounds.open.count, world.slots[0].piggybacks) == (0, most)
 
@@ -300,7 +302,7 @@ def test_a_waiting_reader_is_marked_once_when_its_group_is_confirmed() -> None:
     world = World()
     one, two, three = world.slots
     for line in (one, three):
-        line.run([["get", "ok"]])
+        line.dispatcher.run([["get", "ok"]])
     group = world.rounds.open
     group.origins[:] = [one, two, one, three]  # two was answered in another way
     three.wake([])

@@ -52,7 +52,7 @@ def test_a_move_that_cannot_be_undone_is_answered_while_the_node_stops(tmp_path:
         begin_to_take(node, waiter, "BLMOVE queue other LEFT LEFT 0")
         stop = threading.Thread(target=node.engine.stop)
         stop.start()
-        eventually(lambda: service(node).shard.is_stopping)
+        eventually(lambda: service(node).shard.lifecycle.is_stopping)
         node.in_loop(lambda: take(node))
         assert waiter.reply() == "x"
         stop.join()

@@ -1,0 +1,43 @@
+cimport cython
+
+from pyraft_fast._native._resp cimport Parser
+from pyraft_fast._server.clients.client_state cimport InputBuffer
+from pyraft_fast._server.clients.connection cimport Connection
+from pyraft_fast._server.clients.front cimport Front
+from pyraft_fast._server.clients.transactions cimport Transaction
+from pyraft_fast._server.replica.bounds cimport Bounds
+from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._server.replica.reader cimport Reader
+from pyraft_fast._server.replica.rounds cimport ReadGroup
+from pyraft_fast._server.replica.row cimport Row
+
+cdef Bounds bounds
+cdef Py_ssize_t TAKE_MAX
+
+
+cdef class Dispatcher:
+    cdef object __weakref__
+    cdef readonly Connection connection
+    cdef readonly InputBuffer input
+    cdef Front _front
+
+    cpdef data_received(self, bytes data)
+    @cython.locals(client=Connection, front=Front)
+    cpdef handle_input(self, Py_ssize_t size)
+    @cython.locals(client=Connection)
+    cpdef pump(self)
+    @cython.locals(client=Connection, commands=list, taken=Py_ssize_t)
+    cdef _dispatch(self)
+    @cython.locals(client=Connection, available=Py_ssize_t, commands=list)
+    cdef list _pull(self)
+    @cython.locals(
+        client=Connection, front=Front, row=Row, words=list, group=ReadGroup, taken=Py_ssize_t,
+        reader=Reader, proposer=Proposer, transaction=Transaction
+    )
+    cpdef Py_ssize_t run(self, list commands) except -1
+    @cython.locals(client=Connection, transaction=Transaction)
+    cdef _find(self, name)
+    @cython.locals(client=Connection, front=Front)
+    cdef ReadGroup _read(self, Row row, list words, ReadGroup group)
+    @cython.locals(client=Connection)
+    cdef _write(self, Row row, list words)

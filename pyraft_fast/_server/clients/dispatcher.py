@@ -1,0 +1,292 @@
+"""Reads one client's commands, and takes each through the gate to the part that runs it.
+
+It stops taking commands when too many are unanswered, too much output is unread, a command must
+wait for earlier ones, or the node is overloaded. The `Connection` gets the answers.
+"""
+
+from __future__ import annotations
+
+from asyncio import Transport
+from typing import Any
+
+from pyraft_fast._commands.gate import WAIT
+from pyraft_fast._commands.table import http_error, is_http
+from pyraft_fast._native._resp import Parser
+from pyraft_fast._server.clients import monitor, transactions
+from pyraft_fast._server.clients.connection import Connection
+from pyraft_fast._server.clients.long_reads import in_steps
+from pyraft_fast._server.clients.transactions import Transaction
+from pyraft_fast._server.replica.bounds import bounds
+from pyraft_fast._server.replica.propose import SWEEP_SECONDS
+from pyraft_fast._server.replica.rounds import ReadGroup
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast.errors import CommandError, ProtocolError, RaftException
+
+TAKE_MAX = 1024  # commands taken from the parser at a time
+
+
+class Dispatcher:
+    """The asyncio protocol of a client's socket."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.input = connection.input
+        self._front = connection.front
+
+    # Called by the event loop
+
+    def connection_made(self, transport: Transport) -> None:
+        self.connection.attach(transport, self.pump)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.connection.detach()
+
+    def data_received(self, data: bytes) -> None:
+        self.input.parser.feed(data)
+        self.handle_input(len(data))
+
+    def eof_received(self) -> bool:
+        """The client sends no more (`printf ... | nc`), but its commands are still answered.
+
+        A client that waits for a key counts as gone, as in Redis: nothing may be taken for it.
+        """
+        self.input.has_ended = True
+        self.connection.flush()
+        return True
+
+    def pause_writing(self) -> None:
+        self.connection.writing_paused = True
+
+    def resume_writing(self) -> None:
+        self.connection.writing_paused = False
+        self.connection.counts_from = self._front.loop.time()
+        self.connection.settle()
+
+    # Commands
+
+    def handle_input(self, size: int) -> None:
+        """Process `size` new bytes in the parser."""
+        client, front = self.connection, self._front
+        front.stats.bytes_in += size
+        self.input.unanswered_bytes = self.input.unanswered_bytes + size if client.waiting else size
+        client.info.seen = front.clock
+        if not self.input.is_held:
+            client.caller.deadline = 0.0
+        if client.writing_paused or client.blocked or client.closing:
+            self.input.discard_bytes = max(self.input.discard_bytes - size, 0)
+            self._limit_input()
+        self.pump()
+
+    def _limit_input(self) -> None:
+        """Refuse a client that sends too much ahead, and discard its input until it reads that."""
+        client = self.connection
+        bytes_max = min(bounds.input_bytes_max, self._front.limits.input_bytes_max)
+        if not client.closing and self.input.parser.pending > bytes_max:
+            error = CommandError(
+                f"more than {bytes_max:,} bytes of commands are waiting; this command "
+                "and all after it were not executed: read the answers, or send shorter pipelines"
+            )
+            self.input.held, client.closing = [], True
+            if client.parked is None:
+                client.reply(error)
+            else:
+                client.parked.leave(error)
+        self.input.has_more = not client.closing
+        if client.closing:
+            self.input.parser = Parser()
+
+    def pump(self) -> None:
+        """Dispatch what has arrived, as far as it may be, and write the answers."""
+        client = self.connection
+        if not (client.blocked or client.closing or client.writing_paused):
+            try:
+                self._dispatch()
+            except ProtocolError as error:
+                self._refuse_input(error)
+        client.flush()
+
+    def _refuse_input(self, error: ProtocolError) -> None:
+        """Answer invalid input, and close the connection.
+
+        Clients read only once they have sent the whole command. So an argument that is too large
+        is discarded first, or they would see a broken connection instead of the error.
+        """
+        client = self.connection
+        size = self.input.parser.refused_bytes
+        if 0 < size <= bounds.input_bytes_max:
+            client.reply(ProtocolError(f"{error}; {self._front.limits.size_advice()}"))
+            client.closing = True
+            self.input.drop_commands()
+            self.input.discard_bytes = size + len(b"\r\n") - self.input.parser.pending
+        else:
+            client.reply(error)
+            client.close()
+
+    def _dispatch(self) -> None:
+        client = self.connection
+        was_held, self.input.is_held = self.input.is_held, False
+        while True:
+            commands = self.input.held
+            if commands:
+                self.input.held = []
+            else:
+                commands = self._pull()
+                if not commands:
+                    return
+            taken = self.run(commands)
+            if (
+                was_held
+                and taken
+                and self._front.loop.time() < client.caller.deadline + SWEEP_SECONDS
+            ):
+                self._front.reader.backdate(client.caller.waits_since)
+            if client.closing:
+                return
+            if taken < len(commands):
+                self.input.held = commands[taken:]
+            if client.blocked or self.input.is_held or self._front.proposer.full:
+                return
+            if len(client.out) > bounds.output_bytes_pause:
+                client.flush()
+                if client.writing_paused:
+                    return
+            elif self.input.held:
+                if client.waiting or client.writing_paused:
+                    return  # until earlier answers have arrived or been read
+            elif not self.input.has_more and self.input.parser.failure is None:
+                if (
+                    self._front.is_parting
+                    and self.input.is_reading
+                    and not self.input.parser.pending
+                ):
+                    client.close()
+                return
+
+    def _pull(self) -> list[list[str]]:
+        """Parse the next commands, up to the pipeline limit."""
+        client = self.connection
+        available = bounds.pipeline_commands_max - client.waiting - len(client.late)
+        if available <= 0:
+            self.input.has_more = True
+            return []
+        available = min(available, TAKE_MAX)
+        commands = self.input.parser.take(available)
+        self.input.has_more = len(commands) == available
+        if self._front.translate is not None:
+            self._front.translate(commands)
+        return commands
+
+    def run(self, commands: list[list[str]]) -> int:
+        """Dispatch commands in order until one has to wait. Returns how many were dispatched."""
+        client, front = self.connection, self._front
+        reader, proposer = front.reader, front.proposer
+        group: ReadGroup | None = None  # shared by consecutive reads
+        taken = 0
+        for words in commands:
+            row = self._find(words[0])
+            verdict = front.gate.admit(client.caller, None if row is None else row.whole, words)
+            if verdict is not None:
+                if verdict is WAIT:
+                    client.hold()
+                    break
+                if not transactions.is_checked_at_exec(client, row, words):
+                    self._refuse(row, words, verdict)
+                    taken += 1
+                    if client.closing:
+                        break
+                    continue
+            sent = words
+            if client.caller.is_restricted or front.translate is not None:
+                row, words = front.permissions.signed(client, row, words)
+            if row.waits_if is not None:
+                row = row.chosen_by(words)
+            elif row.is_long is not None and client.transaction is None and row.is_long(words):
+                row = in_steps(row, client.read_mode, front.calls)
+            if isinstance(client.transaction, Transaction):
+                transaction = client.transaction
+                if transaction.has_writes:
+                    group = reader.run_joined(client, group)
+                if not transaction.accept(client, row, words):
+                    break
+                if transaction.read is not None:
+                    together, transaction.read = transaction.read, None  # it refers back
+                    group = self._read(together, words, group)
+            elif client.transaction is not None:
+                client.transaction.accept(client, row, words)
+            elif row.read:
+                group = self._read(row, words, group)
+            elif (
+                row.noop is not None
+                and len(words) >= row.noop_least
+                and reader.is_noop(client, row, words)
+            ):
+                row.stats.calls += 1
+                group = reader.join_noop(client, row, words, group)
+            elif row.at_once:
+                row.stats.calls += 1
+                client.reply(row.function(client, words))
+            else:
+                if group is not None:
+                    group = reader.run_joined(client, group)
+                if row.write and client.budget.admits(client, row, words):
+                    self._write(row, words)
+                elif row.write or client.waiting:
+                    break  # until earlier commands are answered
+                else:
+                    client.run_alone(row, words)
+            taken += 1
+            if client.rows is not front.rows:
+                client.rows.advance(row.name)
+            if front.monitors and row.name != "monitor":
+                monitor.show(client, sent)
+            if client.closing or client.blocked or (row.write and proposer.full):
+                break
+            if len(client.out) > bounds.output_bytes_pause:
+                break
+        front.stats.commands += taken
+        reader.run_joined(client, group)
+        return taken
+
+    def _find(self, name: str) -> Any:
+        """The row of a command, or None."""
+        client = self.connection
+        if isinstance(client.transaction, Transaction):
+            transaction = client.transaction
+            if transaction.offset != client.offset:
+                return client.rows.find(name, transaction.offset)
+        row = client.known.get(name)
+        return client.rows.find(name, client.offset) if row is None else row
+
+    def _refuse(self, row: Row | None, words: list[str], error: RaftException) -> None:
+        client = self.connection
+        if (row is None or not row.least <= len(words) <= row.most) and is_http(words):
+            client.close()
+            error = http_error()
+        elif row is not None and row.name == "select" and words[1:] != ["0"]:
+            client.deselect()
+        error = transactions.refused(client, row, error)
+        if client.rows is not self._front.rows:
+            client.rows.advance(words[0].lower())
+        (self._front.rows.unknown if row is None else row.stats).refuse(error)
+        client.reply(error)
+
+    def _read(self, row: Row, words: list[str], group: ReadGroup | None) -> ReadGroup | None:
+        client, front = self.connection, self._front
+        row.stats.calls += 1
+        # After RPUSH has woken a client, LLEN must not count the element that this client gets.
+        if front.promised and not (
+            front.promised.keys().isdisjoint(words) or client.caller.reads_locally
+        ):
+            front.proposer.follow(client)
+        if front.proposer.may_piggyback(client):
+            front.proposer.piggyback(client, row, words)
+            return group
+        return front.reader.join(client, row, words, group)
+
+    def _write(self, row: Row, words: list[str]) -> None:
+        client = self.connection
+        row.stats.calls += 1
+        try:
+            self._front.proposer.write(client, words, row.offset)
+        except CommandError as error:
+            client.reply(error)

@@ -1,0 +1,83 @@
+"""Bounds the replies that one client's writes in flight will produce.
+
+A read can wait until its client has read the earlier answers. A write cannot: once it is in the
+log, its answer exists. So before a write is queued, we estimate how large its answer will be, and
+hold it back if too much is due already.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.replica.bounds import bounds
+from pyraft_fast._server.replica.origin import Origin
+from pyraft_fast._server.replica.propose import Proposer
+from pyraft_fast._server.replica.row import Row
+from pyraft_fast.errors import RaftException
+
+ESTIMATED_ONE_IN: Final = 4  # how often the reply size of a single-key write is estimated
+
+
+class ReplyBudget:
+    """The budget of one connection, which is the `origin` in each call."""
+
+    def __init__(self, host: Host, proposer: Proposer) -> None:
+        self._host = host
+        self._proposer = proposer
+        self.due_bytes = 0  # estimated reply size of the writes in flight
+        self.unestimated = 0  # single-key writes since the last estimate
+
+    def admits(self, origin: Origin, row: Row, words: list[str]) -> bool:
+        """Whether a write, and the reads queued before it, can join the open batch."""
+        if origin.queued_count and origin.queued_count > self._proposer.piggybacks_left(origin):
+            return False
+        return (
+            row.estimate_reply is None
+            or len(words) < row.estimate_least
+            or self._reserve(origin, row, words)
+        )
+
+    def _reserve(self, origin: Origin, row: Row, words: list[str]) -> bool:
+        """Reserve room for the estimated reply of a write. Returns False if too much is due."""
+        times = 1
+        if origin.waiting == 0:
+            self.due_bytes = 0
+        if len(words) == 2:
+            self.unestimated += 1
+            if self.unestimated < ESTIMATED_ONE_IN:
+                return True
+            times = ESTIMATED_ONE_IN
+        reply_bytes = times * self._reply_bytes(row, words)
+        if origin.waiting and self.due_bytes + reply_bytes > bounds.due_bytes_max:
+            return False
+        self.due_bytes += reply_bytes
+        self.unestimated = 0
+        return True
+
+    def admits_all(self, origin: Origin, commands: list[tuple[Row, list[str]]]) -> bool:
+        """Whether a transaction can join the open batch, as `admits` decides for one write."""
+        writes = reply_bytes = 0
+        for row, words in commands:
+            writes += row.write
+            if row.estimate_reply is not None and len(words) >= row.estimate_least:
+                reply_bytes += self._reply_bytes(row, words)
+        if not writes:
+            return True
+        if origin.queued_count + len(commands) - writes > self._proposer.piggybacks_left(origin):
+            return False
+        if origin.waiting:
+            reply_bytes += self.due_bytes
+        if reply_bytes > bounds.due_bytes_max:
+            return False
+        self.due_bytes = reply_bytes
+        return True
+
+    def _reply_bytes(self, row: Row, words: list[str]) -> int:
+        try:
+            return 0 if row.estimate_reply is None else row.estimate_reply(self._host, words)
+        except RaftException:
+            return 0
+        except BaseException as error:
+            row.failure(error)
+            return 0

@@ -1,0 +1,34 @@
+"""Connects the stage of a real node to its consensus process."""
+
+from __future__ import annotations
+
+from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.availability import Availability
+from pyraft_fast._server.replica.clocks import Clocks
+from pyraft_fast._server.replica.takeover import Takeover
+from pyraft_fast._server.replica.turn import Turn
+
+
+class StageLink:
+    """See `StageOwner`."""
+
+    def __init__(
+        self, turn: Turn, applier: Applier, availability: Availability, clocks: Clocks,
+        takeover: Takeover,
+    ) -> None:  # fmt: skip
+        self._turn = turn
+        self._applier = applier
+        self.may_compute = availability.may_compute
+        self.log_time_ms = clocks.now_ms
+        self.computing = takeover.computing
+
+    def submit(self, batch: Computed | Uncomputed) -> None:
+        consensus = self._turn.consensus
+        if consensus is None:
+            return
+        is_own = batch.incarnation == self._applier.incarnation
+        if is_own and isinstance(batch, Computed) and not batch.time_ms:  # the mailbox is faster
+            consensus.propose(batch.start, batch.batch, batch.count, batch.payload)
+        else:
+            consensus.pass_on(batch)

@@ -1,0 +1,40 @@
+"""Replaces a shard's data with a snapshot, in slices, so that the loop keeps running."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.replica import turn
+from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.consensus_link import Consensus
+from pyraft_fast._server.replica.lifecycle import Lifecycle
+
+
+class SnapshotLoader:
+    """Calls `on_begin` with the path, and `on_end` when all is loaded. Loop thread only."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, applier: Applier, lifecycle: Lifecycle,
+        system: System, on_begin: Callable[[str], None], on_end: Callable[[Consensus | None], None],
+    ) -> None:  # fmt: skip
+        self._loop, self._applier, self._lifecycle = loop, applier, lifecycle
+        self._system, self._on_begin, self._on_end = system, on_begin, on_end
+
+    def load(self, path: str, consensus: Consensus | None) -> None:
+        """Load a snapshot. `consensus` is the process that offered it."""
+        self._on_begin(path)
+        self._step(self._applier.load(path), consensus)
+
+    def _step(self, steps: Iterator[None], consensus: Consensus | None) -> None:
+        until = self._system.monotonic() + turn.SLICE_SECONDS
+        try:
+            for _ in steps:
+                if self._system.monotonic() > until:
+                    self._loop.call_soon(self._step, steps, consensus)
+                    return
+        except Exception as error:  # half a snapshot must never be served
+            self._lifecycle.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
+            return
+        self._on_end(consensus)
