@@ -58,11 +58,12 @@ class SlowLog:
         now = int(time.time())
         if took_ns >= self._log_ns:
             client = getattr(origin, "connection", origin)  # of a transaction
+            info = getattr(client, "info", None)  # only a connection has it
             self.commands.append(
                 SlowLogEntry(
                     self._count, now, took_ns // NS_PER_US,
                     shortened(words, WORDS_MAX, LENGTH_MAX),
-                    getattr(client, "peer", NO_PEER), getattr(client, "name", ""),
+                    info.peer if info else NO_PEER, info.name if info else "",
                 )
             )  # fmt: skip
             self._count += 1

@@ -17,8 +17,10 @@ from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import OS
 from pyraft_fast._native import _entry
 from pyraft_fast._server.replica import turn
-from pyraft_fast._server.replica.roles import NO_ROLE
+from pyraft_fast._server.replica.link import Link
+from pyraft_fast._server.replica.roles import Roles
 from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from tests.sim.loop import HandLoop
 from tests.unit.ipc.played import OTHER, OWN, Cluster, Files, Session, idle
 
@@ -206,7 +208,7 @@ class Server(Shard):
     ) -> None:
         quiet: Any = SimpleNamespace(
             halted=False, loading=False, done=lambda *_: True, turn=idle,
-            receive=idle, drop=idle, hold=idle, notify=idle, announce=idle,
+            receive=idle, drop=idle, hold=idle, notify=idle, note=idle,
             go_on=idle, log_error=idle,
             applied=idle, update_status=idle, has_migrated=False, is_settled=True,
             begin=idle, all_touched=idle, is_busy=False, add=idle, resend=idle,
@@ -214,7 +216,7 @@ class Server(Shard):
             entries_skipped=idle, currency_changed=idle,
             ask_again=idle, begin_load=idle, hears=lambda: False, foreign={},
             mine=SimpleNamespace(offers={}),
-            ended=self._again, is_undecided=False, forget=idle,
+            is_undecided=False, forget=idle,
             store=SimpleNamespace(
                 removed=0,
                 changes=SimpleNamespace(on_replaced=idle, has_feed=False, tracking=Nobody()),
@@ -226,50 +228,52 @@ class Server(Shard):
             ),
         )  # fmt: skip
         loop = self.played = HandLoop()
-        self.loop = loop
         self.rng = rng
         self.files = files
         self.own = Proposals()
         self.proposer: Any = self.own
         self.applier: Any = Applier(rng, cluster, files, self.own)
-        self.gate = self.reader = quiet
-        self.host = self.callbacks = self.read_queue = self._owner = self.guard = quiet
-        quiet.waits, quiet.lock = Nobody(), nullcontext()
+        self._host = self.read_queue = self._owner = self.guard = quiet
+        quiet.waits, quiet.lock, quiet.callbacks = Nobody(), nullcontext(), quiet
         quiet.track = SimpleNamespace(every=0, needs_guard=False)
-        self.outcomes = SimpleNamespace(unwritten=[], snapshot_taken=id, close=list)
-        self.versions = self.rows = self.expiry = self.clocks = self.stage = quiet
+        self.outcomes = SimpleNamespace(unwritten=[])
+        self.versions = self.rows = self.expiry = self.stage = self.events = quiet
         self.stall: Any = NoStall()
-        self.requests = self.restarts = self.started = quiet
         self.saving: Any = Saved(self.applier)
-        self._spawn, self.system = spawn, OS
         self.turn = turn.Turn(loop, OS)
-        self.turn.connect(self)
-        self.settle, self.arm = self.turn.settle, idle  # requests never time out here
-        self.role = self._reported_role = NO_ROLE
-        self.cluster = 0
-        self._barrier = quiet  # stays pending; no client here waits for it
-        self.is_stopping = self.is_current = False
+        self.settle = self.turn.settle
+        self.lifecycle = SimpleNamespace(started=quiet, is_stopping=False, fail=self._fail)
+        self.link = Link(loop, spawn, self.turn, self.lifecycle, idle)  # no request times out
+        self.link.restarts = SimpleNamespace(ended=self._again)
+        self.roles = Roles(self.applier, idle)
+        self.availability = SimpleNamespace(begin_load=self._begin_load, update_loading=idle)
+        self.loader = SnapshotLoader(
+            loop, self.applier, self.lifecycle, OS, self._load_began, self._load_ended
+        )
+        self.turn.connect(self, quiet.store)
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
         self._start_consensus()
 
-    def fail(self, text: str, status: int) -> None:
+    def _fail(self, text: str, status: int) -> None:
         raise AssertionError(f"the node stops: {text}")
 
-    def pass_by(self) -> None:
-        """Do nothing, because there are no listeners."""
-
-    def note(self, text: str) -> None:
-        """Do nothing, because no test reads this node's status."""
+    def _begin_load(self) -> None:
+        self.turn.is_loading = True
 
     def apply_failed(self, error: Exception) -> None:
         raise error
 
     def _role(self, now: RoleStatus) -> None:
-        self._reported_role = self.role = now
+        self.roles.reported = self.roles.current = now
 
     def _again(self, _: str) -> None:
         self.played.call_later(0, self._start_consensus)
+
+    @property
+    def consensus(self) -> Any:
+        """The consensus process, while it runs."""
+        return self.link.process
 
     @property
     def is_loading(self) -> bool:
@@ -284,7 +288,7 @@ class Server(Shard):
             return self.played.step() or self.played.poll(self.rng)
         return self.played.poll(self.rng) or self.played.step()
 
-    def ask(self) -> None:  # type: ignore[override]
+    def ask(self) -> None:
         """Ask for a read index."""
         if self.consensus is not None and self.own.start:
             self.contexts += 1
@@ -301,4 +305,6 @@ class Server(Shard):
         if self.writing:
             index, term = self.writing.popleft()
             self.saving.known(index)
-            self.snapshot_taken(self.files.add(index), index, term)
+            path = self.files.add(index)
+            if self.consensus is not None:
+                self.consensus.snapshot_taken(path, index, term)
