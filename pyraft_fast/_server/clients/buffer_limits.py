@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._config.settings import Settings, output_limits_of
 from pyraft_fast._limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
@@ -12,13 +13,16 @@ from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.client_memory import unsent_bytes
 from pyraft_fast._server.replica.bounds import bounds
 
+if TYPE_CHECKING:
+    from pyraft_fast._server.clients.connection import Connection
+
 DEFAULTS: Final = output_limits_of("")
 
 
 class BufferLimits:
     """Loop thread only."""
 
-    def __init__(self, loop: Any) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self.output = DEFAULTS
         self.input_bytes_max = INPUT_BYTES_MAX
@@ -47,7 +51,7 @@ class BufferLimits:
             text += f", and one argument {self._bulk_bytes_max:,} (proto-max-bulk-len)"
         return f"{text}, so split the data"
 
-    def is_exceeded(self, client: Any) -> bool:
+    def is_exceeded(self, client: Connection) -> bool:
         """Whether a client has too much unread output, or has had much for too long."""
         size, now = unsent_bytes(client), self._loop.time()
         if size > bounds.output_bytes_max:
@@ -61,7 +65,7 @@ class BufferLimits:
             return True
         return 0 < limit.hard_bytes < size
 
-    def enforce(self, clients: Iterable[Any]) -> None:
+    def enforce(self, clients: Iterable[Connection]) -> None:
         """Disconnect the clients that exceed their limits. Call it every second."""
         if self.output == DEFAULTS:  # those are checked with each write
             return

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.state.copies import handed_out
+from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.reader import NOOP_SCORE_MIN, Reader
@@ -28,7 +29,7 @@ def too_many_calls() -> TryAgain:
     )
 
 
-def _late_answer(value: Any) -> Any:
+def _late_answer(value: object) -> object:
     return None if value is NIL_ARRAY else handed_out(value)
 
 
@@ -37,7 +38,7 @@ class Call(Origin):
 
     __slots__ = ("calls", "future", "offset", "value", "words")
 
-    def __init__(self, words: list[Any], offset: int, future: Future) -> None:
+    def __init__(self, words: Words, offset: int, future: Future) -> None:
         super().__init__()
         self.words = words
         self.offset = offset
@@ -45,7 +46,7 @@ class Call(Origin):
         self.calls: CallQueue | None = None  # while it counts there
         self.value: Any = NO_ANSWER
 
-    def deliver(self, value: Any, source: Any) -> None:
+    def deliver(self, value: object, source: object) -> None:
         """Keep the answer until no handler runs, because the future runs the user's callbacks."""
         self.value = handed_out(value)  # copy it now: the next command may change the data
 
@@ -57,7 +58,7 @@ class Call(Origin):
             if self.calls is None or self.calls.lets_go(self, value):
                 self.finish(value)
 
-    def finish(self, value: Any) -> None:
+    def finish(self, value: object) -> None:
         """Give the future its answer, or let it follow the future that the handler returned."""
         self.value = NO_ANSWER
         if self.calls is not None:
@@ -68,7 +69,7 @@ class Call(Origin):
         else:
             self.future.set(None if value is NIL_ARRAY else value)
 
-    def release(self, answer: Any) -> None:
+    def release(self, answer: object) -> None:
         self.finish(answer)
 
     def lapse(self, error: RaftException) -> None:
@@ -131,7 +132,7 @@ class CallQueue:
                 self.count -= 1
         return is_sent
 
-    def lets_go(self, call: Call, value: Any) -> bool:
+    def lets_go(self, call: Call, value: object) -> bool:
         """Whether a call may have its answer now. If it is the last one, delegate sending."""
         reader = self.reader
         if reader.holder is not None and reader.holder.hold(call, value):

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._server.clients import subscriptions
+
+if TYPE_CHECKING:
+    from pyraft_fast._server.clients.connection import Connection
 
 logger = logging.getLogger(__name__)
 
@@ -14,13 +18,13 @@ WARN_AGAIN_SECONDS: Final = 60.0
 WORD_BYTES: Final = 64  # what a parsed word takes beyond its text
 
 
-def unsent_bytes(client: Any) -> int:
+def unsent_bytes(client: Connection) -> int:
     """The output that waits for a client to read it."""
     transport = client.transport
     return 0 if transport is None else len(client.out) + int(transport.get_write_buffer_size())
 
 
-def held_bytes(client: Any) -> int:
+def held_bytes(client: Connection) -> int:
     """The memory that disconnecting a client would free."""
     if client.transport is None:
         return 0
@@ -42,7 +46,9 @@ class ClientMemory:
     `clients` holds the connections by id. Loop thread only.
     """
 
-    def __init__(self, clients: Mapping[int, Any], stats: Any, loop: Any) -> None:
+    def __init__(
+        self, clients: Mapping[int, Connection], stats: Any, loop: asyncio.AbstractEventLoop
+    ) -> None:
         self._clients = clients
         self._stats = stats
         self._loop = loop
@@ -83,7 +89,7 @@ class ClientMemory:
         self._evicted = {number for number in self._evicted if number in self._clients}
         return bool(self._evicted)
 
-    def _evict(self, client: Any, size: int) -> None:
+    def _evict(self, client: Connection, size: int) -> None:
         client.abort()
         self._evicted.add(client.id)
         self._stats.evicted += 1

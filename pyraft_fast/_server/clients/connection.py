@@ -179,7 +179,7 @@ class Connection(Origin):
 
     # Answers
 
-    def deliver(self, value: Any, source: Any) -> None:
+    def deliver(self, value: object, source: object) -> None:
         self.answered += 1
         if type(value) is dict or self.mute or self.closing or self.wants_details:
             self.emit(value, source)
@@ -290,7 +290,7 @@ class Connection(Origin):
             logger.warning("client %s closed: too many unread answers", self.info.peer)
         self.abort()
 
-    def reply(self, value: Any, source: Any = None) -> None:
+    def reply(self, value: object, source: object = None) -> None:
         """Answer the newest command, after any earlier answers. `source` is its handler's row."""
         if self.waiting:
             due = self.answered + self.waiting
@@ -306,7 +306,7 @@ class Connection(Origin):
             self.late_at = late[0][0] if late else 0
             self.emit(value)
 
-    def emit(self, value: Any, source: Any = None) -> None:
+    def emit(self, value: object, source: object = None) -> None:
         if self.transport is None:
             return
         if self.wants_details and not self.caller.is_restricted:
@@ -319,7 +319,7 @@ class Connection(Origin):
             return
         encode_into(self.out, value, self.proto, source)
 
-    def _control(self, value: dict[Any, Any], source: Any) -> bool:
+    def _control(self, value: dict[object, object], source: object) -> bool:
         """Obey a one-key control dict of a handler; False when it is an ordinary map."""
         if "bypass" in value:
             raw = value["bypass"]
@@ -372,7 +372,7 @@ class Connection(Origin):
         self.blocked = True
         self.expect(1)
 
-    def unblock(self, value: Any, source: Any) -> None:
+    def unblock(self, value: object, source: object) -> None:
         """Answer the blocking command and resume."""
         self.blocked = False
         self.parked = None

@@ -9,7 +9,7 @@ Replies match Redis 7.2 (https://redis.io/commands/?group=connection).
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.acl.commands import COMMANDS as ACL
 from pyraft_fast._commands.admin import copies
@@ -19,7 +19,7 @@ from pyraft_fast._commands.blocking import Unblocked
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.syntax import ANY
-from pyraft_fast._commands.words import integer, positive
+from pyraft_fast._commands.words import Reply, integer, positive
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients import (
     monitor,
@@ -64,7 +64,7 @@ Words = list[str]
     "HELLO [protover] [AUTH username password] [SETNAME name]", "6.0.0", "Handshake.",
     before_auth=True, fast=True, harmless=True,
 )  # fmt: skip
-def hello(connection: Connection, words: Words) -> Any:
+def hello(connection: Connection, words: Words) -> object:
     """If any option is refused, none takes effect."""
     permissions = connection.front.permissions
     return permissions.identify(connection, words, lambda: _greet(connection, words))
@@ -96,7 +96,7 @@ def _greet(connection: Connection, words: Words) -> Map:
     "AUTH [username] password", "1.0.0", "Authenticates the connection.", before_auth=True,
     fast=True, harmless=True,
 )  # fmt: skip
-def auth(connection: Connection, words: Words) -> Any:
+def auth(connection: Connection, words: Words) -> object:
     permissions = connection.front.permissions
 
     def enter() -> Status:
@@ -106,7 +106,7 @@ def auth(connection: Connection, words: Words) -> Any:
     return permissions.identify(connection, words, enter)
 
 
-def acl(connection: Connection, words: Words) -> Any:
+def acl(connection: Connection, words: Words) -> object:
     """Answer ACL WHOAMI, which needs the connection. Pass other subcommands to the node."""
     if len(words) == 2 and words[1].lower() == "whoami":
         return connection.caller.user.name
@@ -124,7 +124,7 @@ COMMANDS["acl"] = replace(ACL["acl"], function=acl)
     "QUIT", "1.0.0", "Ends the connection.", most=ANY, before_auth=True, in_multi=True, fast=True,
     before_joining=True, harmless=True,
 )  # fmt: skip
-def quit_(connection: Connection, words: Words) -> Any:
+def quit_(connection: Connection, words: Words) -> Reply:
     return {"quit_after_send": OK}
 
 
@@ -178,7 +178,7 @@ def multi(connection: Connection, words: Words) -> bool:
     "EXEC", "1.2.0", "Executes a transaction, with nothing between its commands.",
     group="transactions", complexity=INDIRECT,
 )  # fmt: skip
-def exec_(connection: Connection, words: Words) -> Any:
+def exec_(connection: Connection, words: Words) -> Reply:
     """Reached only outside a transaction; see `Transaction.accept`."""
     raise CommandError("EXEC without MULTI")
 
@@ -441,7 +441,7 @@ def _read_at(connection: Connection, level: ReadMode) -> None:
     connection.caller.reads_locally = level is connection.front.read_queue.local
 
 
-def client_help(connection: Connection, words: Words) -> Any:
+def client_help(connection: Connection, words: Words) -> Reply:
     """CLIENT HELP."""
     return [Status(line) for line in CLIENT_HELP]
 
@@ -478,7 +478,7 @@ SUBCOMMANDS: Final = (
     "CLIENT subcommand [argument ...]", "2.4.0", "Manages connections.", subcommands=SUBCOMMANDS,
     acl="",
 )  # fmt: skip
-def client(connection: Connection, words: Words) -> Any:
+def client(connection: Connection, words: Words) -> object:
     return COMMANDS["client"].subcommand_in(words).function(connection, words)
 
 

@@ -15,10 +15,11 @@ from __future__ import annotations
 import contextlib
 from contextvars import Context
 from threading import get_ident
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.state.copies import copied, handed_out
+from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.replica.rounds import ReadMode
@@ -69,7 +70,7 @@ class DirectReads:
         self._must_repeat = False
         self.thread = 0  # in which a read is running now
 
-    def run(self, words: list[Any], wanted: ReadLevel | None) -> Future | None:
+    def run(self, words: Words, wanted: ReadLevel | None) -> Future | None:
         """Run a read at a level, or at the node's. Returns None if it cannot run here and now."""
         queue = self._queue
         level: ReadMode = queue.default if wanted is None else queue.level(wanted)
@@ -127,7 +128,7 @@ class DirectReads:
         self._reads = {**known, name: DirectRead(row) if row is not None and row.read else None}
         self._rows_version = version
 
-    def _admits(self, level: ReadMode, read: DirectRead, words: list[Any]) -> bool:
+    def _admits(self, level: ReadMode, read: DirectRead, words: Words) -> bool:
         """Whether the data may be read now, and are as current as the level requires."""
         lifecycle = self._lifecycle
         if self._rows.version != self._rows_version or self._reads.get(words[0]) is not read:
@@ -142,7 +143,7 @@ class DirectReads:
         except InvariantError:  # the ring has just been closed
             return False
 
-    def _read(self, level: ReadMode, read: DirectRead, words: list[Any]) -> Future | None:
+    def _read(self, level: ReadMode, read: DirectRead, words: Words) -> Future | None:
         queue, row = self._queue, read.row
         began_ns = queue.steady_ns()
         self._host.store.begin_read(queue.clock_ms)
@@ -165,7 +166,7 @@ class DirectReads:
         self._ended_ns = ended_ns
         return CompletedFuture(words, value, has_paused)
 
-    def _perform(self, row: Row, words: list[Any]) -> Any:
+    def _perform(self, row: Row, words: Words) -> object:
         """Like `Row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
         try:
             return self._context.run(row.function, self._host, copied(words))
@@ -179,7 +180,7 @@ class DirectReads:
                 return row.failure(error)
             raise
 
-    def _exits(self, row: Row, words: list[Any]) -> bool:
+    def _exits(self, row: Row, words: Words) -> bool:
         """Run a read again, to tell its own sys.exit() from that of a signal handler."""
         try:
             row.function(self._host, copied(words))
@@ -187,7 +188,7 @@ class DirectReads:
             return isinstance(error, SystemExit)
         return False
 
-    def _count(self, level: ReadMode, row: Row, words: list[Any], took_ns: int) -> None:
+    def _count(self, level: ReadMode, row: Row, words: Words, took_ns: int) -> None:
         level.at_once.count += 1
         row.stats.calls += 1
         row.stats.times.add(took_ns, 1)

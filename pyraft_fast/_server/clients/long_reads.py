@@ -6,8 +6,8 @@ answer in steps, while only its own client waits.
 
 from __future__ import annotations
 
-from typing import Any
-
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.words import Words
 from pyraft_fast._server.clients.calls import Call, CallQueue
 from pyraft_fast._server.replica.rounds import ReadMode
 from pyraft_fast._server.replica.row import Row
@@ -17,14 +17,14 @@ from pyraft_fast.future import Future
 def in_steps(row: Row, level: ReadMode, calls: CallQueue) -> Row:
     """A row that blocks its connection until the read `row` has built its answer."""
 
-    def read(node: Any, words: Any) -> Any:
+    def read(node: Context, words: Words) -> object:
         node.store.background_jobs.may_answer = True
         try:
             return row.function(node, words)
         finally:
             node.store.background_jobs.may_answer = False
 
-    def begin(node: Any, words: Any) -> Future:
+    def begin(node: object, words: Words) -> Future:
         call = Call(words, row.offset, Future(words))
         call.read_mode = level
         calls.resume(call, row.as_read(read))

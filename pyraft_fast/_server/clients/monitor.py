@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
-from pyraft_fast._commands.words import Words, arity_error, integer, option, subcommand_error
+from pyraft_fast._commands.words import Reply, Words, arity_error, integer, option, subcommand_error
 from pyraft_fast._limits import MONITORS_MAX
 from pyraft_fast._server.clients.redaction import quoted, shortened
 from pyraft_fast._server.clients.slow_log import NS_PER_US
@@ -65,7 +65,7 @@ SLOWLOG: Final = (
     "SLOWLOG <GET|LEN|RESET|HELP> [count]", "2.2.12", "Shows slow commands.", leaderless=True,
     inline=True, gives_way=True, subcommands=SLOWLOG,
 )  # fmt: skip
-def slowlog(connection: Connection, words: Words) -> Any:
+def slowlog(connection: Connection, words: Words) -> Reply:
     log, name = connection.front.slow_log, option(words[1])
     if name == "GET" and len(words) <= 3:
         count = integer(words[2]) if len(words) == 3 else SLOWLOG_SHOWN
@@ -101,7 +101,7 @@ LATENCY: Final = (
     "Shows how long commands take.", leaderless=True, inline=True, gives_way=True,
     subcommands=LATENCY,
 )  # fmt: skip
-def latency(connection: Connection, words: Words) -> Any:
+def latency(connection: Connection, words: Words) -> Reply:
     log, name = connection.front.slow_log, option(words[1])
     if name == "HISTOGRAM":
         return _histograms(connection, [word.lower() for word in words[2:]])

@@ -14,6 +14,6 @@ class ParkedReply(Future):
 
     otherwise: Any
 
-    def leave(self, answer: Any) -> None:
+    def leave(self, answer: object) -> None:
         """Stop waiting, and complete with `answer`."""
         raise NotImplementedError

@@ -84,7 +84,9 @@ class Permissions:
 
     # Authentication
 
-    def identify(self, connection: Connection, words: Words, answer: Callable[[], Any]) -> Any:
+    def identify(
+        self, connection: Connection, words: Words, answer: Callable[[], object]
+    ) -> object:
         """Return `answer()`. If it raises WrongPass, catch up with the cluster and try once more.
 
         The user may just have been created, or its password changed, through another node.

@@ -18,11 +18,12 @@ from typing import Any, BinaryIO, Final, NoReturn
 from pyraft_fast._commands.data.dump import rdb_entries
 from pyraft_fast._commands.spec import ADMIN, Commands, not_in_groups
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.words import Words, option
+from pyraft_fast._commands.words import Reply, Words, option
 from pyraft_fast._fork import detach, fork
 from pyraft_fast._limits import BACKUPS_MAX, KIB
 from pyraft_fast._rdb.files import RdbLibrary, write_file
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.snapshots.backups import IDLE_SECONDS
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
@@ -37,7 +38,7 @@ POLL_SECONDS: Final = 0.01  # while the client is not reading
 @COMMANDS.connection(
     "REPLCONF [option value ...]", "3.0.0", "Prepares a connection for SYNC.", acl=ADMIN
 )
-def replconf(connection: Any, words: Words) -> Any:
+def replconf(connection: Connection, words: Words) -> Reply:
     if all(option(word) in ("CAPA", "RDB-ONLY") for word in words[1::2]):
         return Status("OK")
     # A replica would ignore the error, and then fetch all data over and over.
@@ -48,7 +49,7 @@ def replconf(connection: Any, words: Words) -> Any:
     "SYNC", "1.0.0", "Sends the keys as an RDB file, and closes the connection.", acl=ADMIN,
     has_any_key=True, group_refusal=not_in_groups,
 )  # fmt: skip
-def sync(connection: Any, words: Words) -> Export:
+def sync(connection: Connection, words: Words) -> Export:
     clients = connection.front.clients.values()
     if sum(isinstance(client.parked, Export) for client in clients) >= BACKUPS_MAX:
         raise TryAgain(f"this node is already sending {BACKUPS_MAX} RDB files")
@@ -106,7 +107,7 @@ class Export(ParkedReply):
         else:
             self._connection.cut()
 
-    def leave(self, answer: Any) -> None:
+    def leave(self, answer: object) -> None:
         """End the transfer, whether or not it is complete, and close the connection."""
         if not self.set(NO_REPLY if self._pid else answer):
             return

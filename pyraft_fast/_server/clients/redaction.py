@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Final
+from typing import Final
 
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
 
@@ -18,7 +19,7 @@ _FORMS: Final = [
 ]
 
 
-def without_secrets(words: list[Any]) -> list[str]:
+def without_secrets(words: Words) -> list[str]:
     """Convert the words to strings, and redact passwords."""
     if words and words[0] == GROUPS_ENTRY and isinstance(words[-1], bytes):  # it may hold users
         words = [*words[:-1], REDACTED]
@@ -38,7 +39,7 @@ def without_secrets(words: list[Any]) -> list[str]:
     return texts
 
 
-def shortened(words: list[Any], words_max: int, length_max: int) -> list[str]:
+def shortened(words: Words, words_max: int, length_max: int) -> list[str]:
     """Redact a command, and limit the number and length of its words as Redis does."""
     left = len(words) - words_max
     if left > 0:

@@ -18,7 +18,7 @@ FIRST_PAUSE_SECONDS: Final = 0.001
 PAUSE_SECONDS_MAX: Final = 0.1
 
 
-def wait(connection: Any, words: Words) -> Any:
+def wait(connection: Any, words: Words) -> object:
     """Answer at once if a majority is enough, or else once the copies exist."""
     wanted = CopyRequest(connection.front.host, words)
     return wanted.reply() if wanted.is_met else Replication(connection.front, wanted, words)
@@ -36,7 +36,7 @@ class Replication(ParkedReply):
         self._index: int | None = None
         self._ask()
 
-    def leave(self, answer: Any) -> None:
+    def leave(self, answer: object) -> None:
         self.set(answer)
 
     def _ask(self) -> None:

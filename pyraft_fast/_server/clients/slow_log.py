@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.clients.redaction import shortened
 from pyraft_fast._server.replica.command_stats import NEVER_NS, Stopwatch
@@ -54,7 +55,7 @@ class SlowLog:
         self.worst_ms = 0
         return found
 
-    def _record(self, took_ns: int, words: Any, origin: Any) -> None:
+    def _record(self, took_ns: int, words: Words, origin: object) -> None:
         now = int(time.time())
         if took_ns >= self._log_ns:
             client = getattr(origin, "connection", origin)  # of a transaction

@@ -9,7 +9,7 @@ RESP2 cannot tell messages from replies, so `LISTENING` restricts what such a su
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyraft_fast._commands.notifications.channels import (
     KINDS,
@@ -107,7 +107,7 @@ def subscribe(connection: Connection, words: Words) -> dict[str, bytes]:
     return NO_REPLY
 
 
-def _begin(connection: Connection, words: Words, caught_up: Any) -> None:
+def _begin(connection: Connection, words: Words, caught_up: object) -> None:
     """Subscribe and confirm in one step, so that no message precedes the confirmation.
 
     A program may publish on another connection right after it sends SUBSCRIBE. As in Redis, it

@@ -11,7 +11,7 @@ invalidations for all keys with their prefixes.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.notifications.channels import PubSubMessage
@@ -81,7 +81,7 @@ class TrackedClient:
     def _noting(self, row: Row) -> Row:
         keys_of, function = row.spec.keys.of, row.function
 
-        def run(node: Any, words: Words) -> Any:
+        def run(node: object, words: Words) -> object:
             self.tracking.record(self, keys_of(words))
             return function(node, words)
 
@@ -91,7 +91,7 @@ class TrackedClient:
 
     # Invalidation
 
-    def invalidate(self, keys: list[Any] | None) -> None:
+    def invalidate(self, keys: Sequence[Hashable] | None) -> None:
         """Invalidate `keys`, or everything if it is None."""
         if not self.redirect:
             if self.connection.proto == 3:
@@ -180,7 +180,7 @@ class TrackingTable(Origin):
         while self._size > bytes_max:
             self._invalidate_readers(next(iter(self._readers)), by_command=False)
 
-    def changed(self, keys: list[Any] | None, by_command: bool = True) -> None:
+    def changed(self, keys: Sequence[Hashable] | None, by_command: bool = True) -> None:
         """Invalidate `keys`, or everything if it is None. `by_command` is False for expiry."""
         if keys is None:
             self.forget()

@@ -31,6 +31,7 @@ from pyraft_fast._limits import (
 from pyraft_fast._native._resp import encode_into
 from pyraft_fast._server.clients.client_memory import WORD_BYTES
 from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.bounds import bounds
 from pyraft_fast._server.replica.command_stats import CommandStats
 from pyraft_fast._server.replica.origin import Origin
@@ -150,7 +151,7 @@ class Transaction(Origin):
             connection.deselect()
             raise
 
-        def enter(_: Any, __: Any) -> Status:
+        def enter(_: object, __: object) -> Status:
             connection.enter(offset)
             return Status("OK")
 
@@ -213,7 +214,7 @@ class Transaction(Origin):
             and budget.admits_all(connection, self.commands)
         )
 
-    def _admit_again(self) -> Any:
+    def _admit_again(self) -> object:
         """The gate's verdict at EXEC: the node and the user's rules may have changed by now."""
         front, caller = self._front, self.connection.caller
         caller.is_queueing = False
@@ -248,7 +249,7 @@ class Transaction(Origin):
         together.whole = command  # by default it is its own, and only a collection could free it
         return together
 
-    def _run_reads(self, host: Any, _: Any) -> Any:
+    def _run_reads(self, host: object, _: object) -> object:
         """Run a transaction that only reads, and return its reply. Each read can fail alone."""
         if self.slot is not None:
             self._front.rows.router.check(self.slot)
@@ -256,7 +257,7 @@ class Transaction(Origin):
             self.encode(row.perform(host, words))
         return self._reply()
 
-    def deliver(self, value: Any, source: Any) -> None:
+    def deliver(self, value: object, source: object) -> None:
         if self._instead is None:
             self._keep(value)
         if self._is_pipelined and not self.waiting:
@@ -264,7 +265,7 @@ class Transaction(Origin):
             self.connection.take(self._reply(), None)
             self.connection.wake(self._front.proposer.dirty)
 
-    def _keep(self, value: Any) -> None:
+    def _keep(self, value: object) -> None:
         if self._watch is not None:
             if not isinstance(value, list):  # else the answers are in `out`
                 self._instead = value
@@ -275,7 +276,7 @@ class Transaction(Origin):
         else:
             self.encode(value)
 
-    def encode(self, value: Any) -> None:
+    def encode(self, value: object) -> None:
         """Encode the next answer, or an error if the reply grows too large."""
         row, begin, proto = self.commands[self._answered][0], len(self.out), self.connection.proto
         self._answered += 1
@@ -303,7 +304,7 @@ class Transaction(Origin):
             self._is_awaited = False
             self.connection.unblock(self._reply(), None)
 
-    def _reply(self) -> Any:
+    def _reply(self) -> object:
         if self._instead is not None or self.connection.mute:
             return self._instead
         return {"bypass": f"*{self._answered}\r\n".encode("ascii") + self.out}
@@ -319,7 +320,7 @@ def _check_subcommand(spec: CommandSpec, words: list[str]) -> None:
             raise arity_error(chosen.name)
 
 
-def _at_once(value: Any) -> Any:
+def _at_once(value: object) -> object:
     """No command waits inside a transaction."""
     if not isinstance(value, ParkedReply):
         return value
@@ -327,7 +328,7 @@ def _at_once(value: Any) -> Any:
     return value.otherwise
 
 
-def _steps_of(commands: list[tuple[Row, list[str]]], host: Any) -> int:
+def _steps_of(commands: list[tuple[Row, list[str]]], host: Host) -> int:
     """Estimate the work of commands from the present data, with the prices of scripts.
 
     Those for pages and areas are far too high as long as the reply is unknown.

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakSet
@@ -22,6 +22,7 @@ from weakref import WeakSet
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import Source
 from pyraft_fast._commands.state.databases import database_at
+from pyraft_fast._commands.words import Words
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.replica.reader import NOOP_SCORE_MIN
@@ -49,7 +50,7 @@ class Waiter(ParkedReply):
         "pending_error", "row", "timer", "wait", "waits",
     )  # fmt: skip
 
-    def __init__(self, waits: Waits, row: Row, words: Any, offset: int, now: float) -> None:
+    def __init__(self, waits: Waits, row: Row, words: Words, offset: int, now: float) -> None:
         super().__init__(words, offset)
         self.waits = waits
         self.row = row
@@ -64,7 +65,7 @@ class Waiter(ParkedReply):
         self.has_resumed = False  # its caller polls, and so will come for the answer
         self.timer: asyncio.TimerHandle | None = None
 
-    def leave(self, answer: Any) -> None:
+    def leave(self, answer: object) -> None:
         self.waits.end(self, answer)
 
     def abandon(self) -> None:
@@ -92,7 +93,7 @@ class Waiter(ParkedReply):
             return False
         return True
 
-    def can_give_back(self, answer: Any) -> bool:
+    def can_give_back(self, answer: object) -> bool:
         """Whether an answer holds elements that its command knows how to put back."""
         if answer is None or answer is self.otherwise or isinstance(answer, BaseException):
             return False
@@ -107,7 +108,7 @@ class WaiterCall(Call):
     waiter: Waiter
     promised: tuple[Any, ...]  # its keys in `Front.promised`
 
-    def deliver(self, value: Any, source: Any) -> None:
+    def deliver(self, value: object, source: object) -> None:
         """Park at once, so that no later entry can touch the keys unnoticed."""
         if isinstance(value, Wait):
             self.waiter.waits.park(self.waiter, value)
@@ -129,7 +130,7 @@ class Waits:
         self._starts = 0  # in this turn
         self.posted: deque[None] = deque()  # one item per call that the loop has yet to run
 
-    def post(self, function: Callable[..., object], *given: Any) -> None:
+    def post(self, function: Callable[..., object], *given: object) -> None:
         """Run a call in the loop, before any later write of this thread. Raises RuntimeError.
 
         Otherwise a job that is added just after a `take` was cancelled could still go to it.
@@ -148,7 +149,7 @@ class Waits:
         """Count the waiters whose first attempt has found nothing."""
         return sum(waiter.wait is not None for waiter in self.waiters)
 
-    def begin(self, row: Row, words: Any, offset: int) -> Future:
+    def begin(self, row: Row, words: Words, offset: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
         waiter = Waiter(self, row, words, offset, self.loop.time())
         self.waiters[waiter] = None
@@ -202,7 +203,7 @@ class Waits:
         attempt.future.add_done_callback(lambda done: self._tried(attempt, done.value))
         self._front.calls.resume(attempt, waiter.row)
 
-    def _tried(self, attempt: WaiterCall, value: Any) -> None:
+    def _tried(self, attempt: WaiterCall, value: object) -> None:
         waiter, promised = attempt.waiter, self._front.promised
         waiter.is_trying = False
         for key in attempt.promised:
@@ -253,7 +254,7 @@ class Waits:
             self.waiters[waiter] = None
             self._try(waiter)
 
-    def give_back(self, waiter: Waiter, value: Any) -> None:
+    def give_back(self, waiter: Waiter, value: object) -> None:
         """Put back the elements that were taken for a caller that has gone."""
         words_of = waiter.row.spec.give_back
         for words in () if words_of is None else words_of(waiter.cmd, value):
@@ -265,7 +266,7 @@ class Waits:
         call.future.add_done_callback(lambda done: self._was_put_back(words, offset, done.value))
         self._front.calls.write_last(call)
 
-    def _was_put_back(self, words: Any, offset: int, value: Any) -> None:
+    def _was_put_back(self, words: Words, offset: int, value: object) -> None:
         if isinstance(value, Moved) and self.put_back_elsewhere is not None:
             self.put_back_elsewhere(words, offset)
         elif isinstance(value, SURELY_NOT) and self._front.gate.closed is None:
@@ -285,7 +286,7 @@ class Waits:
             at = waiter.born + wait.seconds
             waiter.timer = self.loop.call_at(at, self.end, waiter, wait.otherwise)
 
-    def end(self, waiter: Waiter, answer: Any) -> None:
+    def end(self, waiter: Waiter, answer: object) -> None:
         """Give a waiter its answer, if it has none."""
         self._remove(waiter)
         waiter.set(answer)
@@ -356,7 +357,7 @@ class Waits:
             for database, names in keys.items():
                 self._touched(database, names)
 
-    def _touched(self, database: int, keys: Iterable[Any]) -> None:
+    def _touched(self, database: int, keys: Iterable[Hashable]) -> None:
         queues = self._queues[database]
         for key in keys:
             if key not in queues:
@@ -382,5 +383,5 @@ def _group_of(wait: Wait) -> tuple[Any] | None:
     return (wait.share,) if wait.takes else None
 
 
-def _capacity(waiter: Waiter, key: Any, value: Any) -> int:
+def _capacity(waiter: Waiter, key: Hashable, value: object) -> int:
     return 0 if waiter.wait is None else waiter.wait.room(key, value)

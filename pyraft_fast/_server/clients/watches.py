@@ -10,7 +10,7 @@ its unused watches, including those from before a restart.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
@@ -123,7 +123,7 @@ class ClientWatches:
         applier = self._shard.applier
         return applier.applying and not applier.position & PIGGYBACKED
 
-    def _execute(self, node: Context, words: Words) -> Any:
+    def _execute(self, node: Context, words: Words) -> object:
         """Apply a watched EXEC. Returns nil if the watch is broken."""
         _, name, writes, *databases = words
         watch, (slot, is_watched) = Watch(*name[:3]), name[3:] or (None, True)
@@ -154,7 +154,7 @@ class ClientWatches:
             transaction.encode(answer)
         return []
 
-    def _run(self, words: Words, position: int) -> Any:
+    def _run(self, words: Words, position: int) -> object:
         """Run one write of the transaction. Its position seeds its random numbers."""
         self._shard.applier.position = position
         offset, words = (words[0], words[1:]) if isinstance(words[0], int) else (0, words)

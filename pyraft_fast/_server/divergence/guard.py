@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.divergence.culprit import CulpritSearch
@@ -224,7 +224,7 @@ class Guard:
         self.holder.sweep(now)
         return not self.holder.idle
 
-    def info(self) -> dict[str, Any]:
+    def info(self) -> dict[str, object]:
         """What INFO shows of the guard."""
         judge = self.judge
         return {

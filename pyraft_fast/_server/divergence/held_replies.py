@@ -67,7 +67,7 @@ class HeldReplies:
         """Whether nothing is on hold."""
         return not self._held
 
-    def hold(self, receiver: ReplyRecipient, answer: Any, nbytes: int = 0) -> bool:
+    def hold(self, receiver: ReplyRecipient, answer: object, nbytes: int = 0) -> bool:
         """Keep an answer back; False when it may leave at once."""
         due = self._applied()
         if not self._held and self._agreed() >= due:

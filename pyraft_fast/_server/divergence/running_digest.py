@@ -125,7 +125,7 @@ class Track:
         if log and self.has_peers:
             self._keep_details(index, log)
 
-    def _digest_touched(self, index: int) -> tuple[int, list[Any]]:
+    def _digest_touched(self, index: int) -> tuple[int, list[object]]:
         """The digest of the keys that the entry changed, and its commands with their digests."""
         self._store.databases.is_digesting = False
         log = self._store.databases.take_touched()

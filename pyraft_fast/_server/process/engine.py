@@ -17,7 +17,7 @@ import ssl
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -28,6 +28,7 @@ from pyraft_fast._commands.gate import Caller
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, handed_out
 from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
@@ -67,9 +68,9 @@ class RemoteEngine(Protocol):
 
     status: dict[str, Any]  # some of its INFO fields
 
-    def submit(self, words: Sequence[Any], offset: int) -> Future: ...
+    def submit(self, words: Words, offset: int) -> Future: ...
     def catch_up(self) -> Future: ...
-    def read(self, name: str, function: Callable[[], Any]) -> PendingRead: ...
+    def read(self, name: str, function: Callable[[], object]) -> PendingRead: ...
     def cluster(self) -> int: ...
 
 
@@ -402,7 +403,7 @@ class Engine:
 
     # Commands of this process
 
-    def submit(self, words: Sequence[Any], offset: int = 0) -> Future:
+    def submit(self, words: Words, offset: int = 0) -> Future:
         """Run a command. The future gets its reply or its error.
 
         Both the words and the reply are copied. Handlers of reads and writes cannot submit writes.
@@ -416,7 +417,7 @@ class Engine:
             return remote.submit([*words], offset)
         return self.submit_here(words, offset)
 
-    def submit_read(self, words: list[Any], level: ReadLevel | None, may_wait: bool) -> Future:
+    def submit_read(self, words: Words, level: ReadLevel | None, may_wait: bool) -> Future:
         """Run a machine's read at `level`, or at the node's. If it can, it runs in this thread."""
         service = self._service
         direct = None if service is None or self._loop is None else service.direct
@@ -434,7 +435,7 @@ class Engine:
             return self.submit(words)
         return self._submit_caught_up(words)
 
-    def _submit_caught_up(self, words: list[Any]) -> Future:
+    def _submit_caught_up(self, words: Words) -> Future:
         future, caught_up = Future(words), self.catch_up()
         future.giver = caught_up.giver
 
@@ -445,9 +446,7 @@ class Engine:
         caught_up.add_done_callback(submit)
         return future
 
-    def submit_here(
-        self, words: Sequence[Any], offset: int, level: ReadLevel | None = None
-    ) -> Future:
+    def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
         """`submit` in this process, even if `remote` is set."""
         future = Future(words, offset)
         try:
@@ -540,7 +539,7 @@ class Engine:
                 return
             call.finish(TryAgain("the node is not running; the command was not executed"))
 
-    def _ask(self, name: str, *fields: Any) -> Future:
+    def _ask(self, name: str, *fields: object) -> Future:
         future, request = Future((name, *fields)), ConsensusRequest(name, fields)
         return self._in_loop_soon(future, lambda service: service.link.ask(future, request))
 
@@ -597,12 +596,12 @@ class Engine:
 
         return self._in_loop_soon(future, read)
 
-    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
+    def read(self, name: str, function: Callable[[], object]) -> PendingRead:
         """Run a function of this program as a read; see `machines._followers`."""
         remote = self._elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 
-    def read_here(self, name: str, function: Callable[[], Any]) -> PendingRead:
+    def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:
         """`read` in this process, even if `remote` is set."""
         pending = PendingRead(name)
 

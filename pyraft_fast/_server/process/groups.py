@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.table import unknown_command
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.clients import subscriptions
@@ -41,7 +42,7 @@ class GroupHost(Protocol):
     waits: Waits
     status: dict[str, Any]
 
-    def propose(self, level: int, words: list[Any]) -> Future: ...
+    def propose(self, level: int, words: Words) -> Future: ...
 
 
 class GroupReplica(Replica):
@@ -141,11 +142,11 @@ class GroupReplica(Replica):
                 waits.dismiss(waiter, router.topology.redirect(slot))
         subscriptions.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
 
-    def share(self, level: int, words: list[Any]) -> Future:
+    def share(self, level: int, words: Words) -> Future:
         """Change users or settings: in all groups, if there are several."""
         return self.agent.change(words) if self.agent else self._service.propose(level, words)
 
-    def figures(self) -> dict[str, Any]:
+    def figures(self) -> dict[str, object]:
         """The figures for monitoring."""
         return (
             {}
@@ -189,10 +190,10 @@ class GroupReplica(Replica):
     def why_not_ready(self) -> str:
         return self._service.readiness.why_not()
 
-    def propose(self, words: list[Any], level: int = rules.GROUPS) -> Future:
+    def propose(self, words: Words, level: int = rules.GROUPS) -> Future:
         return self._service.propose(level, words)
 
-    def write(self, words: list[Any], offset: int) -> Future:
+    def write(self, words: Words, offset: int) -> Future:
         call, row = Call(words, offset, Future(words)), self._shard.rows.find_at(offset, words[0])
         if row is None or not row.write:
             raise unknown_command(words)

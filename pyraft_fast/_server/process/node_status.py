@@ -28,7 +28,7 @@ def known_members(service: NodeService) -> list[MemberInfo]:
     return [m for m in shard.applier.members.members if not (is_out and m.nid == nid)]
 
 
-def members_of(service: NodeService) -> list[dict[str, Any]]:
+def members_of(service: NodeService) -> list[dict[str, object]]:
     """List the members, with their progress if this node leads."""
     peers = {peer.get("nid"): peer for peer in service.status.get("peers", [])}
     listed = []
@@ -55,7 +55,7 @@ def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
     return role
 
 
-def _statistics(service: NodeService) -> dict[str, Any]:
+def _statistics(service: NodeService) -> dict[str, object]:
     """Return client, command and memory statistics. The command statistics are live objects."""
     shard = service.shard
     return {
@@ -82,7 +82,7 @@ def _writes_refused(service: NodeService) -> str:
     return ""
 
 
-def _snapshots(service: NodeService) -> dict[str, Any]:
+def _snapshots(service: NodeService) -> dict[str, object]:
     writer = service.saving.writer
     return {
         "saving": writer.busy,

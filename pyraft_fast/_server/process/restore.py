@@ -176,7 +176,7 @@ def legacy_items(path: str, found: legacy.LegacySnapshot) -> Items:
         yield key, code, plain, None if deadline is None else round(deadline * 1000)
 
 
-def modern(value: Any) -> Any:
+def modern(value: object) -> object:
     """Convert pyraft's lists to RedisList and its nested dicts to trees; keep other values."""
     if isinstance(value, list):
         return RedisList(value)

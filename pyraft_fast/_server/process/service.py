@@ -11,6 +11,7 @@ from typing import Any, Final
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients import connection_commands
@@ -232,7 +233,7 @@ class NodeService:
         self._arm.from_any_thread()  # a sweep that begins after this sees the batch
         return True
 
-    def propose(self, level: int, words: list[Any]) -> Future:
+    def propose(self, level: int, words: Words) -> Future:
         """Propose a system command. It is refused unless all nodes support `level`."""
         call = Call(words, SYSTEM_OFFSET, Future(words))
         row = Row(words[0], fail, 1, UNLIMITED, {})

@@ -37,13 +37,13 @@ LENGTH: Final = struct.Struct("!Q")
 PLAIN, RESP, ERROR = range(3)  # kinds of answers
 
 
-def frame(*message: Any) -> bytes:
+def frame(*message: object) -> bytes:
     """Encode a message. Raises CommandError."""
     data = pack([*message])
     return LENGTH.pack(len(data)) + data
 
 
-def answer_frame(number: int, value: Any) -> bytes:
+def answer_frame(number: int, value: object) -> bytes:
     """Encode an answer. What `pack` cannot take travels in RESP3, as it does to a client."""
     if isinstance(value, BaseException) and not isinstance(value, RaftException):
         value = HandlerError(f"{type(value).__name__}: {value}")
@@ -66,7 +66,7 @@ def read_answer(kind: int, data: Any) -> Any:
         return CommandError(f"the command ran, but its answer is lost: {error}")
 
 
-def soon(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *given: Any) -> bool:
+def soon(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *given: object) -> bool:
     """Call a function in a loop, from any thread. Returns False if the loop is closed."""
     try:
         loop.call_soon_threadsafe(function, *given)
@@ -87,7 +87,7 @@ class Channel(asyncio.Protocol):
         self.has_space = asyncio.Event()  # the other end keeps up with our output
         self.has_space.set()
 
-    def connection_made(self, transport: Any) -> None:
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport
         self.fd = transport.get_extra_info("socket").fileno()
 

@@ -7,7 +7,7 @@ anything but a plain change, such as a snapshot or a migration, or if it falls t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
@@ -28,7 +28,7 @@ FRAME_BYTES: Final = 1 * MIB  # a frame ends with the item that exceeds this
 AGAIN_SECONDS: Final = 0.1  # after the node could not be copied
 
 
-def _pieces(rows: Iterator[list[Any]]) -> Iterator[list[list[Any]]]:
+def _pieces(rows: Iterator[list[object]]) -> Iterator[list[list[object]]]:
     """Group rows that end with a stored value, so that no frame stalls a process."""
     while True:
         piece, size = [], 0
@@ -76,7 +76,7 @@ class Journal:
         self._updates = []
         soon(self._loop, self._send, None)
 
-    def _add(self, part: Part, *update: Any) -> None:
+    def _add(self, part: Part, *update: object) -> None:
         if self.followers:
             if not self._updates:
                 asyncio.get_running_loop().call_soon(self.flush)  # when no command is half done
@@ -127,7 +127,7 @@ class Journal:
 
     # In the owner's loop
 
-    def _send(self, updates: list[Any] | None) -> None:
+    def _send(self, updates: Sequence[object] | None) -> None:
         """Pass on updates, or None if the copies are void."""
         data = None if updates is None else frame("updates", *updates)
         for follower in self.followers:

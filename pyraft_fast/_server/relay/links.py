@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Any, Protocol
 
@@ -25,15 +25,15 @@ class Link(Protocol):
 
     is_leaving: bool  # the node stops, or the connection is gone
 
-    def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
+    def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
         """Run a command, whose words are `prefix` and then the packed `words`."""
 
     def catch_up(self) -> Future:
         """See `Engine.catch_up`."""
 
     async def read(
-        self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
-    ) -> Any:
+        self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
+    ) -> object:
         """See `Engine.read`. `on_wait` may be called when the function has to wait."""
 
 
@@ -56,7 +56,7 @@ class LocalLink:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
-    def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
+    def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
         """See `Link`."""
         return self._engine.submit_here([*prefix, *unpack(words)], offset)
 
@@ -65,8 +65,8 @@ class LocalLink:
         return self._engine.catch_up_here()
 
     async def read(
-        self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
-    ) -> Any:
+        self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
+    ) -> object:
         """See `Link`."""
         pending = self._engine.read_here(name, function)
         try:
@@ -126,7 +126,7 @@ class OwnerLink(Channel):
     def on_ended(self, status: int, reason: str) -> None:
         self._ended = status, reason
 
-    def _ask(self, name: str, *fields: Any) -> Future:
+    def _ask(self, name: str, *fields: object) -> Future:
         request, number = OwnerRequest((name,)), next(self._numbers)
         request.notify = lambda: soon(self.loop, self._notify, number)
         if self.transport is None:
@@ -141,7 +141,7 @@ class OwnerLink(Channel):
             request = self._requests[number]
             self.send(frame("interest", number, request.is_paused, request.is_abandoned))
 
-    def submit(self, prefix: list[Any], words: bytes, offset: int) -> Future:
+    def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
         """See `Link`."""
         return self._ask("submit", prefix, words, offset)
 
@@ -154,8 +154,8 @@ class OwnerLink(Channel):
         return self._ask("sync")
 
     async def read(
-        self, name: str, function: Callable[[], Any], on_wait: Callable[[Wait], None]
-    ) -> Any:
+        self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
+    ) -> object:
         """See `Link`."""
         while (error := await value_of(self.sync())) is None:
             while self._mirror.is_loaded:

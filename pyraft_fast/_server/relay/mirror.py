@@ -51,7 +51,7 @@ class Mirror:
         for name, deadline, stored in items:
             store.load_thawed(name, stored, deadline)
 
-    def add_history(self, rows: list[list[Any]]) -> None:
+    def add_history(self, rows: list[list[object]]) -> None:
         """Load a piece of the owner's feed, so that readers can resume at an earlier position."""
         self._history += rows
 
@@ -101,7 +101,7 @@ class Mirror:
             if not woken.done():
                 woken.set_result(None)
 
-    def run(self, name: str, function: Callable[[], Any]) -> Any:
+    def run(self, name: str, function: Callable[[], object]) -> object:
         """Run a function as a read. The result may be an error, or a `Wait`."""
         row = Row(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
         return handed_out(row.perform(None, [name]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from pyraft_fast._platform import peer_of
@@ -55,8 +55,8 @@ class Owner:
         if self.clients:
             info = self.engine.info()
             status = {name: info[name] for name in INFO_FIELDS if name in info}
-            level = self.journal.store.level
-            data = frame("status", {**status, "role": self.engine.role, "level": level})
+            status.update(role=self.engine.role, level=self.journal.store.level)
+            data = frame("status", status)
             for client in self.clients:
                 if client.has_space.is_set():
                     client.send(data)
@@ -126,7 +126,7 @@ class ClientChannel(Channel):
             owner.leave()  # before this client's first call, which must not meet the old code
             owner.hand_over()
 
-    def on_submit(self, number: int, prefix: list[Any], words: bytes, offset: int) -> None:
+    def on_submit(self, number: int, prefix: Sequence[object], words: bytes, offset: int) -> None:
         try:
             command = [*prefix, *unpack(words)]
         except CommandError as error:

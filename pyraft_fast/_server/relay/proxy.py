@@ -12,13 +12,14 @@ import re
 import secrets
 import threading
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from itertools import count
 from typing import Any, Final
 
 from pyraft_fast._commands.blocking import PendingRead, Wait
 from pyraft_fast._commands.data.once import END, IN_PROCESS, NAME, WRAPPED_AT
+from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast._server.clients.calls import too_many_calls
 from pyraft_fast._server.host import Host
@@ -96,7 +97,7 @@ class Proxy:
 
     # From any thread
 
-    def submit(self, words: Sequence[Any], offset: int) -> Future:
+    def submit(self, words: Words, offset: int) -> Future:
         """See `Engine.submit`."""
         answer = RelayedReply(words, offset)
         answer.loop, answer.news = self._loop, asyncio.Event()
@@ -112,14 +113,14 @@ class Proxy:
         """See `Engine.catch_up`."""
         answer = Future(("catch up",))
 
-        async def ask() -> Any:
+        async def ask() -> object:
             link = self._link
             return self._no_node() if link is None else await value_of(link.catch_up())
 
         self._begin(answer, ask)
         return answer
 
-    def read(self, name: str, function: Callable[[], Any]) -> PendingRead:
+    def read(self, name: str, function: Callable[[], object]) -> PendingRead:
         """See `Engine.read`."""
         pending = PendingRead(name)
         self._is_following = True
@@ -165,7 +166,7 @@ class Proxy:
         if isinstance(answer, PendingRead):  # a command with a callback could not be paused
             answer.add_done_callback(end)
 
-    async def _command(self, answer: RelayedReply, words: bytes) -> Any:
+    async def _command(self, answer: RelayedReply, words: bytes) -> object:
         offset, name = answer.worker_offset, answer.cmd[0] if answer.cmd else ""
         is_once = not offset and str(name).lower() in (NAME, END)
         row = self._row(offset, name)
@@ -176,7 +177,7 @@ class Proxy:
             session = self._sessions.pop() if self._sessions else ClientSession(next(self._names))
             session.number += 1
 
-        async def attempt(link: Link) -> Any:
+        async def attempt(link: Link) -> object:
             if may_block and not await answer.is_wanted():
                 return None
             if session is None:
@@ -201,7 +202,7 @@ class Proxy:
             if session is not None:
                 self._sessions.append(session)
 
-    def _row(self, offset: int, name: Any) -> Any:
+    def _row(self, offset: int, name: object) -> Any:
         """A command's row in our own handler table, which is the same as the owner's; or None."""
         worker = self._host.worker_map.get(offset)
         return worker.table.resolve(name) if worker is not None and isinstance(name, str) else None
@@ -212,8 +213,8 @@ class Proxy:
         return lineage.newest.methods.get(row.name) if lineage else None
 
     async def _read(
-        self, pending: PendingRead, name: str, function: Callable[[], Any], born: float
-    ) -> Any:
+        self, pending: PendingRead, name: str, function: Callable[[], object], born: float
+    ) -> object:
         timer: asyncio.TimerHandle | None = None
         has_waited = False
 
@@ -237,7 +238,7 @@ class Proxy:
 
     async def _repeat(
         self, attempt: Callable[[Link], Awaitable[Any]], is_read: bool, may_repeat: bool = False
-    ) -> Any:
+    ) -> object:
         """Make attempts until one has a final answer, or no node has come in time."""
         doubt: Uncertain | None = None  # an attempt may have taken effect
         until = time.monotonic() + TAKEOVER_SECONDS_MAX

@@ -187,7 +187,7 @@ class SharedNode:
         self._run(serve)
         self._start_standby(self._hand_over, self._is_outdated)
 
-    def _start_standby(self, function: Callable[..., None], *given: Any) -> None:
+    def _start_standby(self, function: Callable[..., None], *given: object) -> None:
         name = f"pyraft-standby-{self._node.nid}"
         self._standby = threading.Thread(target=function, args=given, name=name, daemon=True)
         self._standby.start()
@@ -223,7 +223,7 @@ class SharedNode:
             os.close(self._lock_fd)
         self._listener, self._owner, self._lock_fd = None, None, -1
 
-    def _run(self, function: Callable[..., Any], *given: Any) -> Any:
+    def _run(self, function: Callable[..., object], *given: object) -> Any:
         """Call a function or a coroutine function in the loop, and wait for its result."""
         done = Future((function.__name__,))
 

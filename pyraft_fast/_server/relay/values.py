@@ -39,7 +39,7 @@ class _Kind(NamedTuple):
     name: str
 
 
-def pack(value: Any) -> bytes:
+def pack(value: object) -> bytes:
     """Encode a value. Raises CommandError."""
     try:
         data: bytes = msgpack.packb(
@@ -60,7 +60,7 @@ def unpack(data: bytes | bytearray) -> Any:
         raise CommandError(f"a value of another worker cannot be read: {error}") from None
 
 
-def _lower(value: Any) -> list[Any]:
+def _lower(value: object) -> list[object]:
     kind: Any = type(value)
     base = next((one for one in kind.__mro__ if one in BASES), None)
     if isinstance(value, Enum):
@@ -88,7 +88,7 @@ def _kind_of(code: int, data: bytes) -> _Kind:
     return _Kind(imported_class(module, name), BASES_BY_NAME.get(base), name)
 
 
-def _lift(items: list[Any]) -> Any:
+def _lift(items: list[Any]) -> object:
     if len(items) != 2 or type(items[0]) is not _Kind:
         return items
     (own, base, name), content = items

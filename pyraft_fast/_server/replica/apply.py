@@ -18,6 +18,7 @@ from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_s
 from pyraft_fast._commands.state.computed import SIGNATURE, Heading
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
@@ -148,7 +149,7 @@ class Applier:
             self._rng.seed(seed)
         return self._rng
 
-    def record(self, record: Any) -> None:
+    def record(self, record: bytes | memoryview) -> None:
         """Process one record from the ring. Raises NodeFailure if this node cannot apply it.
 
         A SNAPSHOT record only sets `snapshot_wanted`. The caller must run `load` before going on.
@@ -159,7 +160,7 @@ class Applier:
         elif head.index > self.index:
             self._take(head, record)
 
-    def _take(self, head: Header, record: Any) -> None:
+    def _take(self, head: Header, record: bytes | memoryview) -> None:
         """Apply an entry of commands."""
         self._check_next(head)
         if self._foreign:
@@ -199,13 +200,13 @@ class Applier:
         self.log_bytes += head.length
         self._moved(head)
 
-    def _heading(self, record: Any, source: CommandDecoder) -> Heading | None:
+    def _heading(self, record: bytes | memoryview, source: CommandDecoder) -> Heading | None:
         """Take the first command from `source`, if it is the heading of a computed entry."""
         if record[SIGNATURE_AT : SIGNATURE_AT + len(SIGNATURE)] != SIGNATURE:
             return None
         return Heading._make(source.take(1)[0][1][1:])
 
-    def _answer_computed(self, node: Any, words: Any) -> Any:
+    def _answer_computed(self, node: object, words: Any) -> object:
         """The handler of every machine's write."""
         return self.results.answer(self.position, words, self.ops is not None)
 
@@ -318,12 +319,12 @@ class Applier:
             check(False, "an op for each command", done + position, done + total)
         return answered
 
-    def _row_of(self, known: dict[str, Any], offset: int, words: list[Any]) -> Any:
+    def _row_of(self, known: dict[str, Any], offset: int, words: Words) -> Any:
         """The row of a command, wrapped if this entry is digested."""
         row = known.get(words[0]) if offset == 0 else None
         return self.find_row(offset, words) if row is None else row
 
-    def _run_piggybacked(self, row: Row, words: list[Any], origin: Origin) -> Any:
+    def _run_piggybacked(self, row: Row, words: Words, origin: Origin) -> object:
         """Run a read."""
         stopwatch, stats = self._stopwatch, row.stats
         began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
@@ -334,7 +335,7 @@ class Applier:
             stopwatch.end(stats, began, now, words, origin)
         return value
 
-    def _run(self, row: Row | DigestedRow, words: list[Any], origin: Origin | None) -> Any:
+    def _run(self, row: Row | DigestedRow, words: Words, origin: Origin | None) -> object:
         """Run a write handler. Exceptions become error replies, unless this node is to blame."""
         stats: CommandStats
         if isinstance(row, Row):
@@ -360,7 +361,7 @@ class Applier:
             stopwatch.end(stats, began, now, words, origin)
         return value
 
-    def run_wrapped(self, node: Any, words: Any) -> Any:
+    def run_wrapped(self, node: Any, words: Any) -> object:
         """Run the write that RAFT.ONCE wraps. A program's commands know only database 0."""
         store = node.store
         offset = -store.number
@@ -370,7 +371,7 @@ class Applier:
             store.tracker.end(ONCE, store.data, store.deadlines)
         return self.run_inner(offset, words)
 
-    def run_inner(self, offset: int, words: Any) -> Any:
+    def run_inner(self, offset: int, words: Words) -> object:
         """Run a write that another one wraps, as if it stood in the log. Errors are returned."""
         known: dict[str, Any] = self._rows.digested if self._digesting else self._rows.logged
         try:
@@ -387,13 +388,13 @@ class Applier:
                 raise  # the carrying command is built in, so `_run` ends the node
             return self._failure(row, error)
 
-    def _failure(self, row: Row | DigestedRow, error: BaseException) -> Any:
+    def _failure(self, row: Row | DigestedRow, error: BaseException) -> object:
         """The reply for an unexpected exception. It is an outcome only if all nodes get it."""
         if row.is_built_in:
             self._host.store.outcome.add_failure(row.name, self.position)
         return row.failure(error)
 
-    def author(self) -> Any:
+    def author(self) -> object:
         """The client at this node, if any, that sent the command which is being applied."""
         if not (self.applying and self.ops):
             return None
@@ -403,7 +404,7 @@ class Applier:
         author = authors[place] if place < len(authors) else None
         return getattr(author, "connection", author)  # of a transaction
 
-    def _other(self, head: Header, record: Any) -> None:
+    def _other(self, head: Header, record: bytes | memoryview) -> None:
         """Process a record that holds no commands."""
         kind = head.kind
         if kind == _entry.KIND_READ:
@@ -440,7 +441,7 @@ class Applier:
         if own and verdict == GAP:
             self._proposer.gap_seen(self.sessions.last(head.incarnation, head.start))
 
-    def find_row(self, offset: int, words: Any) -> Row | DigestedRow:
+    def find_row(self, offset: int, words: Words) -> Row | DigestedRow:
         """Find the handler of a command. Raises CannotApply or NodeFailure if it is missing."""
         version = self._rows.version
         row: Row | None = self._rows.find_logged(offset, words[0])

@@ -10,8 +10,9 @@ clients have timed out. So resending all of them in order is always safe, and cl
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
+from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.replica.calls import CallTally
 from pyraft_fast._server.replica.origin import Origin
@@ -23,7 +24,7 @@ class PiggybackedRead(NamedTuple):
 
     origin: Origin
     row: Row
-    words: list[Any]
+    words: Words
 
 
 Ops: TypeAlias = "list[Origin | PiggybackedRead]"

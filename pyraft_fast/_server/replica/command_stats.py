@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from pyraft_fast._commands.words import Words
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast.errors import RaftException
 
@@ -121,7 +122,7 @@ class Stopwatch:
         """Call before running a series of handlers."""
         self.since = tick_ns()
 
-    def run(self, row: Any, subject: Any, words: Any, origin: Any) -> Any:
+    def run(self, row: Any, subject: object, words: Words, origin: object) -> object:
         """Run and time a single handler."""
         stats: CommandStats = row.stats
         self.start()
@@ -131,7 +132,7 @@ class Stopwatch:
         self.end(stats, began, tick_ns(), words, origin)
         return value
 
-    def end(self, stats: CommandStats, began: int, now: int, words: Any, origin: Any) -> None:
+    def end(self, stats: CommandStats, began: int, now: int, words: Words, origin: object) -> None:
         """Record a run that ended at tick `now`. `began` is its exact start, or 0 if not timed."""
         took = now - self.since
         self.since = now

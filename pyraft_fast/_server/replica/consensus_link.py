@@ -84,7 +84,7 @@ class Consensus(ProposalSink, Protocol):
     def shutdown(self) -> None:
         """Ask the process to exit."""
 
-    def take(self, bytes_max: int) -> Sequence[Any]:
+    def take(self, bytes_max: int) -> Sequence[bytes | memoryview]:
         """Records that have arrived, valid until `release`."""
 
     def release(self) -> None:

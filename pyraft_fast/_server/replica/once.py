@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME, WRAPPED_AT, again, not_wrappable
 from pyraft_fast._commands.spec import SPECS
+from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, integer, positive
 from pyraft_fast._server.replica.row import Row
 
@@ -20,7 +21,7 @@ class KnownRows(Protocol):
 
     waits: Any
 
-    def find_at(self, offset: int, name: Any) -> Row | None:
+    def find_at(self, offset: int, name: object) -> Row | None:
         """The row for a command that is called now."""
 
 
@@ -43,10 +44,10 @@ def wrap_once(rows: KnownRows, whole: Row) -> Row:
         row = inside(words)
         return row.chosen_by(words[WRAPPED_AT:]) is not row.whole
 
-    def begin(node: Any, words: Words) -> Any:
+    def begin(node: object, words: Words) -> object:
         return rows.waits.begin(waiting, words, offset)
 
-    def noop_reply(node: Any, words: Words) -> Any:
+    def noop_reply(node: Context, words: Words) -> object:
         """Answer without the log if the wrapped command would only wait."""
         noop = inside(words).whole.noop
         once = node.store.databases.once
@@ -55,7 +56,7 @@ def wrap_once(rows: KnownRows, whole: Row) -> Row:
         answer = noop(node, words[WRAPPED_AT:])
         return again(answer, words, node.store.now_ms) if isinstance(answer, Wait) else answer
 
-    def estimate_reply(node: Any, words: Words) -> int:
+    def estimate_reply(node: object, words: Words) -> int:
         estimator = inside(words).whole.estimate_reply
         return 0 if estimator is None else estimator(node, words[WRAPPED_AT:])
 
@@ -71,7 +72,7 @@ def wrap_once(rows: KnownRows, whole: Row) -> Row:
     return row
 
 
-def _like(row: Row, function: Callable[..., Any]) -> Row:
+def _like(row: Row, function: Callable[..., object]) -> Row:
     other = Row(row.name, function, row.least, row.most, row.failures)
     other.offset, other.stats, other.spec = row.offset, row.stats, row.spec
     return other

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._commands.words import Words
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast.errors import RaftException
 
@@ -58,7 +59,7 @@ class Origin:
         """Its newest write is a transaction that includes `count` reads."""
         self.piggybacks += count
 
-    def queue_read(self, group: Any, row: Row, words: Any) -> None:
+    def queue_read(self, group: Any, row: Row, words: Words) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
         if self.reads is NO_READS:
             self.reads = deque()
@@ -84,7 +85,7 @@ class Origin:
         self.queued_count = self.noop_writes = 0
         return reads
 
-    def take(self, value: Any, source: Any) -> None:
+    def take(self, value: object, source: object) -> None:
         """Answer the oldest unanswered command; `source` is the row that made the answer."""
         self.waiting -= 1
         self.deliver(value, source)
@@ -106,7 +107,7 @@ class Origin:
 
     # For subclasses
 
-    def deliver(self, value: Any, source: Any) -> None:
+    def deliver(self, value: object, source: object) -> None:
         """Keep an answer. Handlers may be running."""
 
     def proceed(self) -> None:

@@ -18,11 +18,12 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
 
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import (
     ANSWER_SECONDS_MAX,
     LEADERLESS_SECONDS_MAX,
@@ -132,7 +133,7 @@ class Proposer:
 
     # Adding commands
 
-    def write(self, origin: Origin, words: Sequence[Any], offset: int) -> None:
+    def write(self, origin: Origin, words: Words, offset: int) -> None:
         """Put a write into the open batch; raises CommandError when it cannot be encoded."""
         if origin.noop_writes:
             self.propose_queued(origin)
@@ -144,7 +145,7 @@ class Proposer:
             self._note_calls(batch, offset, words)
         self._close_full(batch, nbytes)
 
-    def _note_calls(self, batch: OpenBatch, offset: int, words: Sequence[Any]) -> None:
+    def _note_calls(self, batch: OpenBatch, offset: int, words: Words) -> None:
         """Record what a command needs from the stage."""
         name = words[0]
         if "." in name or offset == SYSTEM_OFFSET:
@@ -186,7 +187,7 @@ class Proposer:
         """Whether the next read of an origin goes along with its write in the open batch."""
         return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
 
-    def piggyback(self, origin: Origin, row: Row, words: list[Any]) -> None:
+    def piggyback(self, origin: Origin, row: Row, words: Words) -> None:
         """Let a read piggyback on the open batch, behind the write of its origin there."""
         self.open.ops.append(PiggybackedRead(origin, row, words))
         origin.piggybacked(row)
@@ -222,7 +223,7 @@ class Proposer:
         origin.expect(len(commands))
         self._close_full(batch, nbytes)
 
-    def write_ahead(self, words: Sequence[Any], offset: int) -> None:
+    def write_ahead(self, words: Words, offset: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
         batch, origin = OpenBatch(self._loop.time()), Origin()
         batch.commands.add(words, offset)
@@ -502,7 +503,7 @@ class Proposer:
             with self._direct_lock:
                 self.is_delegated = False
 
-    def send_direct(self, origin: Origin, words: Sequence[Any], now: float) -> bool:
+    def send_direct(self, origin: Origin, words: Words, now: float) -> bool:
         """Send a write from any thread, and end the delegation. False: it was not sent.
 
         `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.

@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.gate import still_loading
+from pyraft_fast._commands.words import Words
 from pyraft_fast._native._ahead import warm_reads
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._server.divergence.held_replies import HeldReplies
@@ -53,7 +54,7 @@ class Reader:
         self.alone = False  # an admin command is running, and may send commands of its own
         self._patient_until = 0.0
 
-    def run_alone(self, origin: Origin, row: Row, words: list[Any]) -> Any:
+    def run_alone(self, origin: Origin, row: Row, words: Words) -> object:
         """Run an admin command now, at the newest time that this node knows."""
         self.alone = True
         try:
@@ -97,16 +98,14 @@ class Reader:
                 origin.queue_read(refused, row, words)
             origin.wake(self.proposer.dirty)
 
-    def read(self, origin: Origin, row: Row, words: list[Any]) -> None:
+    def read(self, origin: Origin, row: Row, words: Words) -> None:
         """Add a read to the open batch or to this turn's group, or run it at once."""
         if self.proposer.may_piggyback(origin):
             self.proposer.piggyback(origin, row, words)
         else:
             self.run_joined(origin, self.join(origin, row, words, None))
 
-    def join(
-        self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
-    ) -> ReadGroup:
+    def join(self, origin: Origin, row: Row, words: Words, group: ReadGroup | None) -> ReadGroup:
         """Queue a read. `group` is the previous read's group, if it can be shared."""
         if group is None:
             level: ReadMode = origin.read_mode
@@ -175,7 +174,7 @@ class Reader:
 
     # Writes that change nothing
 
-    def is_noop(self, origin: Origin, row: Row, words: list[Any]) -> bool:
+    def is_noop(self, origin: Origin, row: Row, words: Words) -> bool:
         """Guess whether a write is a no-op. One that follows a write in the open batch never is."""
         if len(words) < row.noop_least or origin.batch_serial == self.proposer.serial:
             return False
@@ -190,7 +189,7 @@ class Reader:
         return False
 
     def join_noop(
-        self, origin: Origin, row: Row, words: list[Any], group: ReadGroup | None
+        self, origin: Origin, row: Row, words: Words, group: ReadGroup | None
     ) -> ReadGroup | None:
         """Queue a no-op for a linearizable round. Returns the group for the next read."""
         rounds: Rounds = self.read_queue.linearizable
@@ -198,7 +197,7 @@ class Reader:
         origin.queue_read(own, row, words)
         return own if origin.read_mode is self.read_queue.strict else group
 
-    def write_noop(self, origin: Origin, row: Row, words: list[Any]) -> bool:
+    def write_noop(self, origin: Origin, row: Row, words: Words) -> bool:
         """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
         Only ASCII words qualify, because the log may refuse others. The write is not sampled, since
@@ -216,7 +215,7 @@ class Reader:
         self.join_noop(origin, row, words, None)
         return True
 
-    def _answer_noop(self, origin: Origin, group: ReadGroup, row: Row, words: list[Any]) -> bool:
+    def _answer_noop(self, origin: Origin, group: ReadGroup, row: Row, words: Words) -> bool:
         """Answer a no-op after its round. Returns False if it needs the log after all."""
         value = group.error
         if value is None:
@@ -230,7 +229,7 @@ class Reader:
         origin.take(value, row)
         return True
 
-    def sample_noop(self, row: Row, words: list[Any]) -> None:
+    def sample_noop(self, row: Row, words: Words) -> None:
         """Check whether a write would be a no-op now, only to update the score."""
         self.reading = True
         try:
@@ -240,7 +239,7 @@ class Reader:
         finally:
             self.reading = False
 
-    def _try_noop(self, row: Row, words: list[Any]) -> Any:
+    def _try_noop(self, row: Row, words: Words) -> Any:
         """Return a no-op's answer, or NotImplemented. Updates the score."""
         value: Any = NotImplemented
         try:

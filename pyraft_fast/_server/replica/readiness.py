@@ -82,7 +82,7 @@ class Readiness:
             return text
         return f"{text} of {self._target:,} ({100 * (index - began) // (self._target - began)} %)"
 
-    def info(self) -> dict[str, Any]:
+    def info(self) -> dict[str, object]:
         """Return the fields for INFO and metrics."""
         replaying, left = self.is_replaying, max(0, self._target - self._applier.index)
         siblings = self._router.siblings  # a probe asks about the whole machine

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
 
 from pyraft_fast import errors
 from pyraft_fast._server.replica.propose import ANSWER_SECONDS
@@ -41,7 +40,7 @@ class Requests:
         self._arm()
         return self._ids
 
-    def done(self, request_id: int, value: Any, code: str, text: str) -> None:
+    def done(self, request_id: int, value: object, code: str, text: str) -> None:
         """Complete a request, unless it has timed out."""
         future, _ = self._open.pop(request_id, (None, 0.0))
         if future is not None:

@@ -19,6 +19,7 @@ from pyraft_fast._commands.state.computed import (
     outdate,
 )
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import Header, unpackb
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import RaftException, TryAgain
@@ -63,7 +64,7 @@ class Results:
         self._id = self._state[ID] = heading.id
         self._changed, self._changing = 0, heading.changing
 
-    def answer(self, position: int, words: list[Any], is_awaited: bool) -> Any:
+    def answer(self, position: int, words: list[Any], is_awaited: bool) -> object:
         """Store the changes of the call at a position, and return its answer."""
         found = self._results.get(position)
         if found is None:
@@ -87,7 +88,7 @@ class Results:
             outdate(self._store)
 
 
-def not_executed(words: list[Any]) -> TryAgain:
+def not_executed(words: Words) -> TryAgain:
     """The error for a call that has reached the log without a usable result."""
     name = unpinned(str(words[0]).lower())
     return TryAgain(f"'{name}' was not executed: it crossed a change in the cluster; send it again")

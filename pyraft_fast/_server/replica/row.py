@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import is_own_exception
 from pyraft_fast._commands.gate import Signature
+from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DATABASES_MAX
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._server.replica.command_stats import CommandStats
@@ -21,7 +22,7 @@ UNLIMITED: Final = sys.maxsize
 NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected
 
 
-def fail(error: RaftException, node: Any, words: Any) -> None:
+def fail(error: RaftException, node: object, words: Words) -> None:
     """With `error` bound, a handler that raises it."""
     raise error
 
@@ -65,7 +66,7 @@ class Row(Signature):
         self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
         self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
 
-    def chosen_by(self, words: Any) -> Row:
+    def chosen_by(self, words: Words) -> Row:
         """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
         return self if self.waits_if is None or self.waits_if(words) else self.whole
 
@@ -79,7 +80,7 @@ class Row(Signature):
         """A read that answers with `error` in place of this command."""
         return self.as_read(partial(fail, error))
 
-    def perform(self, subject: Any, words: Any) -> Any:
+    def perform(self, subject: object, words: Words) -> object:
         """Run the handler; its exceptions become error values."""
         try:
             value = self.function(subject, words)

@@ -115,7 +115,7 @@ class Rows:
         spec = self._spec(0, name)
         return spec is not None and spec.source is not Source.BUILT_IN
 
-    def find_at(self, offset: int, name: Any) -> Row | None:
+    def find_at(self, offset: int, name: object) -> Row | None:
         """Look up a new call in one worker's table."""
         if not isinstance(name, str):
             return None
@@ -179,7 +179,7 @@ class Rows:
         if error is not None:
             raise error
 
-    def find_logged(self, offset: int, name: Any) -> Row | None:
+    def find_logged(self, offset: int, name: object) -> Row | None:
         """Look up a command from the log. Returns None if this node lacks it."""
         if not isinstance(name, str):
             return None
@@ -280,7 +280,7 @@ class Rows:
         row.offset, row.waits_if = whole.offset, waits_if
         return row
 
-    def _wait(self, whole: Row, node: Any, words: Words) -> Any:
+    def _wait(self, whole: Row, node: object, words: Words) -> object:
         return self.waits.begin(whole, words, whole.offset)
 
     def _count(self, row: Row, name: str) -> None:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -361,7 +361,7 @@ class Stage:
                     staged.numbers[str(once[1])] = integer(once[2])
         return results, errors, min(ends, default=0)
 
-    def _is_first(self, staged: Staged, once: list[Any]) -> bool:
+    def _is_first(self, staged: Staged, once: Sequence[object]) -> bool:
         """Whether RAFT.ONCE will run its write, rather than refuse it or repeat its answer."""
         try:
             if self._host.store.databases.once.admit(once) is not None:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.upgrades import MachineVersions
+from pyraft_fast._commands.words import Words
 from pyraft_fast._server.host import Host
 from pyraft_fast.errors import Unavailable, printable
 from pyraft_fast.future import Future
@@ -76,7 +77,7 @@ class TimerDriver:
         self._is_soon = seconds == 0
         self._timer = None if seconds is None else self._loop.call_later(seconds, self._check)
 
-    def _look(self, late_ms: int) -> tuple[list[list[Any]], float | None]:
+    def _look(self, late_ms: int) -> tuple[list[list[object]], float | None]:
         """The calls that are this much overdue, and the seconds until the next one is."""
         now_ms = self._log_time_ms() + self._host.store.shift_ms - late_ms
         with self._host.data_lock:
@@ -91,14 +92,14 @@ class TimerDriver:
             self._check_in(None if due else seconds)
             self._fire(due)
 
-    def _fire(self, calls: list[list[Any]]) -> None:
+    def _fire(self, calls: list[list[object]]) -> None:
         self._unanswered += len(calls)
         for words in calls:
             answer = Future(words)
             answer.add_done_callback(partial(self._loop.call_soon, partial(self._answered, words)))
             self._submit([*words], answer)
 
-    def _answered(self, words: list[Any], answer: Future) -> None:
+    def _answered(self, words: Words, answer: Future) -> None:
         error = answer.value
         if isinstance(error, Exception) and not isinstance(error, Unavailable) and len(words) == 3:
             # Its write was undone, so a second one has to record the failure.

@@ -184,13 +184,13 @@ class Turn:
             consensus.release()
         return not (self.is_loading or consensus.sleep())
 
-    def _apply(self, record: Any) -> None:
+    def _apply(self, record: bytes | memoryview) -> None:
         if self._stall.is_fetching:
             self._pass_over(record)
         else:
             self._applier.record(record)
 
-    def _apply_watched(self, record: Any, waits: Any) -> None:
+    def _apply_watched(self, record: bytes | memoryview, waits: Any) -> None:
         """Apply a record, and wake the callers that wait for a key that it touched."""
         waits.start_tracking()
         try:
@@ -199,7 +199,7 @@ class Turn:
             hits = waits.stop_tracking()
         waits.touched(hits)
 
-    def _pass_over(self, record: Any) -> None:
+    def _pass_over(self, record: bytes | memoryview) -> None:
         """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
         head, error = _entry.header(record), self._stall.error
         if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self._applier.index:

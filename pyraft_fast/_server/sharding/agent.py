@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.acl import users
+from pyraft_fast._commands.words import Words
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import mover, shared
 from pyraft_fast._server.sharding.entries import BEGIN
@@ -61,7 +62,7 @@ class Agent:
         self._timer.cancel()
         self.links.close()
 
-    def change(self, words: list[Any]) -> Future:
+    def change(self, words: Words) -> Future:
         """Change users, functions or settings in all groups."""
         if words[0] in (users.SET, users.DELETE) and not self.replica.settings.has_secret:
             raise CommandError(f"users could lock the groups out of each other; first {ADVICE}")

@@ -104,7 +104,7 @@ def _shift_ms(meta: Meta) -> int:
     return read_agreement(meta.agreement).shift_ms
 
 
-def _by_store(path: str) -> Iterator[tuple[Any, Item]]:
+def _by_store(path: str) -> Iterator[tuple[object, Item]]:
     store: Any = 0
     for item in read_items(path):
         if item.code == DATABASE:

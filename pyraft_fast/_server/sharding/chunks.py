@@ -8,6 +8,7 @@ keys follow such a deletion as `edits`.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Hashable, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -68,7 +69,7 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
     return chunk
 
 
-def _take_key(stores: list[Store], touched: DirtyKeys, key: Any) -> bytes:
+def _take_key(stores: list[Store], touched: DirtyKeys, key: Hashable) -> bytes:
     touched.keys.pop(key, None)
     touched.followed.pop(key, None)
     if not isinstance(touched, EditRecorder):
@@ -103,7 +104,7 @@ def _is_long(value: Any) -> bool:
     return len(value) > WHOLE_ITEMS_MAX or len(value) * item_bytes > CHUNK_BYTES
 
 
-def _checked(key: Any, packed: bytes) -> bytes:
+def _checked(key: Hashable, packed: bytes) -> bytes:
     if len(packed) > MOVED_KEY_BYTES_MAX:
         raise CommandError(
             f"key {key!r:.100} has more than {MOVED_KEY_BYTES_MAX:,} bytes; larger values move "
@@ -113,7 +114,7 @@ def _checked(key: Any, packed: bytes) -> bytes:
 
 
 def _pack_key(
-    stores: list[Store], key: Any, has_deadlines: bool = True, is_for_older: bool = False
+    stores: list[Store], key: Hashable, has_deadlines: bool = True, is_for_older: bool = False
 ) -> bytes:
     item = [plain_key(key)]
     for store in stores:
@@ -182,7 +183,7 @@ def delete_names(store: Store, packed: list[bytes]) -> None:
     _delete(store, [key_of(unpackb(name)) for name in packed])
 
 
-def _delete(main: Store, names: list[Any]) -> None:
+def _delete(main: Store, names: Sequence[Hashable]) -> None:
     def delete(found: list[Any], store: Store) -> None:
         for key in found:
             store.delete(key)

@@ -15,7 +15,7 @@ from pyraft_fast.errors import CommandError
 T = TypeVar("T")
 
 
-def encode(value: Any) -> bytes:
+def encode(value: object) -> bytes:
     """Encode plain data, structs and `Slots`."""
     return msgspec.msgpack.encode(value, enc_hook=lambda slots: slots.ranges)
 
@@ -37,6 +37,6 @@ def invoke(receiver: object, verb: str, arguments: bytes) -> Any:
 
 
 @cache
-def _parameters(method: Callable[..., Any]) -> Any:
+def _parameters(method: Callable[..., object]) -> Any:
     hints = get_type_hints(method, include_extras=True)
     return GenericAlias(tuple, tuple(kind for name, kind in hints.items() if name != "return"))

@@ -49,14 +49,14 @@ VIEWS: Final[dict[str, Callable[[TopologyView], Any]]] = {
     "RAFT.LINK <HELLO|PROVE|CALL> argument ...", "0.3.0", "Carries the calls between groups.",
     before_auth=True, acl="connection", before_joining=True,
 )  # fmt: skip
-def link(connection: Any, words: Words) -> Any:
+def link(connection: Any, words: Words) -> object:
     handler = connection.front.rows.router.commands.get(LINK)
     if handler is None:
         raise TryAgain("this node was not started with --group or --groups")
     return handler(connection.caller, words)
 
 
-def _slot(word: Any) -> int:
+def _slot(word: object) -> int:
     slot = integer(word, "Invalid or out of range slot")
     if not 0 <= slot < SLOTS:
         raise CommandError("Invalid or out of range slot")
@@ -96,7 +96,7 @@ class GroupCommands:
             LINK: self._link,
         }
 
-    def _link(self, caller: Any, words: Words) -> Any:
+    def _link(self, caller: Any, words: Words) -> object:
         agent, step = self._agent, (option(words[1]), len(words))
         if step == ("HELLO", 3):
             caller.proof = ProofState(raw(words[2]))
@@ -109,25 +109,25 @@ class GroupCommands:
         request = GroupRequest(self._replica, agent.links, agent.gossip, words[2])
         return self._replica.spawn(request.answer(words[3], words[4], raw(words[5])))
 
-    def _function(self, node: Context, words: Words) -> Any:
+    def _function(self, node: Context, words: Words) -> object:
         if option(words[1]) in ("DELETE", "FLUSH", "LOAD", "RESTORE"):
             return self._agent.change([FUNCTION, *words[1:]])
         return self._read(lambda: do_function(node, words))
 
-    def _read(self, function: Callable[[], Any]) -> Any:
-        async def read() -> Any:
+    def _read(self, function: Callable[[], object]) -> object:
+        async def read() -> object:
             return function()
 
         return self._replica.answer(read)
 
-    def _confirm(self, act: Callable[..., Any], *arguments: Any) -> Any:
+    def _confirm(self, act: Callable[..., Any], *arguments: Any) -> object:
         async def confirm() -> Status:
             await act(*arguments)
             return OK
 
         return self._replica.answer(confirm)
 
-    def _cluster(self, node: Context, words: Words) -> Any:
+    def _cluster(self, node: Context, words: Words) -> object:
         name = option(words[1])
         if name not in VIEWS and name not in self._subcommands:
             raise subcommand_error("cluster", words[1])
@@ -144,24 +144,24 @@ class GroupCommands:
     def _replicas(self, words: Words) -> list[str]:
         return replicas_in(TopologyView(self._agent).nodes(), str(words[2]))
 
-    def _keys(self, word: Any) -> list[Any]:
+    def _keys(self, word: object) -> list[object]:
         slot, store = _slot(word), self._router.store
         slots = Slots.of([(slot, slot)]) & self._router.joined.owned
         return list(filter(store.has, keys_in(dict.keys(store.data), slots.flags))) if slots else []
 
-    def _get_keys(self, words: Words) -> list[Any]:
+    def _get_keys(self, words: Words) -> list[object]:
         count = integer(words[3])
         if count < 0:
             raise CommandError("Invalid slot or number of keys")
         return self._keys(words[2])[:count]
 
-    def _group_of(self, node_id: Any) -> int:
+    def _group_of(self, node_id: object) -> int:
         group = self._router.topology.group_of(str(node_id))
         if group is None:
             raise CommandError(f"Unknown node {cited(node_id):.128}")
         return group
 
-    def _migrate(self, words: Words) -> Any:
+    def _migrate(self, words: Words) -> object:
         """MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ...]"""
         if len(words) > 2 * SLOTS:
             raise CommandError("too many slot ranges")
@@ -182,11 +182,11 @@ class GroupCommands:
             at = end + 2
         return self._confirm(self._replica.log, "plan", wanted)
 
-    def _ungroup(self, words: Words) -> Any:
+    def _ungroup(self, words: Words) -> object:
         check_end(self._router.joined)
         if self._replica.settings.group_number is not None:
             raise CommandError("first restart every node without --groups and --group")
         return self._confirm(self._replica.propose, [ENTRY, END, encode([])], rules.GROUP_END)
 
-    def _forget(self, words: Words) -> Any:
+    def _forget(self, words: Words) -> object:
         return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from types import SimpleNamespace
@@ -55,12 +55,12 @@ PIECE_BYTES = 256 * KIB
 PIECE_WEIGHT: Final = 8  # a byte of a piece takes longer to apply than others
 
 
-def plain_key(key: Any) -> Any:
+def plain_key(key: Hashable) -> object:
     """Programs may use tuples as keys, which msgpack would turn into lists."""
     return key if type(key) is str else list(freeze(key))
 
 
-def key_of(plain: Any) -> Any:
+def key_of(plain: Any) -> object:
     """The inverse of `plain_key`."""
     return plain if type(plain) is str else thaw(*plain)
 
@@ -96,7 +96,7 @@ class EditRecorder(DirtyKeys):
         """Whether a value is partly sent. Further keys wait, so that few copies are in memory."""
         return bool(self._copies or self._parts)
 
-    def follow(self, key: Any, stores: list[Store]) -> None:
+    def follow(self, key: Hashable, stores: list[Store]) -> None:
         """Queue a key's values in these stores, and from here on every write to it."""
         self.followed[key] = object()
         for store in stores:
@@ -132,7 +132,7 @@ class EditRecorder(DirtyKeys):
                 edit = ["run", plain_key(key), store.number, store.now_ms, store.wall_ms, command]
                 self._append(key, packb(edit))
 
-    def _add_fields(self, store: Store, key: Any, words: Words) -> None:
+    def _add_fields(self, store: Store, key: Hashable, words: Words) -> None:
         """Queue the present state of the fields that these words may name."""
         value, names = store.data.live(key), [word for word in words if type(word) in FIXED]
         self.expired(key, store.number, [name for name in names if name not in value])
@@ -141,7 +141,7 @@ class EditRecorder(DirtyKeys):
                 found = _hash_of([(f, text, value.deadline(f)) for f, text in found.items()])
             self._append(key, packb(["add", plain_key(key), store.number, *freeze(found)]))
 
-    def expired(self, key: Any, database: int | str, fields: list[Any] | None) -> None:
+    def expired(self, key: Hashable, database: int | str, fields: Sequence[object] | None) -> None:
         is_plain = fields is not None and FIXED.issuperset(map(type, fields))
         if not (is_plain and self.sends_fields and key in self.followed):
             self.touch(key)
@@ -157,11 +157,11 @@ class EditRecorder(DirtyKeys):
             for key in self.followed if store.deadlines else ():
                 self._add_deadline(key, store)
 
-    def _add_deadline(self, key: Any, store: Store) -> None:
+    def _add_deadline(self, key: Hashable, store: Store) -> None:
         if (deadline := store.deadlines.get(key)) is not None:
             self._append(key, packb(["expire", plain_key(key), store.number, deadline]))
 
-    def _append(self, key: Any, item: bytes | Iterator[bytes]) -> None:
+    def _append(self, key: Hashable, item: bytes | Iterator[bytes]) -> None:
         self._queue.append((key, self.followed[key], item))
         self.queued += 1
         self.queued_bytes += len(item) if isinstance(item, bytes) else 0
@@ -243,7 +243,10 @@ def _stream_of(blocks: list[Any]) -> Stream:
 
 
 def _packed(
-    head: list[Any], items: Iterator[Any], make: Callable[[Any], Any], first: bytes | None = None
+    head: Sequence[object],
+    items: Iterator[object],
+    make: Callable[[Any], Any],
+    first: bytes | None = None,
 ) -> Iterator[bytes]:
     """The sizes of the items are not known, so each piece is sized after the one before."""
     yield first or packb([*head, *freeze(make([]))])
@@ -292,7 +295,7 @@ def take_parts(main: Store) -> list[bytes]:
     return main.databases.change(STORE, ENTRY, take) if names else []
 
 
-def _add(key: Any, ahead_ms: int, code: int, plain: Any, store: Store) -> None:
+def _add(key: Hashable, ahead_ms: int, code: int, plain: object, store: Store) -> None:
     shift_clock(code, plain, ahead_ms)
     if key not in store.data:
         store.load_item(key, code, plain, None)
@@ -317,7 +320,9 @@ def _add(key: Any, ahead_ms: int, code: int, plain: Any, store: Store) -> None:
         value.update(piece)
 
 
-def _run(key: Any, ahead_ms: int, now_ms: int, wall_ms: int, words: Words, store: Store) -> None:
+def _run(
+    key: Hashable, ahead_ms: int, now_ms: int, wall_ms: int, words: Words, store: Store
+) -> None:
     clocks = store.now_ms, store.shift_ms
     store.now_ms, store.shift_ms = now_ms + ahead_ms, wall_ms - now_ms - ahead_ms
     try:
@@ -327,7 +332,7 @@ def _run(key: Any, ahead_ms: int, now_ms: int, wall_ms: int, words: Words, store
         store.now_ms, store.shift_ms = clocks
 
 
-def _expire(key: Any, ahead_ms: int, deadline: int, store: Store) -> None:
+def _expire(key: Hashable, ahead_ms: int, deadline: int, store: Store) -> None:
     store.set_deadline(key, shifted(deadline, ahead_ms) or 0)
 
 

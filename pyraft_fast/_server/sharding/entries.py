@@ -113,7 +113,7 @@ class GroupEntries(Moves):
                     del directory.groups[number]
         directory.version += 1
 
-    def do_change(self, words: bytes, has_password: bool) -> Any:
+    def do_change(self, words: bytes, has_password: bool) -> object:
         """Change users, functions or settings."""
         result = shared.change(self._node, unpackb(words))
         if has_password:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
@@ -30,7 +29,7 @@ def make_route(name: str, table: bytearray) -> Route:
     return Route(table, (keys.first, keys.last, keys.step))
 
 
-def keys_of(name: str, words: Words) -> list[Any]:
+def keys_of(name: str, words: Words) -> list[object]:
     """The keys of a call. A malformed call has none, and its handler will refuse it."""
     spec = SPECS[name]
     try:

@@ -39,7 +39,7 @@ NOT_LISTED: Final = "the calling group is not in this node's directory"
 NOT_REPEATED: Final = frozenset({"change", "write"})  # all other verbs are idempotent
 
 
-async def _ask(line: AsyncLine, *words: Any) -> bytes:
+async def _ask(line: AsyncLine, *words: object) -> bytes:
     reply = await line.ask(encode_command(["RAFT.LINK", *words]))[0]
     if not isinstance(reply, ReplyError):
         return raw(str(reply))
@@ -61,7 +61,7 @@ class Links:
         self,
         group: int,
         verb: str,
-        *arguments: Any,
+        *arguments: object,
         kind: Any = Any,
         seconds: float = CALL_SECONDS,
         only: str = "",

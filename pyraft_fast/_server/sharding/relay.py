@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import deque
-from typing import Any, Final
+from typing import Final
 
+from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import KIB, RELAY_BYTES_MAX, RELAY_SECONDS_MAX
 from pyraft_fast._native._entry import packb
 from pyraft_fast._server.sharding.links import Links
@@ -93,12 +94,12 @@ class Relay:
                 return True
         return False
 
-    def put_back(self, words: list[Any], offset: int) -> None:
+    def put_back(self, words: Words, offset: int) -> None:
         """Return an element whose client has left, although its slot has moved since the pop."""
         self._writes += 1
         self._replica.spawn(self._write(words, offset))
 
-    async def _write(self, words: list[Any], offset: int) -> None:
+    async def _write(self, words: Words, offset: int) -> None:
         router = self._replica.router
         slot = router.slot(str(words[0]).lower(), words)
         try:

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.sharding.codec import encode
@@ -51,11 +52,11 @@ class Replica(ABC):
         """Why this node is not ready, or an empty string."""
 
     @abstractmethod
-    def propose(self, words: list[Any], level: int = rules.GROUPS) -> Future:
+    def propose(self, words: Words, level: int = rules.GROUPS) -> Future:
         """Write an entry of the system's own. The future has its result once it is applied here."""
 
     @abstractmethod
-    def write(self, words: list[Any], offset: int) -> Future:
+    def write(self, words: Words, offset: int) -> Future:
         """Write a command that was admitted before."""
 
     @abstractmethod
@@ -79,7 +80,7 @@ class Replica(ABC):
         """Whether this group has a node with that id."""
         return any(member["nid"] == nid for member in self.members())
 
-    def log(self, verb: str, *arguments: Any) -> Future:
+    def log(self, verb: str, *arguments: object) -> Future:
         """Write one of the entries in `entries` or `moves`."""
         return self.propose([ENTRY, verb, encode(arguments)])
 
@@ -113,7 +114,7 @@ class Replica(ABC):
         off or removed may have old users, so it must reach its own leader first.
         """
 
-        async def run(was_current: bool) -> Any:
+        async def run(was_current: bool) -> object:
             await self.catch_up()
             if not was_current:
                 raise TryAgain("this node was catching up; the command was not executed")

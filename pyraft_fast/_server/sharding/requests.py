@@ -97,7 +97,7 @@ class GroupRequest:
             raise OutOfMemory("the target is too close to its maxmemory")
         await self._replica.log("put", self._sender, number, place, chunk, is_last)
 
-    async def do_settle(self, number: int, message: str) -> Any:
+    async def do_settle(self, number: int, message: str) -> object:
         return await self._replica.log("settle", self._sender, number, message)
 
     # Shared state
@@ -133,7 +133,7 @@ class GroupRequest:
         await self._replica.log("close")
         await self._spread()
 
-    async def do_change(self, words: bytes) -> Any:
+    async def do_change(self, words: bytes) -> object:
         """Change users, functions or settings. The answer means that all groups have the change."""
         try:
             await self._ask_all("staying")
@@ -171,7 +171,7 @@ class GroupRequest:
             raise Uncertain(f"the change was made, but has yet to reach {error}") from None
 
     async def _ask_all(
-        self, verb: str, *arguments: Any, kind: Any = Any, without: int | None = None
+        self, verb: str, *arguments: object, kind: object = Any, without: int | None = None
     ) -> list[Any]:
         calls = [
             self._replica.spawn(self._links.call(group, verb, *arguments, kind=kind))

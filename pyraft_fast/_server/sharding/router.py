@@ -50,16 +50,18 @@ class DirtyKeys:
     def __len__(self) -> int:
         return len(self.keys) + len(self.sessions)
 
-    def touch(self, key: Any) -> None:
+    def touch(self, key: object) -> None:
         """Have a key copied anew."""
         self.keys[key] = None
         self.followed.pop(key, None)
 
-    def expired(self, key: Any, database: int | str, fields: list[Any] | None) -> None:
+    def expired(self, key: object, database: int | str, fields: list[Any] | None) -> None:
         """Take note that these fields of a hash have expired, or for None the whole key."""
         self.touch(key)
 
-    def record(self, store: Store, name: str, words: Words, keys: list[Any], result: Any) -> None:
+    def record(
+        self, store: Store, name: str, words: Words, keys: list[Any], result: object
+    ) -> None:
         """Take note of a write to moving keys, which has returned or raised `result`."""
         for key in keys:
             self.touch(key)
@@ -181,7 +183,7 @@ class Router:
 
     # When a command arrives
 
-    def admit(self, caller: Caller, command: Signature, words: Words) -> Any:
+    def admit(self, caller: Caller, command: Signature, words: Words) -> object:
         """The gate's verdict on a command that is not simply in a served slot."""
         if caller.is_nested:
             return None if self._script_slot is None else self._admit_from_script(command, words)
@@ -220,7 +222,7 @@ class Router:
         is_awaited = self.topology.owners[slot] in self.topology.awaited
         return self._wait(caller, error) if is_awaited else error
 
-    def _admit_early(self, caller: Caller, command: Signature) -> Any:
+    def _admit_early(self, caller: Caller, command: Signature) -> object:
         uses_data = command.read or command.write
         if not uses_data and (self._gate.startup is not None or not caller.is_client):
             return None  # the gate's rules for a starting node have allowed it
@@ -228,7 +230,7 @@ class Router:
             return None
         return self._wait(caller, self._not_joined())
 
-    def _wait(self, caller: Caller, error: RaftException, seconds: float = WAIT_SECONDS) -> Any:
+    def _wait(self, caller: Caller, error: RaftException, seconds: float = WAIT_SECONDS) -> object:
         if self._gate.closed is not None or not caller.wait_seconds:
             return self._gate.closed or error
         return self._gate.wait(caller, error, seconds)
@@ -257,11 +259,11 @@ class Router:
         is_served = self.state is None or self.table[slot] <= LEAVING
         return None if is_served else self.topology.redirect(slot)
 
-    def serves(self, key: Any) -> bool:
+    def serves(self, key: object) -> bool:
         """Whether commands on this key may run here now."""
         return self.table[slot_of(key)] <= LEAVING
 
-    def run_write(self, name: str, run: Handler, node: Context, words: Words) -> Any:
+    def run_write(self, name: str, run: Handler, node: Context, words: Words) -> object:
         """Run a write, and record what it did if this node is copying its keys."""
         touched = self.touched
         if touched is None:
@@ -285,7 +287,7 @@ class Router:
         touched.record(node.store, name, given, keys, result)
         return result
 
-    def run_script(self, name: str, run: Handler, node: Context, words: Words) -> Any:
+    def run_script(self, name: str, run: Handler, node: Context, words: Words) -> object:
         """Run a script's command, and keep its calls in the slot of its keys."""
         slot = self.slot(name, words)
         self.check(slot)
@@ -320,7 +322,7 @@ class Router:
             self._gate.script_routes[name] = make_route(name, self._script_table)
         return None
 
-    def _expired(self, key: Any, database: int = 0, fields: list[Any] | None = None) -> bool:
+    def _expired(self, key: object, database: int = 0, fields: list[Any] | None = None) -> bool:
         """Whether clients must not hear of what has expired, because another group has the key."""
         status = self.table[slot_of(key)]
         touched = self.touched

@@ -72,7 +72,7 @@ def close(store: Store) -> None:
         store.databases.users.change(users.DEFAULT, ["resetpass"])
 
 
-def change(node: Context, words: Words) -> Any:
+def change(node: Context, words: Words) -> object:
     """Apply one of `CHANGES`. True stands for OK."""
     if words[0] not in CHANGES:
         raise CommandError("this is not a change to shared state")
@@ -80,7 +80,7 @@ def change(node: Context, words: Words) -> Any:
     return True if isinstance(result, Status) else result
 
 
-def _change_functions(node: Context, words: Words) -> Any:
+def _change_functions(node: Context, words: Words) -> object:
     """Cluster clients send FUNCTION to every group, so repeating a change is not an error."""
     known, verb = node.store.libraries.known, option(words[1])
     names = {library.code: name for name, library in known.items()}

@@ -50,7 +50,7 @@ class Siblings:
         owners = {claim.owner for claim in self._topology.claims}
         return [group for group in self.addresses if group in owners]
 
-    async def _ask(self, group: int, verb: str, *arguments: Any) -> Any:
+    async def _ask(self, group: int, verb: str, *arguments: object) -> Any:
         only = self.addresses[group]
         return await self._links.call(group, verb, *arguments, seconds=ANSWER_SECONDS, only=only)
 

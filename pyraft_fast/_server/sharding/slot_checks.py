@@ -10,7 +10,7 @@ from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.spec import CommandSpec, Source, not_in_groups
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.watches import WATCH
-from pyraft_fast._commands.words import Handler, Words
+from pyraft_fast._commands.words import Handler, Reply, Words
 from pyraft_fast._native._routing import RoutedHandler, keys_in, slot_of
 from pyraft_fast._server.sharding import keys
 from pyraft_fast._server.sharding.entries import apply_entry
@@ -33,14 +33,14 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
     if spec.keyspace in _BY_KEYSPACE:
         return partial(_BY_KEYSPACE[spec.keyspace], router, run)
 
-    def checked(context: Context, words: Words) -> Any:
+    def checked(context: Context, words: Words) -> object:
         error = keys.unsupported(spec, words)
         if error is not None:
             raise error
         router.check(router.slot(name, words))
         return router.run_write(name, run, context, words) if writes else run(context, words)
 
-    def once(context: Context, words: Words) -> Any:
+    def once(context: Context, words: Words) -> object:
         wrapped = words[WRAPPED_AT:]
         inner = router.route(str(wrapped[0]).lower()) if wrapped else None
         return (run if inner is not None and inner.is_served(wrapped) else checked)(context, words)
@@ -88,38 +88,38 @@ def _refuse_unshared(context: Context, words: Words) -> None:
     raise TryAgain("the cluster has just been divided into groups; send the command again")
 
 
-def _watch(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _watch(router: Router, run: Handler, context: Context, words: Words) -> object:
     for key in words[2]:
         router.check(slot_of(key))
     return run(context, words)
 
 
-def _evict(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _evict(router: Router, run: Handler, context: Context, words: Words) -> object:
     words = [*words[:2], *filter(router.serves, words[2:])]
     return router.run_write("raft.evict", run, context, words)
 
 
-def _flush(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _flush(router: Router, run: Handler, context: Context, words: Words) -> object:
     Moves(router.store, router.joined).interrupt()
     router.save(router.joined)
     return run(context, words)
 
 
-def _visible(router: Router, found: list[Any]) -> list[Any]:
+def _visible(router: Router, found: list[Any]) -> list[object]:
     state = router.joined
     return keys_in(found, state.owned.flags) if state.hidden else found
 
 
-def _keys(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _keys(router: Router, run: Handler, context: Context, words: Words) -> Reply:
     return _visible(router, run(context, words))
 
 
-def _scan(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _scan(router: Router, run: Handler, context: Context, words: Words) -> Reply:
     cursor, found = run(context, words)
     return [cursor, _visible(router, found)]
 
 
-def _dbsize(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _dbsize(router: Router, run: Handler, context: Context, words: Words) -> object:
     count, hidden = run(context, words), router.joined.hidden
     if not hidden:
         return count
@@ -128,7 +128,7 @@ def _dbsize(router: Router, run: Handler, context: Context, words: Words) -> Any
     return count - (sum(map(store.is_live, found)) if store.has_due else len(found))
 
 
-def _randomkey(router: Router, run: Handler, context: Context, words: Words) -> Any:
+def _randomkey(router: Router, run: Handler, context: Context, words: Words) -> object:
     for _ in range(100):
         key = run(context, words)
         if key is None or _visible(router, [key]):

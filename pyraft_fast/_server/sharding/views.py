@@ -40,7 +40,7 @@ class TopologyView:
         """CLUSTER MYID."""
         return member_id(self._state.token, self._agent.replica.settings.nid)
 
-    def slots(self) -> list[Any]:
+    def slots(self) -> list[object]:
         """CLUSTER SLOTS."""
         found: list[Any] = []
         for _, report, slots in self._groups:
@@ -124,7 +124,7 @@ class TopologyView:
             "message": move.message,
         })  # fmt: skip
 
-    def groups(self) -> list[Any]:
+    def groups(self) -> list[object]:
         """RAFT.GROUPS."""
         return [
             Map({
@@ -138,7 +138,7 @@ class TopologyView:
             for number, report, slots in self._groups
         ]  # fmt: skip
 
-    def figures(self) -> dict[str, Any]:
+    def figures(self) -> dict[str, object]:
         """The figures for metrics and the status page."""
         groups = [
             {"group": number, "slots": len(slots), "up": report.is_serving}

@@ -87,7 +87,7 @@ class SnapshotWriter:
         """Whether an automatic snapshot may begin now."""
         return self._pid == 0 and self._loop.time() >= self._not_before
 
-    def start(self, meta: Meta, items: Callable[[], Iterable[Any]]) -> None:
+    def start(self, meta: Meta, items: Callable[[], Iterable[object]]) -> None:
         """Fork a child that writes `items()`, which must be the data at `meta.index`."""
         if self.busy:
             return

@@ -80,7 +80,7 @@ class LoopRun:
     """A coroutine function in an event loop. `on_done` is called when it has ended."""
 
     def __init__(
-        self, task: Task, given: tuple[Any, ...], loop: asyncio.AbstractEventLoop,
+        self, task: Task, given: tuple[object, ...], loop: asyncio.AbstractEventLoop,
         on_done: Callable[[], None],
     ) -> None:  # fmt: skip
         self.title = title_of(task)
@@ -131,7 +131,7 @@ class LoopRun:
 class ThreadRun:
     """A function in its own thread, which watches an event to know when to stop."""
 
-    def __init__(self, task: Task, given: tuple[Any, ...], on_done: Callable[[], None]) -> None:
+    def __init__(self, task: Task, given: tuple[object, ...], on_done: Callable[[], None]) -> None:
         self.title = title_of(task)
         self._ending = threading.Event()
         self._call: Callable[[], object] = partial(task, *given, self._ending)

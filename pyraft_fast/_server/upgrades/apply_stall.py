@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
@@ -41,7 +41,7 @@ ACCEPT: Final = (
 UNSTATED: Final = Meaning(1, 0, False)
 
 
-def check_known(index: int, record: Any, foreign: dict[str, Meaning]) -> None:
+def check_known(index: int, record: bytes | memoryview, foreign: dict[str, Meaning]) -> None:
     """Raise CannotApply if an entry has one of the commands that only other nodes can run."""
     for offset, words in _entry.decode_record(record):
         if (offset, words[0]) == (SYSTEM_OFFSET, EXEC):

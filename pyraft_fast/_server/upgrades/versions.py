@@ -59,6 +59,7 @@ from pyraft_fast._commands.upgrades import (
     early_pin,
     is_converting,
 )
+from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.members import Members
@@ -128,7 +129,7 @@ def needs_upgrade(name: str, older: list[str], silent: list[str]) -> TryAgain:
     )
 
 
-def do_agree(node: Context, words: list[Any]) -> bool:
+def do_agree(node: Context, words: Words) -> bool:
     """Apply `AGREE index agreement`, if the current agreement is still that of entry `index`."""
     store = node.store
     if store.agreement.index != words[1]:
@@ -716,7 +717,7 @@ class Versions:
         ):
             return ours.function
 
-        def refused(node: Any, words: Any) -> None:
+        def refused(node: object, words: Words) -> None:
             if is_early or isinstance(meaning, Meaning):
                 raise early_pin(agreement, low)
             # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
@@ -759,7 +760,7 @@ class Versions:
             not isinstance(meaning, Meaning) and silent.issuperset(meaning) for meaning in known
         )
 
-    def info(self) -> dict[str, Any]:
+    def info(self) -> dict[str, object]:
         """What INFO shows."""
         agreement = self.host.store.agreement
         refused = [

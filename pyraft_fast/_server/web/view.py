@@ -13,7 +13,7 @@ EXPIRY_WARNING_DAYS: Final = 14
 DOWN_MS: Final = 5000  # of silence, as in INFO
 
 
-def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, Any]:
+def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, object]:
     """Return the object that `page/status.js` displays."""
     return {
         "node": {
@@ -61,7 +61,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, Any]
     }
 
 
-def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, Any]:
+def _member(member: Mapping[str, Any], info: Mapping[str, Any]) -> dict[str, object]:
     nid = member["nid"]
     role = "follower" if member["role"] == "voter" else member["role"]
     shown = {"id": nid, "address": member["addr"], "here": nid == info["nid"]}
