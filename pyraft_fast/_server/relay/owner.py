@@ -54,9 +54,9 @@ class Owner:
             self._timer.cancel()
         if self.clients:
             info = self.engine.info()
-            status = {name: info[name] for name in INFO_FIELDS if name in info}
-            status.update(role=self.engine.role, level=self.journal.store.level)
-            data = frame("status", status)
+            status: dict[str, object] = {name: info[name] for name in INFO_FIELDS if name in info}
+            level = self.journal.store.level
+            data = frame("status", {**status, "role": self.engine.role, "level": level})
             for client in self.clients:
                 if client.has_space.is_set():
                     client.send(data)

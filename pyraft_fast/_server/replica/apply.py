@@ -7,7 +7,7 @@ the data.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
@@ -259,7 +259,7 @@ class Applier:
     ) -> None:
         """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
         done = answered = 0
-        piece: list[tuple[int, list[Any]]] = []
+        piece: Sequence[tuple[int, Words]] = []
         while True:
             if source is not None:
                 piece = source.take(AT_ONCE_MAX)
@@ -278,7 +278,7 @@ class Applier:
             check(False, "a command for each op", len(ops), done)
 
     def _apply(
-        self, commands: list[tuple[int, list[Any]]], done: int, known: dict[str, Any]
+        self, commands: Sequence[tuple[int, Words]], done: int, known: dict[str, Any]
     ) -> None:
         """Execute commands that have no local client. `done` is the position of the first."""
         for offset, words in commands:
@@ -288,7 +288,7 @@ class Applier:
 
     def _answer(
         self,
-        commands: list[tuple[int, list[Any]]],
+        commands: Sequence[tuple[int, Words]],
         done: int,
         ops: Ops,
         answered: int,

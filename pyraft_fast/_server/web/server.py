@@ -20,7 +20,7 @@ import socket
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import resources
 from typing import Any, Final, NamedTuple, Protocol
@@ -28,7 +28,6 @@ from typing import Any, Final, NamedTuple, Protocol
 from aiohttp import hdrs, web
 from aiohttp.web_protocol import RequestHandler
 
-from pyraft_fast._commands.words import Words
 from pyraft_fast._config.address import is_loopback
 from pyraft_fast._limits import (
     HTTP_CONNECTION_SECONDS_MAX,
@@ -92,7 +91,7 @@ class WebHost(Protocol):
     def may_view(self, name: str, password: str) -> bool:
         """Whether this user may see the figures."""
 
-    def submit(self, words: Words) -> Future:
+    def submit(self, words: Sequence[object]) -> Future:
         """Run a command with all permissions."""
 
 
