@@ -126,5 +126,5 @@ SLOTS: Final = 16384  # as in Redis Cluster
 GROUPS_MAX: Final = 64
 MOVES_MAX: Final = 64  # unfinished moves from one group, and finished ones that it remembers
 MOVED_KEY_BYTES_MAX: Final = 60 * MIB  # a key must fit into one command
-RELAY_BYTES_MAX: Final = 16 * MIB  # published messages that wait for one other group
-RELAY_SECONDS_MAX: Final = 10.0  # that they wait for it
+FORWARD_BYTES_MAX: Final = 16 * MIB  # published messages that wait for one other group
+FORWARD_SECONDS_MAX: Final = 10.0  # that they wait for it

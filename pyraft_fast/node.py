@@ -31,7 +31,7 @@ from pyraft_fast._node.peer import Peer
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.restore import import_snapshot, locate
-from pyraft_fast._server.tasks.lease import Lease
+from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.client._retrier import Retrier, RetryingCalls
 from pyraft_fast.client._rules import TIMEOUT_SECONDS
@@ -74,8 +74,8 @@ def _add_zookeeper(settings: Settings, port: int) -> None:
     from pyraft_fast._server.zookeeper.server import Server
     from pyraft_fast._server.zookeeper.tree import Tree
 
-    # A leader of release 0.4 expires sessions in a leader task, so all nodes need the lease.
-    settings.machines = [*settings.machines, Tree, Lease]
+    # A leader of release 0.4 expires sessions in a leader task, so all nodes need the lock.
+    settings.machines = [*settings.machines, Tree, TaskLock]
     settings.services = [*settings.services, Server(port)]
 
 
@@ -116,7 +116,7 @@ class RaftNode(NodeContextManager):
         self._retrier = Retrier(self)
         self._supervisor = TaskSupervisor(self, self.engine.submit, settings.leader_tasks)
         if self._supervisor:
-            self.machines.add(Lease)
+            self.machines.add(TaskLock)
             self.engine.on_event = self._supervisor.wake
 
     # State

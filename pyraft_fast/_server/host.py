@@ -1,4 +1,4 @@
-"""What the engine needs from its node. Tests implement it with something smaller."""
+"""The engine's interface to its node. Tests implement it with something smaller."""
 
 from __future__ import annotations
 

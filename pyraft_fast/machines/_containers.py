@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from functools import partialmethod
 from typing import Any
 
-from pyraft_fast._commands.state import leases, rules
+from pyraft_fast._commands.state import rules, ttl_pause
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.machines._forms import Form
 from pyraft_fast.machines._state import StoredDict, Work
@@ -96,8 +96,8 @@ class CounterTable(StoredDict):
     _keep_positive = vars(Counter)["_keep_positive"]  # which those operators call
 
 
-class LeaseTable(StoredDict):
-    """A table whose deadlines move after an outage; see `_commands.state.leases`."""
+class PausedTtlTable(StoredDict):
+    """A table whose deadlines move after an outage; see `_commands.state.ttl_pause`."""
 
     def enter(self) -> None:
         """A read sees an item until the log removes it, since an outage may yet extend it."""
@@ -106,15 +106,15 @@ class LeaseTable(StoredDict):
             self.store.now_ms = self.work.store.entry_ms
 
     def capture(self, captured: list[Any]) -> None:
-        """Also record that this table has leases."""
-        if self.deadlines and self.title not in self.work.databases.enter(leases.TABLES).data:
-            captured.append((leases.TABLES, {self.title: True}, {}, ()))
+        """Also record that this table has TTLs to pause."""
+        if self.deadlines and self.title not in self.work.databases.enter(ttl_pause.TABLES).data:
+            captured.append((ttl_pause.TABLES, {self.title: True}, {}, ()))
         super().capture(captured)
 
     def put(self, store: Store) -> None:
         """The same for a write that has run on every node."""
         if self.deadlines and self.work.store.level >= rules.LEASES:
-            leases.register(self.work.databases, self.title)
+            ttl_pause.register(self.work.databases, self.title)
         super().put(store)
 
 

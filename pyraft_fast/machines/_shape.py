@@ -21,7 +21,7 @@ from pyraft_fast.machines._arguments import ArgumentIntake, intake_of
 from pyraft_fast.machines._attributes import ImplicitField, implicit_fields
 from pyraft_fast.machines._codecs import Foreign, ItemsCodec, MapCodec, Model, factory_of
 from pyraft_fast.machines._constraints import annotate, check_of
-from pyraft_fast.machines._containers import CounterTable, DefaultTable, LeaseTable
+from pyraft_fast.machines._containers import CounterTable, DefaultTable, PausedTtlTable
 from pyraft_fast.machines._forms import Form, explained, reading
 from pyraft_fast.machines._index import Index
 from pyraft_fast.machines._machine import Command, Converter, Machine, check_names
@@ -288,7 +288,7 @@ def _table(kind: type[Machine], name: str, hint: Any, annotated: Any) -> tuple[F
 
 def _table_class(where: str, origin: Any, default: Any, values: Form) -> Callable[..., StoredDict]:
     if origin is not defaultdict:
-        return {Counter: CounterTable, Leases: LeaseTable}.get(origin, StoredDict)
+        return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
     try:
         factory = getattr(default, "default_factory", None) or factory_of(values.codec)
     except TypeError:

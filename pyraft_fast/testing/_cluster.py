@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta, timezone
 from typing import Any, Final, TypeVar
 
-from pyraft_fast._commands.state import leases
+from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._native import _entry
 from pyraft_fast.errors import (
@@ -236,7 +236,7 @@ class Cluster:
         self._term += 1
         self._assign_roles()
         self._tick()
-        if leases.is_paused(leader.node.store.databases):
+        if ttl_pause.is_paused(leader.node.store.databases):
             self._tick()
 
     def _assign_roles(self) -> None:

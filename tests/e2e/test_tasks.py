@@ -14,7 +14,7 @@ import pytest
 
 from pyraft_fast import Node
 from pyraft_fast._server.tasks import runs, supervisor
-from pyraft_fast._server.tasks.lease import Lease
+from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.node import RaftNode
 from tests.e2e.cluster import eventually, free_port
@@ -56,7 +56,7 @@ def test_a_task_that_fails_starts_anew_and_one_that_returns_is_done(
         index = node.index
         eventually(lambda: node.index > index + 5)  # renewals
         assert begun.count("returns 1 1") == begun.count("returns too") == 1
-        assert node.sync[Lease].renew(1, 1) is True
+        assert node.sync[TaskLock].renew(1, 1) is True
     assert len(begun) == 10
     said = [one for one in caplog.records if one.levelno >= logging.ERROR]
     assert len(said) == 6
@@ -88,7 +88,7 @@ def test_coroutines_run_in_the_loop_of_the_program(tmp_path: Path) -> None:
 def test_a_task_that_does_not_end_holds_nobody_up_for_ever(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(supervisor, "LEASE_SECONDS", 0.3)
+    monkeypatch.setattr(supervisor, "LOCK_SECONDS", 0.3)
     monkeypatch.setattr(supervisor, "HELD_SECONDS", 0.2)
     monkeypatch.setattr(supervisor, "RENEW_SECONDS", 0.02)
     begun, free = threading.Event(), threading.Event()
@@ -116,18 +116,18 @@ def test_a_function_with_the_wrong_signature_is_refused_as_a_task(tmp_path: Path
     make(tmp_path, partial(three, more="words"), lambda node, token, ending: None)
 
 
-def test_the_lease_has_one_owner_and_growing_tokens(tmp_path: Path) -> None:
-    with make(tmp_path) as node, pytest.raises(ConfigError, match="no machine Lease"):
-        node[Lease]
-    node.machines.add(Lease)
+def test_the_lock_has_one_owner_and_growing_tokens(tmp_path: Path) -> None:
+    with make(tmp_path) as node, pytest.raises(ConfigError, match="no machine TaskLock"):
+        node[TaskLock]
+    node.machines.add(TaskLock)
     with node:
-        lease = node.sync[Lease]
-        assert lease.claim("a", 60, 0) == 1
-        assert lease.claim("b", 60, 0.01) is None
-        assert lease.claim("a", 60, 0) == 2
-        assert [lease.renew(token, 60) for token in (1, 2, 3)] == [False, True, False]
-        waiting = node[Lease].claim("b", 0.1, 60)
+        lock = node.sync[TaskLock]
+        assert lock.claim("a", 60, 0) == 1
+        assert lock.claim("b", 60, 0.01) is None
+        assert lock.claim("a", 60, 0) == 2
+        assert [lock.renew(token, 60) for token in (1, 2, 3)] == [False, True, False]
+        waiting = node[TaskLock].claim("b", 0.1, 60)
         assert not waiting.done()
-        assert [lease.give_back(1), lease.give_back(2)] == [False, True]
+        assert [lock.give_back(1), lock.give_back(2)] == [False, True]
         assert waiting.get() == 3
-        assert lease.claim("a", 60, 60) == 4  # granted when the other lease expires
+        assert lock.claim("a", 60, 60) == 4  # granted when the other lock expires

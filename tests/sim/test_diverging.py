@@ -18,7 +18,7 @@ BUGS = {
         "_server.divergence.digests:PeerDigests.differ", "min(self.differs or index, index)", "0",
     ),
     "a replay is not compared": (
-        "_server.divergence.outcomes:OutcomeLog.check", "if before is not None and is_news", "if 0",
+        "_server.divergence.outcomes:OutcomeLog.check", "before is not None and must_record", "0",
     ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "else self._culprit()", 'else ""'),

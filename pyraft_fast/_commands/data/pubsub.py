@@ -13,7 +13,7 @@ from pyraft_fast._commands.notifications.channels import NAMED, PATTERN, SHARDED
 from pyraft_fast._commands.spec import Commands, sub
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Reply, Words, arity_error, cited, option, subcommand_error
-from pyraft_fast._limits import RELAY_BYTES_MAX
+from pyraft_fast._limits import FORWARD_BYTES_MAX
 from pyraft_fast.errors import CommandError
 from pyraft_fast.protocol.replies import Status
 
@@ -38,9 +38,9 @@ HELP: Final = [
 
 
 def _too_long_for_groups(words: Words) -> str:
-    if len(str(words[1])) + len(str(words[2])) <= RELAY_BYTES_MAX // 2:
+    if len(str(words[1])) + len(str(words[2])) <= FORWARD_BYTES_MAX // 2:
         return ""
-    return f"a message to all groups has at most {RELAY_BYTES_MAX // 2:,} bytes"
+    return f"a message to all groups has at most {FORWARD_BYTES_MAX // 2:,} bytes"
 
 
 @COMMANDS.write(
@@ -50,8 +50,8 @@ def _too_long_for_groups(words: Words) -> str:
 def do_publish(context: Context, words: Words) -> int:
     """Return the number of subscribers on this node that received the message."""
     channels: Channels = context.store.channels
-    if channels.relay is not None:
-        channels.relay(str(words[1]), str(words[2]))
+    if channels.forward is not None:
+        channels.forward(str(words[1]), str(words[2]))
     count: int = context.store.channels.publish(str(words[1]), str(words[2]))
     return count
 

@@ -91,7 +91,7 @@ class Channels:
         # Messages that local clients published while a SUBSCRIBE awaited its confirmation
         self.held: Final[dict[Any, list[tuple[str, str, bool]]]] = {}
         self.broadcaster: Broadcaster = DirectBroadcaster()
-        self.relay: Callable[[str, str], None] | None = None  # passes a PUBLISH to other groups
+        self.forward: Callable[[str, str], None] | None = None  # passes a PUBLISH to other groups
         self.census: Any = None  # `Census`, where the node runs in a cluster
         self._for_events = 0  # subscribed names that can match keyspace events
         # Called when `has_event_subscribers` changes.

@@ -30,7 +30,7 @@ class Heading(NamedTuple):
 
     id: bytes
     base: bytes = b""  # the id of the state that it was computed from
-    term: int = 0  # a new term moves the deadlines of leases
+    term: int = 0  # a new term moves the deadlines in `Leases` tables
     since_ms: int = 0  # the calls saw items as expired that had ended by then
     until_ms: int = 0  # an item that they saw ends then; 0 if none does
     changing: int = 0  # how many calls change something

@@ -45,7 +45,7 @@ class BufferLimits:
         )
 
     def size_advice(self) -> str:
-        """What to tell a client whose command is too large for its parser."""
+        """The advice for a client whose command is too large for its parser."""
         text = f"a command may have {self._command_bytes_max:,} bytes with its name and keys"
         if self._bulk_bytes_max < self._command_bytes_max:
             text += f", and one argument {self._bulk_bytes_max:,} (proto-max-bulk-len)"

@@ -58,7 +58,7 @@ class DigestRequest(NamedTuple):
 
 
 class DigestReply(NamedTuple):
-    """What is still known of the entries that were asked for."""
+    """The remaining details of the entries that were asked for."""
 
     low: int
     high: int
@@ -116,7 +116,7 @@ def _pairs(words: list[int]) -> list[tuple[int, int]]:
 
 
 class PeerDigests:
-    """What digests tell us about another node."""
+    """The result of comparing digests with one other node."""
 
     __slots__ = ("agreed", "bases", "differs", "early", "mode", "waiting")
 
@@ -145,7 +145,7 @@ class PeerDigests:
 
 
 class Judge:
-    """What is known about the other nodes' data. One thread."""
+    """Compares this node's digests with those of the others. One thread."""
 
     def __init__(self, nid: str, track: Track) -> None:
         self._nid = nid

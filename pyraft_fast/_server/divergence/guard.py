@@ -225,7 +225,7 @@ class Guard:
         return not self.holder.idle
 
     def info(self) -> dict[str, object]:
-        """What INFO shows of the guard."""
+        """The guard's fields for INFO."""
         judge = self.judge
         return {
             "digests": self.track.mode,

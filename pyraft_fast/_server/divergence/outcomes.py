@@ -102,13 +102,13 @@ class OutcomeLog:
         If the outcome differs and the node must not go on, it stalls after the entry.
         """
         machines, keys = self._outcome.machines, self._outcome.keys
-        is_news = True
+        must_record = True
         if index <= self.recorded_index:
             before = self._before(index, term, bool(machines or keys))
-            is_news = bool(machines or keys) if before is None else before != (machines, keys)
-            if before is not None and is_news:
-                is_news = self._is_excused(index, before[0] != machines)
-        if is_news and self._files is not None:
+            must_record = bool(machines or keys) if before is None else before != (machines, keys)
+            if before is not None and must_record:
+                must_record = self._is_excused(index, before[0] != machines)
+        if must_record and self._files is not None:
             self.unwritten.append(self._files.encode(self._since, index, term, machines, keys))
         self._since = index
 

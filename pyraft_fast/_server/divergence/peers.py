@@ -29,7 +29,7 @@ class Stuck(NamedTuple):
 
 
 class Peers:
-    """What the other nodes have said lately. `clock` gives the time in seconds."""
+    """The other nodes' recent reports. `clock` gives the time in seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock

@@ -122,7 +122,7 @@ class ConsensusChild:
 
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         self._send(pipe.ClockUpdate(follows_wall, advance_ms))
-        if advance_ms:  # the next batch must get the new time, or leases would lose the downtime
+        if advance_ms:  # the next batch must get the new time, or paused TTLs lose the downtime
             self._proposed_bytes = self._given_bytes
 
     def set_has_waiters(self, is_so: bool) -> None:

@@ -69,8 +69,8 @@ class GroupReplica(Replica):
         agent = self.agent = Agent(self)
         self.router.commands = GroupCommands(agent).table()
         self._gate.router = self.router
-        self.host.store.channels.relay = agent.relay.publish
-        self._service.waits.put_back_elsewhere = agent.relay.put_back
+        self.host.store.channels.forward = agent.forwarder.publish
+        self._service.waits.put_back_elsewhere = agent.forwarder.put_back
 
     def _end(self, agent: Agent) -> None:
         """The cluster has given up its groups. A node that is told to be in one begins anew."""
@@ -82,7 +82,7 @@ class GroupReplica(Replica):
             return
         agent.stop()
         self.agent, self.router.commands = None, {}
-        self.host.store.channels.relay = self._service.waits.put_back_elsewhere = None
+        self.host.store.channels.forward = self._service.waits.put_back_elsewhere = None
 
     def _announce(self) -> None:
         has_keys = any(store.data for store in self.host.store.databases.selectable())
@@ -157,7 +157,7 @@ class GroupReplica(Replica):
     @property
     def is_idle(self) -> bool:
         """Whether nothing is on its way to other groups that a stop would lose."""
-        return self.agent is None or self.agent.relay.is_idle
+        return self.agent is None or self.agent.forwarder.is_idle
 
     def stop(self) -> None:
         super().stop()

@@ -1,4 +1,4 @@
-"""What monitoring shows of a node beyond INFO: its processes, disk and certificates."""
+"""A node's figures for monitoring beyond INFO: its processes, disk and certificates."""
 
 from __future__ import annotations
 

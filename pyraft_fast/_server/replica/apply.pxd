@@ -25,7 +25,7 @@ cdef class Applier:
     cdef list _checked
     cdef object _outcomes
     cdef unsigned long long _recorded_index
-    cdef bint _are_leases_paused
+    cdef bint _are_ttls_paused
     cdef public dict _foreign
     cdef public object _has_new_others
     cdef public object founded_ms

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import is_programs
-from pyraft_fast._commands.state import leases, rules
+from pyraft_fast._commands.state import rules, ttl_pause
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, read_agreement, unpinned
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast._commands.state.computed import SIGNATURE, Heading
@@ -95,7 +95,7 @@ class Applier:
         self._checked = host.store.outcome.log  # its commands whose outcomes are checked
         self._outcomes: OutcomeLog | None = None
         self._recorded_index = 0
-        self._are_leases_paused = False
+        self._are_ttls_paused = False
         self._foreign = {} if foreign is None else foreign  # commands that only others have
         self._has_new_others = has_new_others  # whether another node could send a snapshot
         self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
@@ -183,8 +183,8 @@ class Applier:
         host = self._host
         try:
             with host.data_lock:
-                if self._are_leases_paused:
-                    self._pause_leases(head)
+                if self._are_ttls_paused:
+                    self._pause_ttls(head)
                 host.store.begin(head.time_ms)
                 known = self._rows.digested if self._digesting else self._rows.logged
                 if heading is not None:
@@ -219,16 +219,16 @@ class Applier:
         self._check_next(head)
         self._begin_digest(head.index)
         with self._host.data_lock:
-            if self._are_leases_paused or head.term != self.term:
-                self._pause_leases(head)
+            if self._are_ttls_paused or head.term != self.term:
+                self._pause_ttls(head)
             self._host.store.begin(head.time_ms)
         self._moved(head)
 
-    def _pause_leases(self, head: Header) -> None:
-        """The time before this entry does not count for leases. An empty entry ends the pause."""
+    def _pause_ttls(self, head: Header) -> None:
+        """The time before this entry does not count in `Leases` tables; see `ttl_pause`."""
         goes_on = head.term != self.term or head.count > 0
         databases, gap_ms = self._host.store.databases, head.time_ms - self.time_ms
-        self._are_leases_paused = leases.pause(databases, gap_ms, goes_on)
+        self._are_ttls_paused = ttl_pause.pause(databases, gap_ms, goes_on)
 
     def _begin_digest(self, index: int) -> None:
         """An entry is about to apply: digest it if its turn has come."""
@@ -531,7 +531,7 @@ class Applier:
         self.term = meta.term
         self.time_ms = meta.time_ms
         self.position = 0
-        self._are_leases_paused = leases.is_paused(self._host.store.databases)
+        self._are_ttls_paused = ttl_pause.is_paused(self._host.store.databases)
         self.commands = self.log_bytes = 0
         self.sessions.replace(meta.sessions)
         self._track.replace(meta.index, meta.digests)

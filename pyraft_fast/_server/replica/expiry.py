@@ -2,7 +2,7 @@
 
 An entry's timestamp removes the keys that are due, at the same point on every node. When there are
 no writes, the leader proposes empty batches for that, one at a time. A new leader also proposes one
-to restart the clock of leases (`_commands.state.leases`).
+to end a pause of TTLs (`_commands.state.ttl_pause`).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._commands.state import leases
+from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.replica.propose import Proposer
 
@@ -39,7 +39,7 @@ class Expiry:
         self._timer: asyncio.TimerHandle | None = None
         self._asked_for = 0  # the deadline the newest tick was proposed for
         self._asked_at = 0.0
-        self._resumed_at = -math.inf  # when a tick was proposed for the leases
+        self._resumed_at = -math.inf  # when a tick was proposed to end the pause of TTLs
         self._asked_behind = 0  # the applied index at that time
         self._checked_behind = -1  # the newest entry at the last check
         self._is_resting = False
@@ -63,7 +63,7 @@ class Expiry:
             self.removed = -1
         pause = REST_SECONDS if self._is_resting else CHECK_SECONDS
         self._timer = self._loop.call_later(pause, self._check)
-        if leases.is_paused(self._store.databases) and now - self._resumed_at > REST_SECONDS:
+        if ttl_pause.is_paused(self._store.databases) and now - self._resumed_at > REST_SECONDS:
             self._resumed_at = now
             self._proposer.tick()
         if deadline is None or deadline > self._now_ms() - LATE_MS:
@@ -85,6 +85,6 @@ class Expiry:
         if self._is_resting and self._timer is not None:  # there may be a nearer deadline
             self._timer.cancel()
             self._check()
-        is_news = self._timer is not None and store.version != self._asked_behind
-        if is_news and store.databases.has_due:
+        has_changed = self._timer is not None and store.version != self._asked_behind
+        if has_changed and store.databases.has_due:
             self._ask(store.now_ms)

@@ -23,7 +23,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from msgspec.msgpack import encode
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.state import leases, rules
+from pyraft_fast._commands.state import rules, ttl_pause
 from pyraft_fast._commands.state.computed import PART, Heading, count_parts, system_command
 from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
@@ -109,7 +109,7 @@ class Stage:
         self._queue: dict[Key, Staged] = {}
         self._flight: deque[Staged] = deque()
         self._serials = count()
-        self._resumed_term = 0  # in which an empty entry was proposed for the leases
+        self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
         self._paused_until = 0.0
         self._results.on_skipped = self._skipped
         self._proposer.use_stage(self.send, self._computer.codes)
@@ -250,9 +250,9 @@ class Stage:
             flight[-1].is_barrier or sum([one.size for one in flight]) > IN_FLIGHT_ITEMS_MAX
         ):
             return False
-        if not leases.is_paused(self._host.store.databases):
+        if not ttl_pause.is_paused(self._host.store.databases):
             return True
-        # Each entry moves the leases until an empty one comes. This node's own may be behind us.
+        # Each entry moves the paused TTLs until an empty one comes. This node's may be behind us.
         if self._resumed_term != self._applier.term:
             self._resumed_term = self._applier.term
             self._owner.submit(Computed(0, 0, 0, 0, 0, b""))

@@ -12,9 +12,9 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.sharding import mover, shared
 from pyraft_fast._server.sharding.entries import BEGIN
+from pyraft_fast._server.sharding.forwarder import Forwarder
 from pyraft_fast._server.sharding.gossip import Gossip, listing_of, member_id
 from pyraft_fast._server.sharding.links import Links
-from pyraft_fast._server.sharding.relay import Relay
 from pyraft_fast._server.sharding.replica import Replica
 from pyraft_fast._server.sharding.siblings import Siblings, is_launched
 from pyraft_fast._server.sharding.slot_checks import bypasses_slots
@@ -38,7 +38,7 @@ class Agent:
         self.trust = Trust(replica.settings, replica.host.log_warn)
         self.links = Links(replica, self.trust)
         self.gossip = Gossip(replica, self.links)
-        self.relay = Relay(replica, self.links)
+        self.forwarder = Forwarder(replica, self.links)
         self._router = replica.router
         number = replica.settings.group_number
         if number is not None and is_launched():

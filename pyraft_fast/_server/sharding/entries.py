@@ -64,12 +64,12 @@ def check_end(state: State) -> None:
 
 
 def _publish(router: Router, sender: str, serial: int, messages: bytes) -> None:
-    """Deliver another group's messages. They are not data, so `relayed` is in no snapshot."""
-    relayed = router.relayed
-    last = relayed.pop(sender, 0)
-    relayed[sender] = max(last, serial)
-    if len(relayed) > SENDERS_MAX:
-        del relayed[next(iter(relayed))]
+    """Deliver another group's messages. They are not data, so `forwarded` is in no snapshot."""
+    forwarded = router.forwarded
+    last = forwarded.pop(sender, 0)
+    forwarded[sender] = max(last, serial)
+    if len(forwarded) > SENDERS_MAX:
+        del forwarded[next(iter(forwarded))]
     if serial > last:
         for channel, text in unpackb(messages):
             router.store.channels.publish(channel, text)

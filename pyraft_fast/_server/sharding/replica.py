@@ -1,4 +1,4 @@
-"""What this package needs from the node that it runs in."""
+"""This package's interface to the node that it runs in."""
 
 from __future__ import annotations
 

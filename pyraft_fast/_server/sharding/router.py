@@ -80,7 +80,7 @@ class Router:
         self.on_change: Callable[[], None] = lambda: None
         self.siblings: Any = None  # a `Siblings`, under `--groups`
         self.obstacle = ""  # why the group has not joined yet
-        self.relayed: dict[str, int] = {}  # the last batch of messages from each foreign node
+        self.forwarded: dict[str, int] = {}  # the last batch of messages from each foreign node
         self._gate = store.databases.gate
         self._switched = switched
         self._frozen_at = 0.0

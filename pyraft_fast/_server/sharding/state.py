@@ -1,4 +1,4 @@
-"""What a group's log says about the cluster. It is stored as one value in a hidden store.
+"""A group's replicated view of the cluster. It is stored as one value in a hidden store.
 
 Field names are part of the file format.
 """

@@ -18,7 +18,7 @@ from pyraft_fast.errors import Ask, ClusterDown, Moved, RaftException
 
 
 class Report(Struct):
-    """What a node tells other groups about its own."""
+    """A node's report to other groups about its own."""
 
     members: list[GroupMember]  # the leader comes first
     is_serving: bool = False
@@ -61,12 +61,12 @@ class Topology:
         self.learn(state.claims)
 
     def _is_outdated(self, number: int, listing: Listing) -> bool:
-        """Whether a listing is news, and contradicts the leader in the group's last report."""
+        """Whether a listing has changed, and contradicts the leader in the group's last report."""
         known = self._listings.get(number)
         if known is None or known.token != listing.token:
             return True
-        is_news = known.members != listing.members
-        return is_news and self.reports[number].members[0] not in listing.members
+        has_changed = known.members != listing.members
+        return has_changed and self.reports[number].members[0] not in listing.members
 
     def receive(self, number: int, report: Report) -> None:
         """Take in a group's report."""

@@ -145,7 +145,7 @@ class TopologyView:
             | {"leader": report.members[0].address, "here": number == self._state.number}
             for number, report, slots in self._groups
         ]
-        unfinished, dropped = self._state.unfinished, self._agent.relay.dropped
+        unfinished, dropped = self._state.unfinished, self._agent.forwarder.dropped
         moves = [
             {"source": move.source, "target": move.target, "slots": len(move.slots)}
             | {"state": move.phase, "message": move.message}

@@ -1,8 +1,10 @@
-"""The replicated lease that decides which node runs the leader tasks.
+"""The replicated lock that decides which node runs the leader tasks.
 
 Raft can elect a new leader before the old one knows that it was replaced, so leadership alone is
-not exclusive. The leader claims the lease, renews it, and releases it when its tasks have ended.
-The next leader waits for that, or for the lease to expire by the log's clock.
+not exclusive. The leader claims the lock, renews it, and releases it when its tasks have ended.
+The next leader waits for that, or for the lock to expire by the log's clock.
+
+Do not rename this module: the path of `Held` is part of the fingerprints that nodes compare.
 """
 
 from __future__ import annotations
@@ -15,21 +17,21 @@ from pyraft_fast.machines._table import Table
 
 @dataclass(frozen=True)
 class Held:
-    """The holder of the lease. A restarted process counts as a different owner."""
+    """The holder of the lock. A restarted process counts as a different owner."""
 
     owner: str
     token: int
 
 
-class Lease(Machine, name="leader-tasks", version=1):
+class TaskLock(Machine, name="leader-tasks", version=1):
     """Records which node runs the leader tasks."""
 
-    held: Table[str, Held]  # a single item that expires with the lease
+    held: Table[str, Held]  # a single item that expires with the lock
     newest: int = 0  # the last token issued
 
     @write(waits=True, grows=False)
     def claim(self, owner: str, seconds: float, patience: float) -> int | None:
-        """Takes the lease and returns its token, or nil if it stays taken for too long."""
+        """Takes the lock and returns its token, or nil if it stays taken for too long."""
         held = self.held.get("")
         if held is not None and held.owner != owner:
             self.wait(patience)
@@ -40,7 +42,7 @@ class Lease(Machine, name="leader-tasks", version=1):
 
     @write(grows=False)
     def renew(self, token: int, seconds: float) -> bool:
-        """Extends the lease. Returns false if the token no longer holds it."""
+        """Extends the lock. Returns false if the token no longer holds it."""
         if not self._has(token):
             return False
         self.held.expire("", seconds)
@@ -48,7 +50,7 @@ class Lease(Machine, name="leader-tasks", version=1):
 
     @write(grows=False)
     def give_back(self, token: int) -> bool:
-        """Ends the lease."""
+        """Ends the lock."""
         if not self._has(token):
             return False
         del self.held[""]

@@ -37,7 +37,7 @@ class TaskRun(Protocol):
 
 
 def title_of(task: Task) -> str:
-    """What a task is called in log lines."""
+    """A task's name in log lines."""
     return getattr(task, "__qualname__", None) or repr(task)
 
 

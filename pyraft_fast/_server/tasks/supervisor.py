@@ -1,12 +1,12 @@
-"""Runs the leader tasks while this node is the leader and holds the lease.
+"""Runs the leader tasks while this node is the leader and holds the lock.
 
-A dedicated thread renews the lease, so a busy event loop or a slow callback cannot lose it. A
+A dedicated thread renews the lock, so a busy event loop or a slow callback cannot lose it. A
 renewal counts from the moment it was requested, by the local monotonic clock, and tasks are
-cancelled well before the lease expires. They have therefore ended before another node can start its
+cancelled well before the lock expires. They have therefore ended before another node can start its
 own, even if this node is cut off.
 
     0 s           1.5 s                4 s                   6 s
-    claim asked   renewal asked ...    no answer: cancel     the lease ends, others may begin
+    claim asked   renewal asked ...    no answer: cancel     the lock expires, others may begin
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._ipc.os_threads import start_apart
 from pyraft_fast._platform import steady_seconds
-from pyraft_fast._server.tasks.lease import Lease
+from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._server.tasks.runs import (
     LoopRun,
     Task,
@@ -36,7 +36,7 @@ from pyraft_fast.machines._calls import Calls
 
 logger = logging.getLogger(__name__)
 
-LEASE_SECONDS: Final = 6.0
+LOCK_SECONDS: Final = 6.0
 RENEW_SECONDS: Final = 1.5  # between two renewals
 HELD_SECONDS: Final = 4.0  # from requesting the last renewal until tasks are cancelled
 PATIENCE_SECONDS: Final = 1.0  # how long a claim waits before it is sent again
@@ -70,9 +70,9 @@ class TaskSupervisor:
             check_task(task)
         self._node = node
         self._tasks = tuple(tasks)
-        self._lease: Any = Calls(Lease, submit)
+        self._task_lock: Any = Calls(TaskLock, submit)
         self._owner = ""
-        self._news = threading.Event()  # wakes the thread
+        self._wakeup = threading.Event()  # wakes the thread
         self._is_ending = False
         self._thread: threading.Thread | None = None
         self.loop: asyncio.AbstractEventLoop | None = None  # the program's, if it has one
@@ -96,15 +96,15 @@ class TaskSupervisor:
 
     def wake(self) -> None:
         """Wake the thread, because the node's role may have changed."""
-        self._news.set()
+        self._wakeup.set()
 
     def stop(self) -> None:
-        """End the tasks and release the lease, before the node stops."""
+        """End the tasks and release the lock, before the node stops."""
         thread, self._thread = self._thread, None
         self._is_ending = True
-        self._news.set()
+        self._wakeup.set()
         if thread is not None:
-            thread.join(LEASE_SECONDS)
+            thread.join(LOCK_SECONDS)
         if self._own_loop is not None:
             self._own_loop.call_soon_threadsafe(self._own_loop.stop)
             self._own_loop = None
@@ -113,9 +113,9 @@ class TaskSupervisor:
 
     def _run(self) -> None:
         while not self._is_ending:
-            self._news.clear()
+            self._wakeup.clear()
             if self._node.state != "l":
-                self._news.wait()
+                self._wakeup.wait()
                 continue
             asked = steady_seconds()
             token = self._claim()
@@ -123,13 +123,13 @@ class TaskSupervisor:
                 self._hold(token, asked)
 
     def _claim(self) -> int | None:
-        """Claim the lease and return its token, or None if it is not available yet."""
+        """Claim the lock and return its token, or None if it is not available yet."""
         try:
-            claim = self._lease.claim(self._owner, LEASE_SECONDS, PATIENCE_SECONDS)
+            claim = self._task_lock.claim(self._owner, LOCK_SECONDS, PATIENCE_SECONDS)
             token: int | None = claim.get(None)
         except RaftException as error:
             self._complain(error)
-            self._news.wait(AGAIN_SECONDS)
+            self._wakeup.wait(AGAIN_SECONDS)
             return None
         self._failing_since = None
         return token
@@ -144,28 +144,28 @@ class TaskSupervisor:
             logger.warning("leader tasks cannot start yet: %s", error)
 
     def _give_back(self, token: int, until: float) -> None:
-        """Release the lease, so that the next leader need not wait for it to expire."""
+        """Release the lock, so that the next leader need not wait for it to expire."""
         while steady_seconds() < until:
             try:
-                self._lease.give_back(token).get(None)
+                self._task_lock.give_back(token).get(None)
                 return
             except RaftException as error:
-                logger.info("could not release the lease for leader tasks: %s", error)
+                logger.info("could not release the lock for leader tasks: %s", error)
             if self._is_ending:
                 return
-            self._news.wait(AGAIN_SECONDS)
+            self._wakeup.wait(AGAIN_SECONDS)
 
     def _hold(self, token: int, asked: float) -> None:
-        """Run the tasks as long as the lease can be renewed and this node leads."""
+        """Run the tasks as long as the lock can be renewed and this node leads."""
         term = self._node.term
         runs = [self._begin(task, token) for task in self._tasks] if self._leads(term) else []
         asked = self._keep(token, asked, term, runs)
         are_done = all(run.has_ended for run in runs)
-        self._end(runs, asked + LEASE_SECONDS)
-        self._give_back(token, asked + LEASE_SECONDS)
+        self._end(runs, asked + LOCK_SECONDS)
+        self._give_back(token, asked + LOCK_SECONDS)
         while are_done and self._leads(term):  # they returned: do not rerun them in this term
-            self._news.wait()
-            self._news.clear()
+            self._wakeup.wait()
+            self._wakeup.clear()
 
     def _leads(self, term: int) -> bool:
         node = self._node
@@ -174,8 +174,8 @@ class TaskSupervisor:
     def _begin(self, task: Task, token: int) -> TaskRun:
         given = self._node, token
         if not is_coroutine(task):
-            return ThreadRun(task, given, self._news.set)
-        return LoopRun(task, given, self.loop or self._make_loop(), self._news.set)
+            return ThreadRun(task, given, self._wakeup.set)
+        return LoopRun(task, given, self.loop or self._make_loop(), self._wakeup.set)
 
     def _make_loop(self) -> asyncio.AbstractEventLoop:
         """Start an event loop for the coroutines of a program that has none."""
@@ -196,35 +196,35 @@ class TaskSupervisor:
         return loop
 
     def _keep(self, token: int, asked: float, term: int, runs: Sequence[TaskRun]) -> float:
-        """Renew the lease while tasks may run. Returns when its last renewal was requested."""
+        """Renew the lock while tasks may run. Returns when its last renewal was requested."""
         renewal: Answer[bool] | None = None
         sent = asked
         while True:
-            self._news.clear()
+            self._wakeup.clear()
             if renewal is not None and renewal.done():
                 kept = self._kept(renewal)
                 renewal = None
                 if kept:
                     asked = sent
                 elif kept is False:
-                    logger.warning("lost the lease for leader tasks")
+                    logger.warning("lost the lock for leader tasks")
                     return asked
             now, until = steady_seconds(), asked + HELD_SECONDS
             if now >= until or not self._leads(term) or all(run.has_ended for run in runs):
                 return asked
             if renewal is None and now >= sent + RENEW_SECONDS:
                 sent = now
-                renewal = self._lease.renew(token, LEASE_SECONDS)
-                renewal.future.add_done_callback(lambda _: self._news.set())
+                renewal = self._task_lock.renew(token, LOCK_SECONDS)
+                renewal.future.add_done_callback(lambda _: self._wakeup.set())
             due = until if renewal is not None else min(until, sent + RENEW_SECONDS)
-            self._news.wait(due - now)
+            self._wakeup.wait(due - now)
 
     def _kept(self, renewal: Answer[bool]) -> bool | None:
         """Whether a renewal succeeded, or None if that is unknown."""
         try:
             return renewal.get(0)
         except RaftException as error:
-            logger.info("could not renew the lease for leader tasks: %s", error)
+            logger.info("could not renew the lock for leader tasks: %s", error)
             return None
 
     def _end(self, runs: Sequence[TaskRun], until: float) -> None:
@@ -233,7 +233,7 @@ class TaskSupervisor:
             run.cancel()
         is_late = False
         while left := [run for run in runs if not run.has_ended]:
-            self._news.clear()
+            self._wakeup.clear()
             if all(run.has_ended for run in left):
                 return
             now = steady_seconds()
@@ -245,4 +245,4 @@ class TaskSupervisor:
                     "%s should have ended but is still running: another node may be running it too",
                     ", ".join(run.title for run in left),
                 )
-            self._news.wait(None if is_late else until - now)
+            self._wakeup.wait(None if is_late else until - now)

@@ -32,7 +32,7 @@ Commands: TypeAlias = Mapping[str, Meaning | Lacking]
 
 
 class Program(NamedTuple):
-    """What a node supports: its agreement level and its program's write commands.
+    """A node's capabilities: its agreement level and its program's write commands.
 
     `shift_ms` is how far its wall clock is ahead of the log's, or None if unknown.
     `memory` says how full it is, and `machines` which classes it has for its typed machines.

@@ -1,4 +1,4 @@
-"""What a node does when its program cannot run a log entry.
+"""Stalls a node whose program cannot run a log entry.
 
 An example: a program is killed, and started again without its handler `price`, or with another
 version of it. Entry 50 of the log says `price tea 100`. Running other code, or none, would change

@@ -459,8 +459,8 @@ class Versions:
     def _count_databases(self) -> None:
         """As leader, replicate the configured number of databases, which all nodes must share."""
         store = self.host.store
-        is_news = store.databases.count != self.databases
-        if self._leads and is_news and store.level >= rules.DATABASES:
+        differs = store.databases.count != self.databases
+        if self._leads and differs and store.level >= rules.DATABASES:
             self.owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
@@ -500,7 +500,7 @@ class Versions:
         return agreement._replace(level=level, commands=self._agree(level))
 
     def _agree(self, level: int) -> Commands:
-        """What commands should mean at a level."""
+        """The meanings that commands should have at a level."""
         counted, silent = self._counted()
         named = {name for one in counted.values() for name in one.machines}
         versions = {name: self.machines.stored_version(name) for name in named}
@@ -761,7 +761,7 @@ class Versions:
         )
 
     def info(self) -> dict[str, object]:
-        """What INFO shows."""
+        """The fields for INFO."""
         agreement = self.host.store.agreement
         refused = [
             name for name, meaning in agreement.commands.items() if not isinstance(meaning, Meaning)

@@ -65,7 +65,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Credentials(NamedTuple):
-    """Who a request claims to come from."""
+    """The identity that a request claims."""
 
     login: str
     password: str
@@ -75,7 +75,7 @@ ANYBODY: Final = Credentials("default", "")
 
 
 class WebHost(Protocol):
-    """What the server needs from its node."""
+    """The server's interface to its node."""
 
     @property
     def running(self) -> bool:

@@ -60,7 +60,7 @@ TO_READ, TO_WRITE = "zookeeper.last_zxid", "zookeeper.execute"
 
 
 class ConnectionHost(Protocol):
-    """What a connection needs from its server."""
+    """A connection's interface to its server."""
 
     node: Node
     tree: type[Tree]
@@ -333,7 +333,7 @@ class ZkConnection(asyncio.Protocol):
 
     @property
     def identities(self) -> list[str]:
-        """Who the client is, for ZooKeeper's ACLs."""
+        """The client's identities, for ZooKeeper's ACLs."""
         if self._super and self._super.may_run("acl", "setuser", SUPER) and self._has_extras():
             return [*self._digests, SUPER]
         return self._digests

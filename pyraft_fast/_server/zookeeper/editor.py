@@ -1,4 +1,4 @@
-"""What each write does to the znodes.
+"""Applies each write to the znodes.
 
 An exception undoes a whole command, but one command carries several requests, and a multi that
 fails must undo only itself. So an editor collects the changes, and the machine stores them at the

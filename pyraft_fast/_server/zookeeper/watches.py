@@ -1,4 +1,4 @@
-"""Who is notified of which change. Watches belong to a connection, and end with it."""
+"""Notifies clients of changes. Watches belong to a connection, and end with it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Watcher(Protocol):
 
     @property
     def identities(self) -> list[str]:
-        """Who the client is, for ACLs."""
+        """The client's identities, for ACLs."""
 
     def notify(self, frame: bytes) -> None:
         """Send a notification."""

@@ -14,7 +14,7 @@ from pyraft_fast._commands.state.agreement import MACHINES as CATALOG
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._server.process.restore import put_beside
-from pyraft_fast._server.tasks.lease import Lease
+from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import names, snapshot
 from pyraft_fast.machines._shape import shape_of
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -46,7 +46,7 @@ class Lookalike(Machine):
     def remove(self) -> None: ...
 
 
-MACHINES = (Locks, Doors, Config, Mail, Lease, Lookalike)
+MACHINES = (Locks, Doors, Config, Mail, TaskLock, Lookalike)
 
 
 def back_up(node: Any, folder: Path) -> None:
@@ -76,7 +76,7 @@ def restored(folder: Path) -> Iterator[Any]:
 def draw(calls: Any, name: str) -> list[int]:
     return [
         calls[Locks].take(name, "ann", 1000), calls[Config].set(name, "v"), calls[Mail].put(name),
-        calls[Doors].take(name, "ann", 1000), calls[Lease].claim("ann", 1000, 0),
+        calls[Doors].take(name, "ann", 1000), calls[TaskLock].claim("ann", 1000, 0),
     ]  # fmt: skip
 
 

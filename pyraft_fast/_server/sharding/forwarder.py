@@ -1,7 +1,7 @@
 """Carries published messages, and elements that must be put back, to other groups.
 
-The node that received a PUBLISH relays it once its own group has committed it. Each group gets the
-messages of one node in order, and at most once.
+The node that received a PUBLISH forwards it once its own group has committed it. Each group gets
+the messages of one node in order, and at most once.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections import deque
 from typing import Final
 
 from pyraft_fast._commands.words import Words
-from pyraft_fast._limits import KIB, RELAY_BYTES_MAX, RELAY_SECONDS_MAX
+from pyraft_fast._limits import FORWARD_BYTES_MAX, FORWARD_SECONDS_MAX, KIB
 from pyraft_fast._native._entry import packb
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
@@ -33,10 +33,10 @@ class Backlog:
     def add(self, message: list[str]) -> bool:
         """Append a message if there is room."""
         size = self.size + MESSAGE_BYTES + sum(map(len, message))
-        if size <= RELAY_BYTES_MAX:
+        if size <= FORWARD_BYTES_MAX:
             self.messages.append(message)
             self.size = size
-        return size <= RELAY_BYTES_MAX
+        return size <= FORWARD_BYTES_MAX
 
     def take(self) -> list[list[str]]:
         """Remove the next batch."""
@@ -47,7 +47,7 @@ class Backlog:
         return batch
 
 
-class Relay:
+class Forwarder:
     """Loop thread only."""
 
     def __init__(self, replica: Replica, links: Links) -> None:
@@ -84,7 +84,7 @@ class Relay:
 
     async def _deliver(self, group: int, messages: bytes) -> bool:
         serial = self._serial = self._serial + 1
-        until = self._replica.loop.time() + RELAY_SECONDS_MAX
+        until = self._replica.loop.time() + FORWARD_SECONDS_MAX
         while self._replica.loop.time() < until:
             try:
                 await self._links.call(group, "publish", self._sender, serial, messages)
