@@ -159,7 +159,7 @@ def figure(suite: str, row: str, server: str, *rates: float) -> Figure:
     return Figure(suite, row, server, "/s", "rate", [{"rate": rate} for rate in rates])
 
 
-def test_report_pairs_the_runs_of_each_round_and_joins_suites_with_the_same_servers(
+def test_report_divides_the_figures_it_shows_and_joins_suites_with_the_same_servers(
     tmp_path: Path,
 ) -> None:
     session = session_in(tmp_path)
@@ -176,7 +176,7 @@ def test_report_pairs_the_runs_of_each_round_and_joins_suites_with_the_same_serv
     assert first.splitlines() == [
         "|       | Valkey 9 | 1 node         |",
         "| ----- | -------- | -------------- |",
-        "| SET   | 2,000/s  | 2,000/s (0.50) |",
+        "| SET   | 2,000/s  | 2,000/s (1.00) |",
         "| <GET> |          | 12,300/s       |",
     ]
     assert "110/s (1.10)" in second

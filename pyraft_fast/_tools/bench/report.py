@@ -8,7 +8,6 @@ import itertools
 import json
 import os
 import platform
-import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final
@@ -54,13 +53,17 @@ def _rows(figures: Iterable[Figure]) -> list[Row]:
     return list(rows.values())
 
 
-def _ratios(figure: Figure, row: Row) -> list[float]:
-    """Divide each run by the reference's run of the same round, if the row has a reference."""
+def _reference(figure: Figure, row: Row) -> Figure | None:
+    """The figure to compare with, if the row has one."""
     references = [one for one in row if one.server == figure.server + BEFORE]
     references += [one for one in row if one.server.startswith(("Valkey", "Redis"))]
-    if not references or references[0] is figure:
-        return []
-    pairs = zip(figure.runs, references[0].runs, strict=True)
+    return references[0] if references and references[0] is not figure else None
+
+
+def _ratios(figure: Figure, row: Row) -> list[float]:
+    """Divide each run by the reference's run of the same round."""
+    reference = _reference(figure, row)
+    pairs = zip(figure.runs, reference.runs, strict=True) if reference else ()
     metric = figure.metric
     return [ours[metric] / theirs[metric] for ours, theirs in pairs if theirs[metric] > 0]
 
@@ -71,8 +74,10 @@ def _number(value: float) -> str:
 
 
 def _cell(figure: Figure, row: Row) -> str:
-    text, ratios = _number(figure.median()) + figure.unit, _ratios(figure, row)
-    return f"{text} ({statistics.median(ratios):.2f})" if ratios else text
+    text, reference = _number(figure.median()) + figure.unit, _reference(figure, row)
+    if reference is None or reference.median() <= 0:
+        return text
+    return f"{text} ({figure.median() / reference.median():.2f})"
 
 
 def _table(head: Sequence[str], body: Iterable[Sequence[str]]) -> str:
