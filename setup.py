@@ -103,8 +103,8 @@ HANDLERS = [
 # Code that runs for every command or batch gets -O2. That takes nearly twice as long to compile as
 # -O1, and saves 5 to 15 % of the instructions.
 HOT = {
-    "_ahead", "_borrow", "_lua", "_quorum", "_rdb", "_resp", "_routing", "_wire",
-    "apply", "connection", "gate", "origin", "reader", "row",
+    "_ahead", "_borrow", "_lua", "_queues", "_quorum", "_rdb", "_resp", "_routing", "_wire",
+    "apply", "connection", "dispatcher", "gate", "origin", "reader", "reply_budget", "row",
     "driver", "follower", "log", "raft", "reads", "replication",
     "_runner", "engine", "scripts", "store", "strings", "words",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",

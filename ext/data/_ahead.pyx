@@ -128,7 +128,7 @@ cdef bint is_for_hashes(words) noexcept:
     )
 
 
-cpdef Py_ssize_t warm_reads(data, reads) except -1:
+cpdef Py_ssize_t warm_reads(data, Queue reads) except -1:
     """Prefetch for a queue of (group, row, words), and return how many reads were covered."""
     cdef Sought sought
     cdef Py_ssize_t position, end = min(WARM_MAX, <Py_ssize_t> len(reads))
@@ -137,7 +137,7 @@ cpdef Py_ssize_t warm_reads(data, reads) except -1:
         return end
     sought.count = 0
     for position in range(end):
-        read = <tuple?> reads[position]
+        read = <tuple?> reads.at(position)
         seek(read[2], &sought)
     find(data, &sought, False)
     return end

@@ -3,7 +3,8 @@
 
 A batch sent through a pipe is final, however long the receiver stays busy. A batch in the mailbox
 keeps absorbing new commands, so the consumer gets everything at once and no command waits for the
-next batch. A consumer that finds the mailbox empty is woken when it fills.
+next batch. A consumer that finds the mailbox empty is woken when it fills. Beside the batch there is
+room for one request for a read index.
 
 The mailbox manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
 values are read once and checked, so a faulty process causes an InvariantError rather than a wild
@@ -28,25 +29,21 @@ include "limits.pxi"
 
 cdef extern from "mailbox_atomics.h" nogil:
     const uint32_t SLOT_EMPTY, SLOT_FULL, SLOT_ADDING, SLOT_TAKING
-    ctypedef struct mailbox_control:
-        uint64_t magic
-        uint64_t size
-        uint64_t start
-        uint64_t number
-        uint64_t count
-        uint64_t length
     uint64_t mailbox_load_once(const uint64_t* word)
     uint32_t mailbox_state(const mailbox_control* control)
     int mailbox_claim(mailbox_control* control, uint32_t claimed)
     void mailbox_leave(mailbox_control* control, uint32_t state)
     void mailbox_ask(mailbox_control* control)
     int mailbox_take_asked(mailbox_control* control)
+    int mailbox_put_read(mailbox_control* control, uint64_t request)
+    uint64_t mailbox_take_read(mailbox_control* control)
 
 cdef uint64_t MAGIC = 0x746F6C7374666172  # "raftslot" in memory
 
-NOT_ADDED = 0
-ADDED = 1
-ADDED_WAKE = 2
+cdef enum:
+    _NOT_ADDED, _ADDED, _ADDED_WAKE
+
+NOT_ADDED, ADDED, ADDED_WAKE = _NOT_ADDED, _ADDED, _ADDED_WAKE
 
 
 include "_shared_memory.pxi"
@@ -56,21 +53,12 @@ include "_shared_memory.pxi"
 cdef class Mailbox:
     """One side of a mailbox, used either for producing or for consuming. Not thread-safe."""
 
-    cdef _Mapping _mapping
-    cdef mailbox_control* _control
-    cdef unsigned char* _data
-    cdef uint64_t _size
-    cdef int _fd
-    # The producer's own copy of the batch size; it never reads the shared one.
-    cdef uint64_t _count
-    cdef uint64_t _length
-
     def __cinit__(self):
         self._control = NULL
         self._fd = -1
 
     def __init__(self):
-        raise TypeError("use Slot.create() or Slot.attach()")
+        raise TypeError("use Mailbox.create() or Mailbox.attach()")
 
     def __dealloc__(self):
         self._control = NULL
@@ -138,7 +126,7 @@ cdef class Mailbox:
 
     # The producer
 
-    def put(self, uint64_t start, uint64_t number, uint64_t count, payload, /):
+    cpdef int put(self, uint64_t start, uint64_t number, uint64_t count, payload) except -1:
         """Store a new batch.
 
         Returns NOT_ADDED if the previous one is still there or this one is too large, and
@@ -149,7 +137,7 @@ cdef class Mailbox:
         PyObject_GetBuffer(payload, &view, PyBUF_SIMPLE)
         try:
             if mailbox_state(self._control) != SLOT_EMPTY or <uint64_t> view.len > self._size:
-                return NOT_ADDED
+                return _NOT_ADDED
             self._control.start = start
             self._control.number = number
             self._count = self._length = 0
@@ -157,7 +145,7 @@ cdef class Mailbox:
         finally:
             PyBuffer_Release(&view)
 
-    def add(self, uint64_t count, payload, /):
+    cpdef int add(self, uint64_t count, payload) except -1:
         """Add commands to the current batch.
 
         Returns NOT_ADDED if it was taken or is full, and ADDED_WAKE if the consumer tried to take
@@ -168,11 +156,11 @@ cdef class Mailbox:
         PyObject_GetBuffer(payload, &view, PyBUF_SIMPLE)
         try:
             if self._count + count > BATCH_COMMANDS_MAX:
-                return NOT_ADDED
+                return _NOT_ADDED
             if <uint64_t> view.len > self._size - self._length:
-                return NOT_ADDED
+                return _NOT_ADDED
             if not mailbox_claim(self._control, SLOT_ADDING):
-                return NOT_ADDED
+                return _NOT_ADDED
             return self._append(count, &view)
         finally:
             PyBuffer_Release(&view)
@@ -185,12 +173,25 @@ cdef class Mailbox:
         self._control.count = self._count
         self._control.length = self._length
         mailbox_leave(self._control, SLOT_FULL)
-        return ADDED_WAKE if mailbox_take_asked(self._control) else ADDED
+        return _ADDED_WAKE if mailbox_take_asked(self._control) else _ADDED
+
+    cpdef bint put_read(self, uint64_t request) except -1:
+        """Store a request for a read index, which is not 0. The consumer must then be woken.
+
+        Returns False if the previous one is still there.
+        """
+        self._alive()
+        return mailbox_put_read(self._control, request)
 
     # The consumer
 
-    def take(self):
-        """Remove the batch, and return (start, number, count, payload).
+    cpdef uint64_t take_read(self) except? 0:
+        """Remove and return the request for a read index, or 0 if there is none."""
+        self._alive()
+        return mailbox_take_read(self._control)
+
+    cpdef bytes take(self):
+        """Remove the batch, set `start`, `number` and `count`, and return its payload.
 
         Returns None if the mailbox is empty or being added to; the producer then wakes this side.
         Raises InvariantError if the mailbox is corrupt.
@@ -209,12 +210,10 @@ cdef class Mailbox:
             raise InvariantError(
                 f"{count} commands of {length} bytes in a slot of {self._size} bytes"
             )
-        batch = (
-            control.start, control.number, count,
-            PyBytes_FromStringAndSize(<char*> self._data, <Py_ssize_t> length),
-        )
+        self.start, self.number, self.count = control.start, control.number, count
+        payload = PyBytes_FromStringAndSize(<char*> self._data, <Py_ssize_t> length)
         mailbox_leave(control, SLOT_EMPTY)
-        return batch
+        return payload
 
 
 cdef int _check_mailbox(_Mapping mapping) except -1:

@@ -11,6 +11,7 @@ from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from cpython.exc cimport PyErr_CheckSignals, PyErr_SetFromErrno
 from libc.errno cimport EAGAIN, EINTR, errno
+from libc.math cimport INFINITY
 from libc.stdint cimport uint32_t
 from libc.string cimport memset
 from posix.uio cimport iovec
@@ -60,16 +61,15 @@ cdef double now() noexcept:
     return clock_ns(TIMER_CLOCK) / 1e9
 
 
-@cython.final
-@cython.freelist(8)
 cdef class Timer:
-    """A call that `Poller.call_at` has scheduled."""
+    """Calls back once after each `set`. It comes from `Poller.timer`."""
 
-    cdef double when
-    cdef object callback  # None once it has run or is cancelled
+    cpdef set(self, double when):
+        """Call back at that time instead, after the events that are ready then."""
+        self.when = when
 
-    def cancel(self):
-        self.callback = None
+    cpdef cancel(self):
+        self.when = INFINITY
 
 
 cdef class Poller:
@@ -89,7 +89,7 @@ cdef class Poller:
         self.other_fd = other_fd
         self.on_error = on_error
         self.watchers = []
-        self.soon = []
+        self.soon = Queue()
         self.timers = []
         self.watch(other_fd, 0, EPOLLIN, None)
 
@@ -107,15 +107,12 @@ cdef class Poller:
 
     cpdef call_soon(self, callback):
         """Call back after the events that are ready now."""
-        if self.soon_end == len(self.soon):
-            self.soon.append(None)
-        self.soon[self.soon_end] = callback
-        self.soon_end += 1
+        self.soon.append(callback)
 
-    cpdef call_at(self, double when, callback):
-        """Call back at that time, after the events that are ready then."""
-        cdef Timer timer = Timer.__new__(Timer)
-        timer.when, timer.callback = when, callback
+    def timer(self, callback):
+        """A new timer that is not set. It lives as long as the poller."""
+        cdef Timer timer = Timer()
+        timer.when, timer.callback = INFINITY, callback
         self.timers.append(timer)
         return timer
 
@@ -139,7 +136,7 @@ cdef class Poller:
         cdef bint is_other_ready = False
         self.is_interrupted = False
         while True:
-            wait_ms = 0 if self.soon_end else self.wait_ms(until)
+            wait_ms = 0 if self.soon.size else self.wait_ms(until)
             with nogil:
                 count = epoll_wait(self.epoll, events, EVENTS_MAX, wait_ms)
             if count < 0:
@@ -173,8 +170,7 @@ cdef class Poller:
     cdef int wait_ms(self, double until) except -1:
         cdef Timer timer
         for timer in self.timers:
-            if timer.callback is not None and timer.when < until:
-                until = timer.when
+            until = min(until, timer.when)
         return <int> min(max((until - now()) * 1000 + 0.999, 0), WAIT_MS_MAX)
 
     cdef int dispatch(self, int fd, uint32_t mask) except -1:
@@ -187,32 +183,17 @@ cdef class Poller:
 
     cdef int run_timers(self, double moment) except -1:
         cdef Timer timer
-        cdef Py_ssize_t at = 0
-        cdef Py_ssize_t count = len(self.timers)  # new ones wait for the next turn
-        while at < count:
-            timer = self.timers[at]
-            if timer.callback is not None and timer.when > moment:
-                at += 1
-                continue
-            del self.timers[at]
-            count -= 1
-            callback, timer.callback = timer.callback, None
-            if callback is not None:
-                self.call(callback)
+        for timer in self.timers:
+            if timer.when <= moment:
+                timer.when = INFINITY
+                self.call(timer.callback)
         return 0
 
     cdef int run_soon(self) except -1:
-        cdef int _round
-        cdef Py_ssize_t end
+        cdef Py_ssize_t _round, _call
         for _round in range(ROUNDS_MAX):
-            end = self.soon_end
-            while self.soon_start < end:
-                callback, self.soon[self.soon_start] = self.soon[self.soon_start], None
-                self.soon_start += 1
-                self.call(callback)
-        if self.soon_start < self.soon_end:
-            del self.soon[: self.soon_start]
-        self.soon_start, self.soon_end = 0, self.soon_end - self.soon_start
+            for _call in range(self.soon.size):
+                self.call(self.soon.popleft())
         return 0
 
     cdef int call(self, callback) except -1:

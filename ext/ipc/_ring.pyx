@@ -38,16 +38,6 @@ cdef extern from "huge_pages.h":
 
 cdef extern from "ring_atomics.h" nogil:
     const int RING_DEBUG
-    ctypedef struct ring_control:
-        uint64_t magic
-        uint32_t version
-        uint64_t size
-        uint64_t head
-        uint64_t tail
-        uint32_t reader_sleeps
-        uint32_t writer_waits
-        uint64_t turn
-        uint64_t received
     uint64_t ring_load_position(const uint64_t* word)
     void ring_store_position(uint64_t* word, uint64_t value)
     uint32_t ring_load_once(const uint32_t* word)
@@ -63,6 +53,7 @@ cdef extern from "ring_atomics.h" nogil:
 cdef enum:
     FRAME_BYTES = 8  # length and flags before each frame's bytes
     LAYOUT_VERSION = 3
+    COPIED_BYTES_MAX = 448  # such a record is quicker to copy than to make a view of
     WHOLE = 0
     FIRST = 1
     MIDDLE = 2
@@ -109,31 +100,6 @@ cdef class Ring:
     builds poison them at once). After `close`, the memory stays mapped until all views are gone. In
     a forked child, every method but `close` raises.
     """
-
-    cdef _Mapping _mapping
-    cdef object _view  # of the whole data area; slices of it keep the mapping alive
-    cdef ring_control* _control
-    cdef unsigned char* _data
-    cdef uint64_t _size
-    cdef int _fd
-    cdef int _pid
-    cdef uint64_t _forks
-    # writing half
-    cdef uint64_t _head
-    cdef uint64_t _tail_seen
-    cdef uint64_t _received
-    cdef bint _waiting
-    cdef object _partial  # the record that is partly published
-    cdef Py_ssize_t _partial_bytes
-    cdef Py_ssize_t _offset  # bytes of it that are published
-    # reading half
-    cdef uint64_t _tail
-    cdef uint64_t _taken  # up to here frames were handed out
-    cdef uint64_t _head_seen
-    cdef bytes _assembly  # fragments so far of a large record, with room for the largest
-    cdef Py_ssize_t _assembled  # bytes of it
-    # statistics
-    cdef uint64_t _published, _full_seen, _wakes, _records_taken, _space_wakes
 
     def __cinit__(self):
         self._control = NULL
@@ -228,7 +194,7 @@ cdef class Ring:
 
     # The writing half
 
-    def publish(self, record, /):
+    cpdef bint publish(self, record) except -1:
         """Write one record, and return whether all of it is in the ring.
 
         After False, the reader will wake the writer when there is room. A large record may be
@@ -263,7 +229,7 @@ cdef class Ring:
             self._full_seen += 1
         return whole
 
-    def wake_needed(self):
+    cpdef bint wake_needed(self) except -1:
         """Whether the reader is asleep and must be woken. Call once per turn, after publishing."""
         self._alive()
         ring_fence()
@@ -274,7 +240,7 @@ cdef class Ring:
         self._wakes += 1
         return True
 
-    def post(self, uint64_t first, uint64_t second, uint64_t third, /):
+    cpdef post(self, uint64_t first, uint64_t second, uint64_t third):
         """Replace the three words of the notice atomically."""
         self._alive()
         cdef uint64_t[3] words = [first, second, third]
@@ -355,10 +321,10 @@ cdef class Ring:
 
     # The reading half
 
-    def take(self, Py_ssize_t bytes_max, /):
+    cpdef list take(self, Py_ssize_t bytes_max):
         """Read at least one frame if there is any, and then up to `bytes_max` bytes of records.
 
-        Small records are views into the ring, valid until `release`. Large ones are copied. The
+        Records may be views into the ring, which are valid until `release`. The
         list may be empty after consuming part of a large record, so always call `release`, or the
         writer may wait forever. Corruption raises InvariantError, once the good records before it
         have been returned.
@@ -378,7 +344,7 @@ cdef class Ring:
         self._records_taken += <uint64_t> len(records)
         return records
 
-    def release(self):
+    cpdef bint release(self) except -1:
         """Free the space of all taken frames. Returns whether the writer must be woken."""
         self._alive()
         cdef uint64_t free
@@ -399,7 +365,7 @@ cdef class Ring:
         self._space_wakes += 1
         return True
 
-    def posted(self):
+    cpdef tuple posted(self):
         """The words on the notice, zeros at first; None while they are being changed."""
         self._alive()
         cdef uint64_t[3] words
@@ -407,12 +373,12 @@ cdef class Ring:
             return words[0], words[1], words[2]
         return None
 
-    def received(self):
+    cpdef uint64_t received(self) except? 0:
         """How many bytes the writer has read from the pipe beside the ring."""
         self._alive()
         return ring_load_position(&self._control.received)
 
-    def sleep(self):
+    cpdef bint sleep(self) except -1:
         """Announce that the reader will sleep.
 
         Returns False if it should take records instead. Raises InvariantError if taken space was
@@ -458,11 +424,13 @@ cdef class Ring:
                 f"ring: frame of {length} bytes, flags {flags}, at {self._taken}, head {head}, "
                 f"size {self._size}, {'inside' if self._assembly is not None else 'no'} record"
             )
-        if flags == WHOLE:
-            at += FRAME_BYTES
+        at += FRAME_BYTES
+        if flags == WHOLE and length <= COPIED_BYTES_MAX:
+            records.append(PyBytes_FromStringAndSize(<char*> self._data + at, <Py_ssize_t> length))
+        elif flags == WHOLE:
             records.append(self._view[at : at + length])
         elif flags != PAD:
-            self._assemble(flags, self._data + at + FRAME_BYTES, <Py_ssize_t> length, records)
+            self._assemble(flags, self._data + at, <Py_ssize_t> length, records)
         self._taken += frame
         return 0
 

@@ -1,10 +1,11 @@
 # cython: language_level=3, autotestdict=False
-"""System calls: clocks, wakeups, returning memory, and the exit status.
+"""System calls: clocks, wakeups, sending, returning memory, and the exit status.
 
 A wakeup is a descriptor. Two signals in a row wake its reader once. Callers import these functions
 by name, which lets the simulator replace them.
 """
 
+from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.exc cimport PyErr_SetFromErrno
 from libc.errno cimport EAGAIN, errno
 from libc.stdint cimport uint64_t
@@ -15,6 +16,10 @@ cdef extern from "platform.h":
     const int steady_clock "STEADY_CLOCK", CLOCK_REALTIME, TICK_CLOCK, TIMER_CLOCK
     long long clock_ns(int clock) noexcept nogil
     int open_wakeup() noexcept nogil
+
+cdef extern from "<sys/socket.h>":
+    const int MSG_NOSIGNAL
+    ssize_t send(int fd, const void* data, size_t size, int flags)
 
 cdef extern from *:
     """
@@ -103,6 +108,17 @@ def clear(int wakeup):
     cdef uint64_t[512] counts  # an eventfd adds them up, and a FIFO keeps each
     if read(wakeup, counts, sizeof(counts)) < 0 and errno != EAGAIN:  # it was not signalled
         PyErr_SetFromErrno(OSError)
+
+
+cpdef Py_ssize_t send_some(int fd, bytearray out) except -1:
+    """Move as much of `out` into a socket as it takes now, and return how much. 0 on any error."""
+    cdef Py_ssize_t size = len(out)
+    cdef Py_ssize_t sent = max(send(fd, PyByteArray_AS_STRING(out), size, MSG_NOSIGNAL), 0)
+    if sent == size:
+        PyByteArray_Resize(out, 0)
+    else:
+        del out[:sent]
+    return sent
 
 
 def give_back_memory():

@@ -28,7 +28,8 @@ typedef struct {
     uint64_t number;
     uint64_t count;  /* commands */
     uint64_t length; /* bytes of them */
-    char gap1[128 - 40];
+    uint64_t read;   /* a request for a read index, or 0; it does not depend on `state` */
+    char gap1[128 - 48];
 } mailbox_control;
 
 _Static_assert(offsetof(mailbox_control, state) == 128, "layout of the control page");
@@ -65,6 +66,18 @@ static inline void mailbox_ask(mailbox_control *control) {
 static inline int mailbox_take_asked(mailbox_control *control) {
     return __atomic_load_n(&control->asked, __ATOMIC_SEQ_CST) &&
            __atomic_exchange_n(&control->asked, 0, __ATOMIC_SEQ_CST);
+}
+
+static inline int mailbox_put_read(mailbox_control *control, uint64_t request) {
+    uint64_t none = 0;
+    return __atomic_compare_exchange_n(
+        &control->read, &none, request, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST);
+}
+
+static inline uint64_t mailbox_take_read(mailbox_control *control) {
+    if (!__atomic_load_n(&control->read, __ATOMIC_SEQ_CST))
+        return 0;
+    return __atomic_exchange_n(&control->read, 0, __ATOMIC_SEQ_CST);
 }
 
 #endif

@@ -24,6 +24,8 @@ cdef enum:
     STEPS = 32  # for each new key
     STEPS_MAX = 100_000  # some milliseconds
 
+GROWN_KEYS_MIN = GROWN_MIN
+
 layout_holds = dict_growth_check()
 
 

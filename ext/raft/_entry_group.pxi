@@ -12,6 +12,7 @@ cdef enum:
     BLANK_RUN = 255  # a sector with at most one nonzero byte has this many zeros in a row
 
 cdef str ASCENDING = "entries ascend by one, and committed ones stay"
+cdef list NO_BLANKS = []
 cdef bytes DOTS = b"." * STATE_BYTES_MAX
 
 cdef struct State:
@@ -25,22 +26,19 @@ cdef inline Py_ssize_t padded(Py_ssize_t length) noexcept:
     return (length + ALIGN_BYTES - 1) & ~<Py_ssize_t> (ALIGN_BYTES - 1)
 
 
-cpdef tuple check_records(records, u64 last, u64 commit):
+cpdef u64 check_records(list records, u64 last, u64 commit) except? 0:
     """Check that replay will accept this group, given the `last` and `commit` indexes.
 
-    Returns its first index and the term of its last record, or (last + 1, 0) if it is empty. Raises
-    InvariantError, or ProtocolError for a record shorter than a header.
+    Returns its first index, or last + 1 if it is empty. Raises InvariantError, or ProtocolError for
+    a record shorter than a header.
     """
-    cdef tuple items = tuple(records)
     cdef bytes record
-    cdef const unsigned char* at = NULL
+    cdef const unsigned char* at
     cdef u64 index
-    cdef u64 first = 0
+    cdef u64 first = last + 1
     cdef Py_ssize_t number
-    if not items:
-        return last + 1, 0
-    for number in range(len(items)):
-        record = items[number]
+    for number in range(len(records)):
+        record = records[number]
         if record is None or PyBytes_GET_SIZE(record) < HEADER_BYTES:
             header(record)
         at = <const unsigned char*> PyBytes_AS_STRING(record)
@@ -53,28 +51,27 @@ cpdef tuple check_records(records, u64 last, u64 commit):
             check(False, ASCENDING, index, first + <object> number)
         if get_le(at, 4) != <u64> PyBytes_GET_SIZE(record):
             check(False, "a record is whole", get_le(at, 4), PyBytes_GET_SIZE(record))
-    return first, get_le(at + 16, 8)
+    return first
 
 
-cpdef tuple seal_group(
-    records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
+cpdef bytes seal_group(
+    list records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
     u64 term, str vote, u64 commit,
 ):
     """Encode sealed `records` as the group at `offset` of segment `sequence`.
 
-    Returns its bytes and each record's offset in the segment. Raises OverflowError for a number
-    that does not fit its field, and CommandError or InvariantError for a `vote` that does not fit.
+    Raises OverflowError for a number that does not fit its field, and CommandError or
+    InvariantError for a `vote` that does not fit.
     """
     if vote is None:
         raise TypeError("a vote is a string")
-    cdef tuple items = tuple(records)
     cdef State state = State(term, commit, durable_offset, start)
-    cdef list blanks = []
+    cdef list blanks = NO_BLANKS
     cdef Py_ssize_t body = 0
     cdef Py_ssize_t length
     cdef Out out
     cdef bytes group, record
-    for record in items:
+    for record in records:
         body += padded(len(record))
     body += ALIGN_BYTES
     if offset > <u64> PY_SSIZE_T_MAX:
@@ -84,45 +81,35 @@ cpdef tuple seal_group(
     try:
         pack_state(&out, &state, vote, body, blanks, 0)
         length = HEADER_BYTES + out.used
-        group = joined(items, length, body)
+        group = joined(records, length, body)
         if find_blank_run(body_of(group, length), body, 0) >= 0:
             blanks = blank_ranges(body_of(group, length), body, offset + STATE_BYTES_MAX)
             out.used = 0
             pack_state(&out, &state, vote, body, blanks, STATE_BYTES_MAX - HEADER_BYTES)
             length = HEADER_BYTES + out.used
-            group = joined(items, length, body)
+            group = joined(records, length, body)
         memcpy(PyBytes_AS_STRING(group) + HEADER_BYTES, out.data, <size_t> out.used)
         # The time field repeats the length, so one corrupt byte cannot move the record's end.
         seal_at(
             <unsigned char*> PyBytes_AS_STRING(group), length, STATE, commit, term, <u64> length,
-            incarnation, sequence, offset, <uint32_t> len(items),
+            incarnation, sequence, offset, <uint32_t> len(records),
         )
     finally:
         drop(&out)
-    return group, places(items, offset + <u64> length)
-
-
-cdef list places(tuple items, u64 at):
-    """The offset of each record, if the first is at `at`."""
-    cdef list found = []
-    cdef bytes record
-    for record in items:
-        found.append(at)
-        at += <u64> padded(PyBytes_GET_SIZE(record))
-    return found
+    return group
 
 
 cdef inline const unsigned char* body_of(bytes group, Py_ssize_t length) noexcept:
     return <const unsigned char*> PyBytes_AS_STRING(group) + length
 
 
-cdef bytes joined(tuple items, Py_ssize_t head, Py_ssize_t body):
+cdef bytes joined(list records, Py_ssize_t head, Py_ssize_t body):
     """`head` bytes to be filled in, and the `body` bytes of a group: records and trailer."""
     cdef bytes group = PyBytes_FromStringAndSize(NULL, head + body)
     cdef char* at = PyBytes_AS_STRING(group) + head
     cdef Py_ssize_t size, padded_size
     cdef bytes record
-    for record in items:
+    for record in records:
         size = PyBytes_GET_SIZE(record)
         padded_size = padded(size)
         memcpy(at, PyBytes_AS_STRING(record), <size_t> size)

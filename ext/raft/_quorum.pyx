@@ -9,32 +9,26 @@ from pyraft_fast.errors import InvariantError
 
 include "limits.pxi"
 
-ctypedef unsigned long long u64
 
-
-def commit_index(matches, /):
+cpdef long long commit_index(Numbers matches) except? -1:
     """The highest index that a majority of `matches` (one index per voter) has reached.
 
-    Raises InvariantError for no voters or more than MEMBERS_MAX; OverflowError for an index
-    outside 0 .. 2**64-1. Thesis section 3.5, rule for leaders.
+    Empties `matches`, ready for the next count. Raises InvariantError for no voters or more than
+    MEMBERS_MAX. Thesis section 3.5, rule for leaders.
     """
-    cdef u64 held[MEMBERS_MAX]
-    cdef u64 index
-    cdef Py_ssize_t count = 0
-    cdef Py_ssize_t at
-    for match in matches:
-        if count == MEMBERS_MAX:
-            raise InvariantError(f"invariant broken: at most {MEMBERS_MAX} voters")
-        index = match
-        at = count
-        # insertion keeps them highest first; there are a handful
+    if matches is None or not 0 < matches.size <= MEMBERS_MAX:
+        raise InvariantError(f"invariant broken: a quorum has 1 to {MEMBERS_MAX} voters")
+    cdef long long* held = matches.items
+    cdef long long index
+    cdef Py_ssize_t count = matches.size
+    cdef Py_ssize_t at, done
+    for done in range(1, count):  # insertion puts them highest first; there are a handful
+        index, at = held[done], done
         while at > 0 and held[at - 1] < index:
             held[at] = held[at - 1]
             at -= 1
         held[at] = index
-        count += 1
-    if count == 0:
-        raise InvariantError("invariant broken: a quorum needs a voter")
+    matches.size = 0
     return held[count // 2]
 
 

@@ -7,22 +7,17 @@ system call if possible), and signals an eventfd. The caller decides what to wri
 retry.
 """
 
-cimport cython
 import os
 
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_AS_STRING
 from libc.errno cimport errno
 from libc.stdint cimport uint64_t
-from posix.types cimport off_t
 
 from pyraft_fast.errors import InvariantError
 
 cdef extern from "wal_thread.h" nogil:
     enum:
         WRITER_IDLE
-        WRITER_JOB
-        WRITER_DONE
-        WRITER_ENDED
     ctypedef struct wal_writer:
         int is_same_file
         int is_quiet
@@ -37,7 +32,7 @@ cdef extern from "wal_thread.h" nogil:
     )
     int writer_listen(wal_writer* p)
     int writer_state(wal_writer* p)
-    void writer_settle(wal_writer* p)
+    int writer_settle(wal_writer* p)
     int writer_wait(wal_writer* p, double seconds, int ended)
     int writer_stop(wal_writer* p, double seconds)
     int can_write_synced(int fd)
@@ -49,7 +44,6 @@ def passes_cache(int fd, /):
     return bool(can_write_synced(fd) and direct_is_possible(fd))
 
 
-@cython.final
 cdef class WalWriter:
     """Performs one write at a time in the background. Only `wait` is thread-safe.
 
@@ -58,24 +52,18 @@ cdef class WalWriter:
     file. That allows writing whole blocks with direct I/O, if the system supports it.
     """
 
-    cdef wal_writer* _writer
-    cdef bytes _data  # keeps the bytes of the write under way
-
-    def __cinit__(self):
-        self._writer = NULL
-
     def __init__(self, int wakeup, bint blank_behind=False):
-        if self._writer != NULL:
+        if self._thread != NULL:
             raise InvariantError("a WAL writer is started once")
-        self._writer = writer_start(wakeup, blank_behind)
-        if self._writer == NULL:
+        self._thread = writer_start(wakeup, blank_behind)
+        if self._thread == NULL:
             raise OSError(errno, os.strerror(errno))
 
     # No __dealloc__: a thread that hangs in the disk would write into freed memory. There is one
     # WAL writer in a process.
 
-    def write(
-        self, int fd, bytes data not None, off_t offset, bint synced, bint is_same_file=False,
+    cpdef write(
+        self, int fd, bytes data, off_t offset, bint synced, bint is_same_file=False,
         bint is_quiet=False,
     ):
         """Start writing `data` at `offset`, durably if `synced`.
@@ -86,67 +74,65 @@ cdef class WalWriter:
 
         Raises InvariantError if the previous write is running or its result has not been taken.
         """
-        if self._alive() != WRITER_IDLE:
-            raise InvariantError("one write at a time")
+        cdef wal_writer* p = idle(self)
+        cdef size_t length = <size_t> len(data)
         self._data = data
-        cdef size_t length = <size_t> PyBytes_GET_SIZE(data)
-        self._writer.is_same_file, self._writer.is_quiet = is_same_file, is_quiet
-        writer_begin(self._writer, fd, PyBytes_AS_STRING(data), length, offset, synced)
+        p.is_same_file, p.is_quiet = is_same_file, is_quiet
+        writer_begin(p, fd, PyBytes_AS_STRING(data), length, offset, synced)
 
-    def listen(self):
+    cpdef bint listen(self) except -1:
         """Return whether a quiet write is done. If not, it will signal the wakeup after all."""
-        self._alive()
-        return bool(writer_listen(self._writer))
+        return writer_listen(started(self))
 
-    def write_here(
-        self, int fd, bytes data not None, off_t offset, bint synced, bint is_same_file=False
-    ):
+    cpdef write_here(self, int fd, bytes data, off_t offset, bint synced, bint is_same_file=False):
         """Like `write`, but on the calling thread and without a wakeup."""
-        if self._alive() != WRITER_IDLE:
-            raise InvariantError("one write at a time")
-        cdef wal_writer* p = self._writer
+        cdef wal_writer* p = idle(self)
+        cdef size_t length = <size_t> len(data)
         cdef const char* start = PyBytes_AS_STRING(data)
-        cdef size_t length = <size_t> PyBytes_GET_SIZE(data)
         self._data = data
         p.is_same_file = is_same_file
         with nogil:
             writer_do(p, fd, start, length, offset, synced)
 
-    def take(self):
+    cpdef long long take(self) except -1:
         """Collect the finished write, and return its duration in microseconds.
 
         Raises OSError if it failed, in which case any part of it may be written or durable. Raises
         InvariantError if no write has finished.
         """
-        if self._alive() != WRITER_DONE:
+        cdef wal_writer* p = started(self)
+        if not writer_settle(p):
             raise InvariantError("no write is finished")
         self._data = None
-        cdef int error = self._writer.error
-        took_us = self._writer.took_ns // 1000
-        writer_settle(self._writer)
-        if error:
-            raise OSError(error, os.strerror(error))
-        return took_us
+        if p.error:
+            raise OSError(p.error, os.strerror(p.error))
+        return p.took_ns // 1000
 
     def wait(self, double seconds):
         """Wait until no write is running. Returns False on a timeout. Any thread."""
-        cdef wal_writer* p = self._writer
-        cdef int is_over
-        self._alive()
+        cdef wal_writer* p = started(self)
+        cdef bint is_over
         with nogil:
             is_over = writer_wait(p, seconds, 0)
-        return bool(is_over)
+        return is_over
 
     def stop(self, double seconds):
         """Stop the thread after the current write. Returns False on a timeout."""
-        cdef wal_writer* p = self._writer
-        cdef int is_over
-        self._alive()
+        cdef wal_writer* p = started(self)
+        cdef bint is_over
         with nogil:
             is_over = writer_stop(p, seconds)
-        return bool(is_over)
+        return is_over
 
-    cdef int _alive(self) except -1:
-        if self._writer == NULL:
-            raise InvariantError("the WAL writer was not started")
-        return writer_state(self._writer)
+
+cdef wal_writer* started(WalWriter writer) except NULL:
+    if writer._thread == NULL:
+        raise InvariantError("the WAL writer was not started")
+    return <wal_writer*> writer._thread
+
+
+cdef wal_writer* idle(WalWriter writer) except NULL:
+    cdef wal_writer* p = started(writer)
+    if writer_state(p) != WRITER_IDLE:
+        raise InvariantError("one write at a time")
+    return p

@@ -45,6 +45,7 @@ def encode_frame(uint8_t kind, header, Py_ssize_t body_bytes=0):
 
 
 @cython.final
+@cython.no_gc
 @cython.freelist(16)
 cdef class Frame:
     """A received frame. `body` points into the reader's buffer; copy it to keep it."""

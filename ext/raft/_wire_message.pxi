@@ -6,13 +6,14 @@ cdef enum:
     APPEND = 1
 
 cdef Py_ssize_t ENTRIES_MAX = APPEND_BYTES_MAX // HEADER_BYTES + 1  # in one message
-cdef dict kinds_on_wire = {}  # by their numbers
+cdef list kinds_on_wire = []  # by their numbers, with None in the gaps
 
 
 def register(kinds):
     """Register the message kinds that may appear on the wire. Called by _raft.messages."""
     global kinds_on_wire
-    kinds_on_wire = {int(kind): kind for kind in kinds}
+    known = {int(kind): kind for kind in kinds}
+    kinds_on_wire = [known.get(number) for number in range(max(known) + 1)]
 
 
 @cython.final
@@ -33,13 +34,6 @@ cdef class Entry:
         self.time_ms = time_ms
 
     @staticmethod
-    def from_record(bytes record not None):
-        """The entry in a sealed record. The checksum is the caller's to verify."""
-        if PyBytes_GET_SIZE(record) < HEADER_BYTES:
-            header(record)  # raises the proper error
-        return entry_of(record)
-
-    @staticmethod
     def make(kind, index, term, time_ms, payload):
         """Seal an entry that no serving process proposed (term start, membership)."""
         record = seal(kind, index, term, time_ms, 0, 0, 0, 0, payload)
@@ -54,7 +48,10 @@ cdef class Entry:
         return f"Entry({self.index}@{self.term}, kind {self.kind}, {self.size} bytes)"
 
 
-cdef Entry entry_of(bytes record):
+cpdef Entry entry_of(bytes record):
+    """The entry in a sealed record. The checksum is the caller's to verify."""
+    if len(record) < HEADER_BYTES:
+        header(record)  # raises the proper error
     cdef const unsigned char* at = <const unsigned char*> PyBytes_AS_STRING(record)
     cdef Entry entry = Entry.__new__(Entry)
     entry.record = record
@@ -67,6 +64,38 @@ cdef Entry entry_of(bytes record):
 
 
 @cython.final
+@cython.freelist(8)
+cdef class HardState:
+    """The Raft state that must survive a crash. `vote` is a nid, or "" for none.
+
+    `commit` is only a hint: it may lag, and is never trusted beyond the end of the log.
+    """
+
+    def __init__(self, long long term=0, str vote not None="", long long commit=0):
+        self.term, self.vote, self.commit = term, vote, commit
+
+    def __iter__(self):
+        return iter((self.term, self.vote, self.commit))
+
+    def __eq__(self, other):
+        return isinstance(other, HardState) and tuple(self) == tuple(other)
+
+    def __hash__(self):
+        return hash(tuple(self))
+
+    def __repr__(self):
+        return f"HardState{tuple(self)}"
+
+
+cpdef HardState hard_state(long long term, str vote, long long commit):
+    """Like the constructor, which would take the numbers as objects."""
+    cdef HardState state = HardState.__new__(HardState)
+    state.term, state.vote, state.commit = term, vote, commit
+    return state
+
+
+@cython.final
+@cython.no_gc
 @cython.freelist(32)
 cdef class Message:
     """A Raft message. _raft.messages describes the fields, which its sender fills in."""
@@ -91,6 +120,9 @@ cdef class Message:
         self.incarnation = incarnation
         self.to_incarnation = to_incarnation
         self.membership = membership
+
+    cpdef bint asks_for_loan(self) noexcept:
+        return self.log_term != 0
 
     @property
     def borrower_id(self):
@@ -145,7 +177,7 @@ cdef unsigned char* put_number(unsigned char* at, u64 value) noexcept:
         at[0], width = 0xCC, 1
     elif value <= 0xFFFF:
         at[0], width = 0xCD, 2
-    elif value <= 0xFFFFFFFF:
+    elif value <= 0xFFFFFFFFu:
         at[0], width = 0xCE, 4
     else:
         at[0], width = 0xCF, 8
@@ -227,7 +259,7 @@ cpdef Message decode_message(str sender, long long incarnation, str to, Frame fr
     for position in range(FIELDS):
         if numbers[position] >> 63:  # the core computes with signed numbers
             raise ProtocolError(f"a message from a peer has a bad field: {numbers[position]}")
-    kind = kinds_on_wire.get(numbers[0])
+    kind = kinds_on_wire[numbers[0]] if numbers[0] < <u64> len(kinds_on_wire) else None
     if kind is None:
         raise ProtocolError(f"a message from a peer has the unknown kind {numbers[0]}")
     message = Message.__new__(Message)
@@ -271,7 +303,7 @@ cdef int take_entries(Message message, list entries) except -1:
     """Give the message its entries, and check their order."""
     cdef long long place = message.index, newest = message.log_term
     cdef Entry entry
-    if entries and message.kind != APPEND:
+    if entries and <int> message.kind != APPEND:
         raise ProtocolError(f"a message of kind {message.kind:d} from a peer carries entries")
     for entry in entries:
         if (

@@ -34,8 +34,7 @@ typedef struct {
     uint64_t inode;
     off_t size;    /* of that file */
     int fd;        /* that file with O_DIRECT, or -1 if unsupported */
-    off_t known_to; /* the offset up to which `last` is valid, or -1 */
-    char last[DIRECT_BLOCK];
+    off_t known_to; /* unless -1, the first block of `bytes` has the file up to here, then zeros */
     char *bytes; /* the blocks of the write under way ... */
     size_t capacity;
     size_t length;
@@ -111,6 +110,7 @@ static int direct_has_space(direct *d, size_t length) {
     if (posix_memalign(&bytes, DIRECT_BLOCK, capacity) != 0)
         return 0;
     free(d->bytes);
+    d->known_to = -1;
     d->bytes = bytes;
     d->capacity = capacity;
     return 1;
@@ -119,12 +119,6 @@ static int direct_has_space(direct *d, size_t length) {
 /* Fill in the `before` bytes that precede the write in its first block. */
 static int direct_read_before(direct *d, int fd, off_t start, size_t before) {
     size_t done = 0;
-    if (before == 0)
-        return 1;
-    if (d->known_to == start + (off_t)before) {
-        memcpy(d->bytes, d->last, before);
-        return 1;
-    }
     while (done < before) {
         ssize_t count = pread(fd, d->bytes + done, before - done, start + (off_t)done);
         if (count < 0 && errno == EINTR)
@@ -154,20 +148,23 @@ static int direct_stage(direct *d, int fd, int is_same_file, const char *data, s
         return 0;
     if (!direct_has_space(d, total))
         return 0;
-    if (!direct_read_before(d, fd, start, before))
+    const int continues = before > 0 && d->known_to == offset;
+    d->known_to = -1;
+    if (!continues && !direct_read_before(d, fd, start, before))
         return 0;
     memcpy(d->bytes + before, data, length);
-    memset(d->bytes + before + length, 0, total - before - length);
+    if (!continues || blocks > 1)
+        memset(d->bytes + before + length, 0, total - before - length);
     d->start = start;
     d->length = total;
     d->end = offset + (off_t)length;
-    d->known_to = -1;
     return 1;
 }
 
 /* The staged blocks are durable. */
 static void direct_landed(direct *d) {
-    memcpy(d->last, d->bytes + d->length - DIRECT_BLOCK, DIRECT_BLOCK);
+    if (d->length > DIRECT_BLOCK)
+        memcpy(d->bytes, d->bytes + d->length - DIRECT_BLOCK, DIRECT_BLOCK);
     d->known_to = d->end;
 }
 

@@ -191,12 +191,14 @@ static int writer_state(wal_writer *p) {
     return state;
 }
 
-/* The job is reported: another one may come. */
-static void writer_settle(wal_writer *p) {
+/* Whether the job is done. If so, another one may come. */
+static int writer_settle(wal_writer *p) {
     pthread_mutex_lock(&p->mutex);
-    if (p->state == WRITER_DONE)
+    int is_done = p->state == WRITER_DONE;
+    if (is_done)
         p->state = WRITER_IDLE;
     pthread_mutex_unlock(&p->mutex);
+    return is_done;
 }
 
 /* Wait until no job is running or, with `ended`, the thread has exited. 0 on a timeout. */

@@ -7,7 +7,7 @@ from pyraft_fast._raft.base cimport BaseState
 cdef class ClusterClock:
     cdef public long long steady_ms
     cdef public bint follows_wall, is_sure
-    cdef object _system, _cluster, _path
+    cdef object _system, _read_steady_ms, _cluster, _path
     cdef BaseState _source
     cdef long long _now_ms, _noted
 

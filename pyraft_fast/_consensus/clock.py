@@ -37,7 +37,8 @@ class ClusterClock:
         self._source = source
         self._cluster = cluster
         self._path = names.joined(folder, names.clock_name(nid))
-        self.steady_ms = self._system.steady_ms()
+        self._read_steady_ms = system.steady_ms
+        self.steady_ms = system.steady_ms()
         self._now_ms = source.clock_ms  # the cluster time at `steady_ms`
         self.follows_wall = False
         noted = self._read()
@@ -48,7 +49,7 @@ class ClusterClock:
 
     def now(self) -> int:
         """The cluster time, after catching up with any later time that peers have sent."""
-        steady = self._system.steady_ms()
+        steady = self._read_steady_ms()
         now = self._now_ms + steady - self.steady_ms
         if self._source.clock_ms > now:
             now = self._source.clock_ms

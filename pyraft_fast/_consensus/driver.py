@@ -14,7 +14,6 @@ import logging
 from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Final, NamedTuple
 
 from pyraft_fast._consensus.clock import ClusterClock
@@ -23,14 +22,14 @@ from pyraft_fast._consensus.distance_watch import DistanceWatch
 from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.log.wal import Wal
-from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, WriteJob
+from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, write_job
 from pyraft_fast._consensus.log_export import LogExport
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
 from pyraft_fast._consensus.membership.rollback_detector import RollbackDetector
 from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
 from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.scheduler import Scheduler
-from pyraft_fast._consensus.serving_side import BatchIntake, MailboxReader, ServingSide
+from pyraft_fast._consensus.serving_side import BatchIntake, ServingSide
 from pyraft_fast._consensus.snapshot_fetch import SnapshotFetcher
 from pyraft_fast._consensus.ticker import TICK_MS, TickCounter
 from pyraft_fast._consensus.transport.digests import read_note, send_note
@@ -39,13 +38,13 @@ from pyraft_fast._consensus.transport.identity import (
     REFUSED_REMOVED,
     REMOVED_TEXT,
     Hello,
-    Identity,
     PeerHost,
     Refusal,
 )
 from pyraft_fast._consensus.transport.large_messages import Transfers
 from pyraft_fast._consensus.transport.peers import LinkTarget, PeerLinks
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, encode_forward
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import (
     SnapshotFile,
@@ -55,10 +54,12 @@ from pyraft_fast._consensus.transport.snapshots import (
 )
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native._entry import KIND_COMMANDS
+from pyraft_fast._native._mailbox import Mailbox
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._system import give_back_memory
 from pyraft_fast._native._wire import (
-    Entry,
     Frame,
+    HardState,
     Message,
     decode_message,
     encode_frame,
@@ -67,7 +68,7 @@ from pyraft_fast._native._wire import (
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import MessageKind, merge_acks
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState, PeerSettings, RaftWork, Role, SnapshotState, SoftState
+from pyraft_fast._raft.work import PeerSettings, RaftWork, Role, SnapshotState, SoftState
 from pyraft_fast.errors import ProtocolError, StorageError
 
 TICK_SECONDS: Final = TICK_MS / 1000
@@ -92,7 +93,7 @@ class DriverParts(NamedTuple):
     pool: ThreadPoolExecutor
     snapshot: SnapshotFile | None
     folder: str
-    mailbox: MailboxReader
+    mailbox: Mailbox
     clock: ClusterClock
     system: System
 
@@ -127,24 +128,26 @@ class Driver:
         )  # fmt: skip
         self.snapshot_fetcher = SnapshotFetcher(self)
         self.log_export = LogExport(self.raft.log, self._loop.time)
-        self.last_contact: dict[str, float] = {}  # when each peer's last frame came, loop time
+        self.callers: dict[str, Caller] = {}  # of each peer's newest link, even a closed one
         self.readiness = PeerReadiness(self.raft.ready)
+        self._mailbox = parts.mailbox
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
         self._turn_due = False
-        self._turn_callback = self._turn
+        self._turn_callback, self._written_callback = self._turn, self._written
         self._followed: tuple[Membership, Membership] | None = None
         self._soft: SoftState | None = None
         self._reported: tuple[str, int, str, str, bool] | None = None
         self._is_removal_unreported = False  # removed, but the last entries must be published first
         self._resender = Resender(self.raft, self._links, serving, self._loop)
         self._is_refused = False  # our own core has refused one of our batches
-        self._durable: list[Message] = []  # messages whose writes are now on disk
+        self._writing: Queue[RaftWork] = Queue()  # one for each job that calls `_written`
+        self._durable: Sequence[Message] = ()  # messages whose writes are now on disk
         self._waiters: list[asyncio.Future[None]] = []
         self._ticks = TickCounter(TICK_SECONDS, self._poller.time())
         self._ticks_to_slow = SLOW_TICKS
         self._lasts = deque([0], AGED_TICKS)  # the last index at each recent round of housekeeping
         self._has_released = False  # freed memory could be returned to the system
-        self._notice = LeaseNotice(self.raft, self.publisher.post)
+        self._notice = LeaseNotice(self.raft, self.publisher.ring)
         self._scheduler = Scheduler(self.raft.log, parts.system.set_batch)
         self._distances = DistanceWatch(self.raft, host.log)
         self.transfers = Transfers(self.raft, self._links)
@@ -152,7 +155,8 @@ class Driver:
         self.disk_space = DiskSpace(self, self._wal, parts.folder, self._me.nid, parts.system.disk)
         self.disk.on_full = self.disk_space.full
         self.disk.on_reported = self._send_durable
-        self._timer = self._poller.call_at(self._ticks.sleep(1), self._tick)
+        self._timer = self._poller.timer(self._tick)
+        self._timer.set(self._ticks.sleep(1))
         self._update_links()
         self.disk_space.check()
         self.wake()
@@ -218,7 +222,7 @@ class Driver:
             self._release_old()
         self._notice.tick(count)
         self._scheduler.tick(count)
-        self._timer = self._poller.call_at(self._ticks.sleep(self._rest_ticks()), self._tick)
+        self._timer.set(self._ticks.sleep(self._rest_ticks()))
 
     def _catch_up_ticks(self) -> None:
         """Read the clock before an event, and deliver the ticks that the timer slept through."""
@@ -226,8 +230,7 @@ class Driver:
             self.raft.steady_ms = self._poller.steady_ms()
             return
         count = self._due()
-        if count:
-            self._timer.cancel()  # so a follower's timer never fires while heartbeats arrive
+        if count:  # this moves the timer, so a follower's never fires while heartbeats arrive
             self._pass_time(count)
 
     def _release_old(self) -> None:
@@ -286,7 +289,7 @@ class Driver:
     def pump(self) -> None:
         """Publish committed entries, because there are new ones or the ring has room again."""
         self._notice.show()
-        self.publisher.pump(self.raft.log.commit, self)
+        self.publisher.pump(self.raft.log.commit, self.raft.log)
 
     def link_up(self, nid: str) -> None:
         """Resume everything that was waiting for the link to `nid`."""
@@ -323,7 +326,8 @@ class Driver:
     def judge(self, hello: Hello) -> Refusal | None:
         """Check a member's greeting against its history, and adopt its settings if it may link."""
         nid = hello.caller.nid
-        silence = self._poller.time() - self.last_contact.get(nid, 0.0)
+        before = self.callers.get(nid)
+        silence = self._poller.time() - (0.0 if before is None else before.heard_at)
         refusal = self.rollback_detector.judge(hello, self._server.callers().get(nid), silence)
         if refusal is None:
             said = hello.start_info
@@ -332,18 +336,19 @@ class Driver:
             )
         return refusal
 
-    def caller_up(self, caller: Identity) -> None:
+    def caller_up(self, caller: Caller) -> None:
         """Note that a node has connected, and dial it at the address it gave."""
-        self.last_contact[caller.nid] = self._poller.time()
+        caller.heard_at = self._poller.time()
+        self.callers[caller.nid] = caller
         self._update_links()
         self.readiness.forget(caller.nid)
         self._links.hint(caller.nid, caller.addr)
 
-    def peer_frame(self, caller: Identity, frame: Frame) -> None:
+    def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Handle a frame from another member. Raises ProtocolError."""
         self._catch_up_ticks()
         nid = caller.nid
-        self.last_contact[nid] = self._poller.time()
+        caller.heard_at = self._poller.time()
         if frame.type == _MESSAGE:
             self.raft.step(decode_message(nid, caller.incarnation, self.raft.nid, frame))
             self.wake()
@@ -375,11 +380,15 @@ class Driver:
     def _turn(self) -> None:
         self.disk.listen()
         self.intake.take()
+        request = self._mailbox.take_read()
+        if request:
+            self.read(request >> 1, request & 1 == 1)
         self._turn_due = False
         self.raft.steady_ms = self._poller.steady_ms()  # after the inputs, so the lease covers them
         work = self.raft.take()
         self._notice.show()  # before we send anything that invalidates the published lease
-        self._send(work.send_now)
+        if work.send_now:
+            self._send(work.send_now)
         if self._are_links_stale():
             self._update_links()
         for read in work.reads:
@@ -388,7 +397,7 @@ class Driver:
             self.publisher.add_failed_read(context)
         if self.raft.borrower.is_holding(self.raft):
             self.publisher.expect(work.commit)  # the loan is of no use until that is applied
-        self.publisher.pump(work.commit, self)
+        self.publisher.pump(work.commit, self.raft.log)
         if (
             work.role_change is not None
             or work.membership is not None
@@ -403,7 +412,6 @@ class Driver:
         for nid in work.wants_snapshot:
             self._send_snapshot(nid)
         if self._ticks.slept and self._rest_ticks() == 1:  # the next tick has something to do
-            self._timer.cancel()
             self._tick()
         self._wake_waiters()
 
@@ -419,23 +427,28 @@ class Driver:
         entries, waiting = work.entries, work.send_after_sync
         if work.state is not None:
             self._hard = work.state
-        if not entries and work.state is None:
-            if self.disk.is_idle:
+        if work.state is None:
+            if self.disk.is_idle():
                 self._send(waiting)
             elif waiting:
-                self.disk.submit(AfterJob(partial(self._written, work)))
+                self._writing.append(work)
+                self.disk.submit(AfterJob(self._written_callback))
             return
-        records = [entry.record for entry in entries]
-        first_index = entries[0].index if entries else 0
+        job = write_job(self._hard, [], 0, self._written_callback)
+        for entry in entries:
+            job.first_index = job.first_index or entry.index
+            job.records.append(entry.record)
         # Only a leader with peers must not block: it has heartbeats and replies to handle.
-        may_wait = not self.raft.is_leader or not self.raft.progress
-        job = WriteJob(self._hard, records, first_index, partial(self._written, work), may_wait)
+        job.may_wait = not self.raft.is_leader or not self.raft.peers
         job.is_quiet = not waiting and self.raft.awaits_replies()
+        self._writing.append(work)
         self.disk.submit(job)
 
-    def _written(self, work: RaftWork) -> None:
-        """Continue with a Work that is on disk, like all earlier ones."""
-        self._durable.extend(work.send_after_sync)
+    def _written(self) -> None:
+        """Continue with the oldest Work, which is on disk now."""
+        work = self._writing.popleft()
+        waiting = work.send_after_sync
+        self._durable = [*self._durable, *waiting] if self._durable else waiting
         if work.entries:
             entry = work.entries[-1]
             self.raft.persisted(entry.index, entry.term)
@@ -447,7 +460,7 @@ class Driver:
     def _send_durable(self) -> None:
         """Send the messages that were waiting for the disk, merging acknowledgements."""
         if self._durable:
-            durable, self._durable = self._durable, []
+            durable, self._durable = self._durable, ()
             self._send(durable if len(durable) == 1 else merge_acks(durable))
 
     def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
@@ -535,14 +548,6 @@ class Driver:
         return 2 * sum(self._reaches(voter.nid) for voter in voters) > len(voters)
 
     # Snapshots
-
-    def first_index(self) -> int:
-        """Index of the oldest entry that can be read."""
-        return self.raft.log.first
-
-    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
-        """Read entries in [lo, hi) for publishing."""
-        return self.raft.log.read(lo, hi, bytes_max)
 
     def snapshot_place(self) -> SnapshotPlace:
         """The newest snapshot, for a serving process that needs compacted entries."""

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyraft_fast._ipc.system import System
-from pyraft_fast._native._poller import Poller, SocketTransport
+from pyraft_fast._native._poller import Poller, SocketTransport, Timer
 
 
 class _Selector(selectors.DefaultSelector):
@@ -76,6 +76,21 @@ class ConsensusLoop(asyncio.SelectorEventLoop):
         return transport
 
 
+class _LoopTimer(Timer):
+    def __init__(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
+        self._loop = loop
+        self._callback = callback
+        self._handle: asyncio.TimerHandle | None = None
+
+    def set(self, when: float) -> None:
+        self.cancel()
+        self._handle = self._loop.call_at(when, self._callback)
+
+    def cancel(self) -> None:
+        if self._handle is not None:
+            self._handle.cancel()
+
+
 class LoopPoller(Poller):
     """A `Poller` that leaves the waiting to any other loop."""
 
@@ -92,8 +107,8 @@ class LoopPoller(Poller):
     def call_soon(self, callback: Callable[[], None]) -> None:
         self._loop.call_soon(callback)
 
-    def call_at(self, when: float, callback: Callable[[], None]) -> Any:
-        return self._loop.call_at(when, callback)
+    def timer(self, callback: Callable[[], None]) -> Timer:
+        return _LoopTimer(self._loop, callback)
 
     def add_wakeup(self, fd: int, callback: Callable[[], None]) -> None:
         def on_readable() -> None:

@@ -8,10 +8,10 @@ Likewise, a follower withdraws its loan before it acknowledges an entry or retur
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
+from pyraft_fast._native._ring import Ring
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.reads import LEASE_WANTED_TICKS, NO_LEASE, PublishedLease
 
@@ -21,11 +21,11 @@ SOLE_WANTED_TICKS: Final = 100
 
 
 class LeaseNotice:
-    """The lease as the serving process sees it. `post` writes it to shared memory."""
+    """The lease as the serving process sees it, on the ring's notice."""
 
-    def __init__(self, raft: Raft, post: Callable[[int, int, int], None]) -> None:
+    def __init__(self, raft: Raft, ring: Ring) -> None:
         self._raft = raft
-        self._post = post
+        self._ring = ring
         self._ticks_left = 0
         self._shown = NO_LEASE
 
@@ -49,8 +49,8 @@ class LeaseNotice:
         if self._ticks_left or self._shown is not NO_LEASE:
             raft = self._raft
             lease = raft.reads.by_lease_now(raft) if self._ticks_left else NO_LEASE
-            if lease != self._shown:
-                self._post(lease.commit, lease.clock_ms, _expiry_word(lease))
+            if not lease.equals(self._shown):
+                self._ring.post(lease.commit, lease.clock_ms, _expiry_word(lease))
             self._shown = lease
 
 
@@ -58,5 +58,6 @@ def _expiry_word(lease: PublishedLease) -> int:
     """The third word of the notice. It is 0, like an expired lease, if a horizon does not fit."""
     if not lease.horizon_ms:
         return lease.until_ms + (SOLE_VOTER if lease.is_sole else 0)
-    word = lease.until_ms + (lease.horizon_ms - lease.clock_ms) * HORIZON_UNIT
-    return word if HORIZON_UNIT <= word < SOLE_VOTER else 0
+    span_ms = lease.horizon_ms - lease.clock_ms
+    fits = 0 < span_ms < SOLE_VOTER // HORIZON_UNIT
+    return lease.until_ms + span_ms * HORIZON_UNIT if fits else 0

@@ -27,8 +27,8 @@ from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, ProbeReply
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.membership.rollback_detector import number_of_start
 from pyraft_fast._consensus.promise_file import PromiseFile
-from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, RingWriter
-from pyraft_fast._consensus.serving_side import MailboxReader, ServingSide
+from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, SnapshotPlace
+from pyraft_fast._consensus.serving_side import ServingSide
 from pyraft_fast._consensus.status import status_of
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._consensus.ticker import TICK_MS
@@ -47,15 +47,18 @@ from pyraft_fast._consensus.transport.identity import (
 )
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._consensus.transport.proposals import Proposal
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
+from pyraft_fast._native._mailbox import Mailbox
+from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import Frame
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.transfer import is_unready
-from pyraft_fast._raft.work import PeerSettings, RaftConfig, Role
+from pyraft_fast._raft.work import RaftConfig, Role
 from pyraft_fast._serialization import convert
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast.errors import (
@@ -102,8 +105,8 @@ class ConsensusNode:
         self,
         settings: Settings,
         parent: Parent,
-        ring: RingWriter,
-        mailbox: MailboxReader,
+        ring: Ring,
+        mailbox: Mailbox,
         wake_serving: Callable[[], None],
         system: ConsensusSystem,
         wakeup: int,
@@ -120,8 +123,9 @@ class ConsensusNode:
         self._wakeup = wakeup  # signalled when the mailbox has a batch or the ring has room
         self._poller = poller_of(system)
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
-        later = None if settings.commit_at_once else self._call_lazily
-        self._publisher = Publisher(ring, wake_serving, later)
+        later = None if settings.commit_at_once else self._wake_later
+        self._publisher = Publisher(ring, wake_serving, later, self._snapshot_place)
+        self._lazy_timer = self._poller.timer(self._publisher.wake_late)
         self._applied: int | None = None
         self._driver: Driver | None = None
         self._joiner: Joiner | None = None
@@ -137,8 +141,11 @@ class ConsensusNode:
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_ending = False
 
-    def _call_lazily(self, callback: Callable[[], None]) -> None:
-        self._poller.call_at(self._poller.time() + LAZY_SECONDS, callback)
+    def _wake_later(self) -> None:
+        self._lazy_timer.set(self._poller.time() + LAZY_SECONDS)
+
+    def _snapshot_place(self) -> SnapshotPlace:
+        return SnapshotPlace("", 0, 0) if self._driver is None else self._driver.snapshot_place()
 
     # Start
 
@@ -267,10 +274,9 @@ class ConsensusNode:
             self._publisher.begin(self._applied, identity.incarnation)
 
     def _drive(self, driver: Driver) -> None:
-        """Route frames, reads and batches straight to `driver` from now on."""
+        """Route frames and wakeups straight to `driver` from now on."""
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
-        self.read = driver.read  # type: ignore[method-assign]
         self._poller.add_wakeup(self._wakeup, driver.wake)
 
     def _report_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
@@ -304,7 +310,9 @@ class ConsensusNode:
         self._wake()
 
     def read(self, context: int, by_lease: bool) -> None:
-        """Drop a request for a read index, since there is no cluster yet. Replaced in `_drive`."""
+        """Request a read index that came through the pipe instead of the mailbox."""
+        if self._driver is not None:
+            self._driver.read(context, by_lease)
 
     def applied(self, index: int) -> None:
         """Note that the serving process has applied everything up to `index`."""
@@ -462,8 +470,9 @@ class ConsensusNode:
         keeps_all = self._settings.fsync == ALWAYS
         last = driver.raft.log.last if keeps_all else ENDLESS
         config = driver.raft.config
-        said = PeerSettings(config.lease_ms, config.priority, commits_alone=True)
-        return StartInfo(recovered.start, recovered.before, last, *said)
+        return StartInfo(
+            recovered.start, recovered.before, last, config.lease_ms, config.priority, True
+        )
 
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
@@ -475,18 +484,18 @@ class ConsensusNode:
             return refusal
         return driver.judge(hello)
 
-    def caller_up(self, caller: Identity) -> None:
+    def caller_up(self, caller: Caller) -> None:
         """A member opened its link to this node."""
         if self._driver is not None:
             self._driver.caller_up(caller)
 
-    def peer_frame(self, caller: Identity, frame: Frame) -> None:
+    def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Drop a frame, since this node is not a member yet. Replaced in `_drive`."""
 
-    def peer_part(self, caller: Identity) -> None:
+    def peer_part(self, caller: Caller) -> None:
         """Part of a frame from a member."""
         if self._driver is not None:
-            self._driver.transfers.came(caller)
+            self._driver.transfers.on_partial(caller)
 
     def link_up(self, nid: str) -> None:
         """A link opened."""

@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable
 from typing import Final, NoReturn, Protocol, cast
 
-from pyraft_fast._consensus.transport.proposals import Proposal
+from pyraft_fast._consensus.transport.proposals import Proposal, new_proposal
 from pyraft_fast._ipc import pipe
 from pyraft_fast._limits import MIB, PENDING_BYTES_MAX
 from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartError
@@ -98,9 +98,7 @@ class ParentPipe(asyncio.BufferedProtocol):
         if self._is_failing:
             return
         served = self._served
-        if served is not None and isinstance(message, pipe.ReadRequest):
-            served.read(message.context, message.by_lease)
-        elif isinstance(message, pipe.Start):
+        if isinstance(message, pipe.Start):
             if served is not None:
                 raise ProtocolError("the serving side starts twice")
             self._served = self._on_start(message.settings)
@@ -110,6 +108,8 @@ class ParentPipe(asyncio.BufferedProtocol):
             served.propose(message.start, message.batch, message.count, message.payload)
         elif isinstance(message, (pipe.Uncomputed, pipe.Computed)):
             served.pass_on(_proposal_of(message))
+        elif isinstance(message, pipe.ReadRequest):
+            served.read(message.context, message.by_lease)
         elif isinstance(message, pipe.AppliedIndex):
             served.applied(message.index)
         elif isinstance(message, pipe.SnapshotTaken):
@@ -205,7 +205,7 @@ class ParentPipe(asyncio.BufferedProtocol):
 
 
 def _proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
-    proposal = Proposal(one.incarnation, one.start, one.batch, one.count, one.payload)
+    proposal = new_proposal(one.incarnation, one.start, one.batch, one.count, one.payload)
     if isinstance(one, pipe.Computed):
         proposal.time_ms = one.time_ms
     else:

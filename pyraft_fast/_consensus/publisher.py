@@ -19,10 +19,9 @@ When the reader is woken depends on who is waiting:
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final
 
 from pyraft_fast._native._entry import (
     KIND_COMMANDS,
@@ -33,7 +32,9 @@ from pyraft_fast._native._entry import (
     header,
     seal,
 )
-from pyraft_fast._native._wire import Entry
+from pyraft_fast._native._queues import Queue
+from pyraft_fast._native._ring import Ring
+from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._serialization import packb
 from pyraft_fast.errors import broken, check
 
@@ -41,38 +42,6 @@ READ_BYTES_MAX: Final = 4 * 1024 * 1024  # entries fetched from the log at once
 LAZY_SECONDS: Final = 0.01  # how long non-urgent entries may wait in the ring
 LAZY_BYTES_MAX: Final = 256 * 1024  # how many bytes of them may accumulate
 CROWD_MIN: Final = 8  # an entry with this many commands indicates load
-
-
-class RingWriter(Protocol):
-    """The writing half of the ring."""
-
-    def publish(self, record: bytes, /) -> bool:
-        """Return False if the ring is full. The caller then retries with the same object."""
-        ...
-
-    def wake_needed(self) -> bool:
-        """Whether the reader is asleep."""
-        ...
-
-    def post(self, first: int, second: int, third: int, /) -> None:
-        """Store three words that the reader can look up at any time."""
-        ...
-
-
-class EntrySource(Protocol):
-    """Where published entries come from."""
-
-    def first_index(self) -> int:
-        """Index of the oldest entry that can be read."""
-        ...
-
-    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
-        """Read entries in [lo, hi): at least one, and then as many as fit in `bytes_max`."""
-        ...
-
-    def snapshot_place(self) -> SnapshotPlace:
-        """The newest snapshot on this node's disk."""
-        ...
 
 
 @dataclass(frozen=True)
@@ -87,16 +56,19 @@ class SnapshotPlace:
 class Publisher:
     """Delivers committed entries to the serving process.
 
-    `later` schedules a call after LAZY_SECONDS. Without it, every record wakes the reader at once.
+    `later` must have `wake_late` called after LAZY_SECONDS. Without it, every record wakes the
+    reader at once. `snapshot_place` finds the newest snapshot on this node's disk.
     """
 
     def __init__(
         self,
-        ring: RingWriter,
+        ring: Ring,
         wake: Callable[[], None],
-        later: Callable[[Callable[[], None]], object] | None,
+        later: Callable[[], None] | None,
+        snapshot_place: Callable[[], SnapshotPlace],
     ) -> None:
-        self._ring = ring
+        self.ring = ring
+        self._snapshot_place = snapshot_place
         self._wake = wake
         self._later = later
         self._incarnation = 0  # identifies entries from this node's clients
@@ -105,13 +77,12 @@ class Publisher:
         self.named = ""  # path of a snapshot that was announced and is not loaded yet
         self._again: SnapshotPlace | None = None  # a snapshot to resume from; see `go_back`
         self._blocked: bytes | None = None  # the record that found no room
-        self._answers: deque[bytes] = deque()  # answers to reads
+        self._answers: Queue[bytes] = Queue()  # answers to reads
         self._lazy_bytes = 0  # published without waking the reader
         self._is_urgent = False  # a client is waiting for a published record
         self._awaited = 0  # the highest index that reads depend on
         self.has_waiters = False  # clients are waiting for other nodes' writes
-        self._is_late = False  # `_wake_late` is scheduled
-        self.post = ring.post
+        self._is_late = False  # `wake_late` is scheduled
 
     @property
     def is_blocked(self) -> bool:
@@ -148,12 +119,12 @@ class Publisher:
         """Queue the answer that a read found no leader."""
         self._answers.append(seal(KIND_READ_FAILED, 0, 0, 0, 0, 0, context, 0, b""))
 
-    def pump(self, commit: int, source: EntrySource) -> None:
+    def pump(self, commit: int, log: EntryLog) -> None:
         """Publish as much as fits, and wake the reader at most once."""
         if not self._has_begun:
             return
         if self._blocked is None or self._put(self._blocked):
-            self._publish(commit, source)
+            self._publish(commit, log)
         if self._is_urgent or self._lazy_bytes > LAZY_BYTES_MAX or self._blocked is not None:
             self._wake_reader()
         elif self._lazy_bytes and not self._is_late:
@@ -164,22 +135,23 @@ class Publisher:
     def _wake_reader(self) -> None:
         self._is_urgent = False
         self._lazy_bytes = 0
-        if self._ring.wake_needed():
+        if self.ring.wake_needed():
             self._wake()
 
     def _schedule_wake(self) -> None:
         if self._later is not None:
             self._is_late = True
-            self._later(self._wake_late)
+            self._later()
 
-    def _wake_late(self) -> None:
+    def wake_late(self) -> None:
+        """Wake the reader for the records that nobody was waiting for."""
         self._is_late = False
         if self._lazy_bytes:
             self._wake_reader()
             if self.has_waiters:
                 self._schedule_wake()
 
-    def _publish(self, commit: int, source: EntrySource) -> None:
+    def _publish(self, commit: int, log: EntryLog) -> None:
         published = self.published
         if self._again is not None and not self.named:
             place, self._again = self._again, None
@@ -188,17 +160,17 @@ class Publisher:
             if not self._put(_seal_snapshot(place)):
                 return
         while published < commit:
-            if published + 1 < source.first_index():
+            if published + 1 < log.first:
                 if self.named:
                     return  # wait until the previous snapshot is loaded
-                place = source.snapshot_place()
+                place = self._snapshot_place()
                 check(published < place.index <= commit, "no snapshot fills the gap", published)
                 self.published = published = place.index
                 self.named = place.path
                 if not self._put(_seal_snapshot(place)):
                     return
                 continue
-            entries = source.read_entries(published + 1, commit + 1, READ_BYTES_MAX)
+            entries = log.read(published + 1, commit + 1, READ_BYTES_MAX)
             if not entries:
                 raise broken("a committed entry is not in the log", published + 1, commit)
             for entry in entries:
@@ -207,13 +179,13 @@ class Publisher:
                 self.published = published = entry.index
                 if not self._put(entry.record):
                     return
-        while self._answers:
+        while self._answers.size:
             if not self._put(self._answers.popleft()):
                 return
 
     def _put(self, record: bytes) -> bool:
         """Try to publish `record`. If the ring is full, keep it for next time and return False."""
-        took = self._ring.publish(record)
+        took = self.ring.publish(record)
         self._blocked = None if took else record
         if not self._is_urgent:
             head = header(record)

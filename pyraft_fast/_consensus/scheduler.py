@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._consensus.publisher import CROWD_MIN
-from pyraft_fast._native import _entry
+from pyraft_fast._native._entry import header
 from pyraft_fast._raft.log import EntryLog
 
 CALM_TICKS: Final = 20  # without a sign of load, until the normal policy returns
@@ -39,5 +39,5 @@ class Scheduler:
         if last == self._seen:
             return False
         self._seen = last
-        newest = self._log.read(last, last + 1, 1)
-        return bool(newest) and _entry.header(newest[0].record).count >= CROWD_MIN
+        newest = self._log.entry(last)
+        return newest is not None and header(newest.record).count >= CROWD_MIN

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from pyraft_fast._consensus.transport.proposals import Proposal
+from pyraft_fast._consensus.transport.proposals import Proposal, new_proposal
+from pyraft_fast._native._mailbox import Mailbox
 
 
 class ServingSide(Protocol):
@@ -38,29 +39,21 @@ class ServingSide(Protocol):
         ...
 
 
-class MailboxReader(Protocol):
-    """The consuming half of `_mailbox.Mailbox`."""
-
-    def take(self) -> tuple[int, int, int, bytes] | None:
-        """Remove and return the batch. After None, the next batch wakes this process."""
-        ...
-
-
 class BatchIntake:
     """Proposes the batches in the mailbox on behalf of `incarnation`."""
 
     def __init__(
-        self, mailbox: MailboxReader, incarnation: int, propose: Callable[[Proposal], None]
+        self, mailbox: Mailbox, incarnation: int, propose: Callable[[Proposal], None]
     ) -> None:
-        self._take = mailbox.take
+        self._mailbox = mailbox
         self._incarnation = incarnation
         self._propose = propose
 
     def take(self) -> None:
         """Propose batches until the mailbox is empty."""
-        while (batch := self._take()) is not None:
-            start, number, count, payload = batch
-            self._offer(start, number, count, payload)
+        mailbox = self._mailbox
+        while (payload := mailbox.take()) is not None:
+            self._offer(mailbox.start, mailbox.number, mailbox.count, payload)
 
     def propose(self, start: int, number: int, count: int, payload: bytes) -> None:
         """Propose a batch from the pipe, after any older ones in the mailbox."""
@@ -73,4 +66,4 @@ class BatchIntake:
         self._propose(proposal)
 
     def _offer(self, start: int, number: int, count: int, payload: bytes) -> None:
-        self._propose(Proposal(self._incarnation, start, number, count, payload))
+        self._propose(new_proposal(self._incarnation, start, number, count, payload))

@@ -58,13 +58,13 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
     for member in raft.membership.members:
         if member.nid == me.nid:
             continue
-        last_contact = driver.last_contact.get(member.nid)
+        caller = driver.callers.get(member.nid)
         peer: dict[str, object] = {
             "nid": member.nid,
             "addr": member.addr,
             "role": member.role,
             "up": is_up(member.nid),
-            "contact_ms": -1 if last_contact is None else int((now - last_contact) * 1000),
+            "contact_ms": -1 if caller is None else int((now - caller.heard_at) * 1000),
         }
         if member.nid in raft.peer_settings:
             peer["priority"] = raft.peer_settings[member.nid].priority

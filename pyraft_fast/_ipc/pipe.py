@@ -13,7 +13,7 @@ raises ProtocolError, after which the link must be closed.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 
 from msgspec import DecodeError, Struct, msgpack, structs
@@ -81,7 +81,8 @@ class Computed(_Message):
 class ReadRequest(_Message):
     """Request a read index. The answer comes through the ring, with the same context.
 
-    With `by_lease`, a leader that holds a lease need not ask a majority.
+    With `by_lease`, a leader that holds a lease need not ask a majority. Most requests go through
+    the mailbox instead, as `2 * context + by_lease`.
     """
 
     context: Unsigned
@@ -306,10 +307,12 @@ _TYPES: Final[dict[int, type[Message]]] = {
     40: SnapshotRequest,
 }
 _NUMBERS: Final[dict[type, int]] = {kind: number for number, kind in _TYPES.items()}
-READ_REQUEST: Final = _NUMBERS[ReadRequest]
 _PREFIX_BYTES: Final = PREFIX.size
 _unpack_prefix: Final = PREFIX.unpack_from
-_decode_read: Final = msgpack.Decoder(ReadRequest).decode
+# These are frequent, and have no text, for which we would need our own decoder.
+_DECODERS: Final[dict[int, Callable[[memoryview], Any]]] = {
+    _NUMBERS[kind]: msgpack.Decoder(kind).decode for kind in (Uncomputed, Computed)
+}
 
 
 def encode(message: Message) -> bytes:
@@ -413,10 +416,11 @@ def _decode(number: int, payload: memoryview) -> Message:
             raise ProtocolError(f"a proposal of {len(payload)} bytes")
         start, batch, count = PROPOSE_HEAD.unpack_from(payload)
         return Propose(start, batch, count, bytes(payload[PROPOSE_HEAD.size :]))
-    if number == READ_REQUEST:  # by far the most frequent message
-        try:
-            return _decode_read(payload)
-        except DecodeError as error:
-            raise ProtocolError(f"ReadRequest is malformed: {error}") from None
-    kind = _TYPES[number]
-    return convert(unpackb(payload), kind, kind.__name__)
+    kind, decode = _TYPES[number], _DECODERS.get(number)
+    if decode is None:
+        return convert(unpackb(payload), kind, kind.__name__)
+    try:
+        message: Message = decode(payload)
+    except DecodeError as error:
+        raise ProtocolError(f"{kind.__name__} is malformed: {error}") from None
+    return message

@@ -1,13 +1,14 @@
 """Prefetch keys before their handlers run, so that the handlers find them in the CPU cache."""
 
-from collections import deque
 from typing import Any
 
 __pyx_capi__: dict[str, object]  # what other compiled modules call directly
 
+from pyraft_fast._native._queues import Queue
+
 AT_ONCE_MAX: int
 layout_holds: bool
 
-def warm_reads(data: dict[Any, Any], reads: deque[Any]) -> int: ...
+def warm_reads(data: dict[Any, Any], reads: Queue[Any]) -> int: ...
 def warm_entry(data: dict[Any, Any], commands: list[tuple[int, list[Any]]]) -> None: ...
 def find_ahead(data: dict[Any, Any], texts: list[str]) -> list[Any]: ...

@@ -19,9 +19,9 @@ cpdef bytes seal(
     uint8_t kind, u64 index, u64 term, u64 time_ms, u64 incarnation, u64 start, u64 batch,
     uint32_t count, payload,
 )
-cpdef tuple check_records(records, u64 last, u64 commit)
-cpdef tuple seal_group(
-    records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
+cpdef u64 check_records(list records, u64 last, u64 commit) except? 0
+cpdef bytes seal_group(
+    list records, u64 incarnation, u64 sequence, u64 offset, u64 start, u64 durable_offset,
     u64 term, str vote, u64 commit,
 )
 cpdef Py_ssize_t add_command(batch, words, long long offset) except -1

@@ -3,7 +3,16 @@
 cimport cython
 from libc.stdint cimport uint32_t
 
+from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._native._wire cimport FrameReader
+
+
+cdef class Timer:
+    cdef double when
+    cdef object callback
+
+    cpdef set(self, double when)
+    cpdef cancel(self)
 
 
 cdef class Poller:
@@ -11,15 +20,13 @@ cdef class Poller:
     cdef int other_fd
     cdef object on_error
     cdef list watchers  # by descriptor: a SocketTransport, a wakeup's callback or None
-    cdef list soon  # keeps its length, because an emptied list would give up its memory
-    cdef Py_ssize_t soon_start, soon_end  # the callbacks in it that are still to run
+    cdef Queue soon
     cdef list timers
     cdef bint is_interrupted
 
     cpdef double time(self) except? -1
     cpdef long long steady_ms(self) except? -1
     cpdef call_soon(self, callback)
-    cpdef call_at(self, double when, callback)
     cdef int watch(self, int fd, uint32_t before, uint32_t mask, watcher) except -1
     cdef int wait_ms(self, double until) except -1
     cdef int dispatch(self, int fd, uint32_t mask) except -1

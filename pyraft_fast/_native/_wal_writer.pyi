@@ -1,10 +1,10 @@
 """The WAL writer: a native thread that writes the log while the interpreter does other work."""
 
-from typing import final
+from typing_extensions import disjoint_base
 
 def passes_cache(fd: int, /) -> bool: ...
 
-@final
+@disjoint_base
 class WalWriter:
     def __init__(self, wakeup: int, blank_behind: bool = False) -> None: ...
     def listen(self) -> bool: ...

@@ -36,6 +36,12 @@ cdef class Entry:
 
 
 @cython.final
+cdef class HardState:
+    cdef readonly long long term, commit
+    cdef readonly str vote
+
+
+@cython.final
 cdef class Message:
     cdef public object kind, entries, membership
     cdef public str sender, to
@@ -43,6 +49,10 @@ cdef class Message:
     cdef public long long term, index, log_term, commit, hint, context, clock_ms
     cdef public long long incarnation, to_incarnation
 
+    cpdef bint asks_for_loan(self) noexcept
 
+
+cpdef Entry entry_of(bytes record)
+cpdef HardState hard_state(long long term, str vote, long long commit)
 cpdef list encode_message(Message message)
 cpdef Message decode_message(str sender, long long incarnation, str to, Frame frame)

@@ -1,8 +1,9 @@
 cimport cython
 
+from pyraft_fast._native._queues cimport Numbers
 from pyraft_fast._native._wire cimport Message
 from pyraft_fast._raft.log cimport EntryLog
-from pyraft_fast._raft.work cimport ConfigFields
+from pyraft_fast._raft.work cimport ConfigFields, PeerSettings
 
 
 cdef class BaseState:
@@ -13,9 +14,10 @@ cdef class BaseState:
     cdef public EntryLog log
     cdef public bint is_follower, is_leader, is_removed, is_voter
     cdef public dict known, peer_settings, progress
-    cdef public list voting_peers, send_now
+    cdef public list peers, voting_peers, send_now
+    cdef public Numbers tally
 
-    cpdef settings_of(self, str nid)
+    cpdef PeerSettings settings_of(self, str nid)
 
 
 @cython.locals(message=Message)

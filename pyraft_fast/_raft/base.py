@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import cast
 
+from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.messages import MessageKind
@@ -34,7 +35,9 @@ class BaseState:
         self.known: dict[str, int] = {}  # incarnation of each current member
         self.peer_settings: dict[str, PeerSettings] = {}  # as of each node's current link
         self.progress: dict[str, Progress] = {}  # of each peer, while leading; see `update_peers`
+        self.peers: list[Progress] = []  # the same, for loops
         self.voting_peers: list[Progress] = []
+        self.tally = Numbers()  # one number per voter, on its way to `commit_index`
         self.term_start = 0  # index of the first entry of the term this node leads
         self.delegated = 0  # in this term, a follower of three may commit up to here by itself
         self.transferee = ""
@@ -42,7 +45,8 @@ class BaseState:
 
     def settings_of(self, nid: str) -> PeerSettings:
         """What node `nid` has said about its settings."""
-        return self.peer_settings.get(nid, UNKNOWN_SETTINGS)
+        settings = self.peer_settings.get(nid)
+        return UNKNOWN_SETTINGS if settings is None else settings
 
 
 def compose(raft: BaseState, kind: MessageKind, to: str, to_incarnation: int) -> Message:

@@ -47,7 +47,7 @@ def rest_ticks(raft: RaftState) -> int:
     coincide with another node's.
     """
     rest = 2 * raft.config.heartbeat_ticks
-    is_led = raft.is_follower and raft.leader != "" and raft.election_elapsed < rest
+    is_led = raft.is_follower and len(raft.leader) > 0 and raft.election_elapsed < rest
     return min(rest, raft.config.election_ticks_min - rest) if is_led else 1
 
 

@@ -65,8 +65,8 @@ def _merge_entries(raft: RaftState, message: Message) -> None:
             skip += 1
     for entry in entries[skip:] if skip else entries:
         log.append(entry)
-    if entries[-1].time_ms > raft.clock_ms:
-        raft.clock_ms = entries[-1].time_ms
+    entry = entries[-1]
+    raft.clock_ms = max(raft.clock_ms, entry.time_ms)
     if log.membership is not membership:  # the index may be the same, so compare objects
         raft.adopt_membership()
 

@@ -89,7 +89,9 @@ class LeaderLease:
             return 0  # a follower may have committed more
         if not raft.voting_peers:
             return self.ticked_ms + raft.config.tick_ms + TICK_LATE_MS
-        ends = [self._promise_end_ms(peer) for peer in raft.voting_peers]
+        ends = raft.tally
+        for peer in raft.voting_peers:
+            ends.append(self._promise_end_ms(peer))
         ends.append(raft.steady_ms + self._lease_ms)
         return commit_index(ends)
 
@@ -104,9 +106,11 @@ class LeaderLease:
         The leader's own time would be unsafe: it can be ahead by the length of a lease, and the
         next leader's machine may have an earlier time.
         """
-        seen = [peer.clock_ms for peer in raft.voting_peers]
+        seen = raft.tally
+        for peer in raft.voting_peers:
+            seen.append(peer.clock_ms)
         seen.append(raft.clock_ms)
-        return int(commit_index(seen))
+        return commit_index(seen)
 
     def give_up_transfer(self, raft: BaseState) -> None:
         """Record that a transfer ended without a new term, as far as this leader knows."""

@@ -22,6 +22,7 @@ from pyraft_fast._limits import (
     LOG_RELEASED_BYTES_MIN,
 )
 from pyraft_fast._native._entry import KIND_CONFIG
+from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast.errors import broken, check
@@ -43,10 +44,9 @@ class Storage(Protocol):
 class _Job:
     """A pending disk write. Once it completes, the log is on disk up to index `proves`."""
 
-    def __init__(self, index: int, term: int) -> None:
-        self.index = index
-        self.term = term
-        self.proves = index
+    index: int
+    term: int
+    proves: int
 
 
 class EntryLog:
@@ -85,10 +85,10 @@ class EntryLog:
         self._run_terms: list[int] = [last_term]
         self._window: list[Entry] = []
         self._window_first = last + 1
-        self._ends: list[int] = []  # running total of bytes at each entry of the window
+        self._ends = Numbers()  # running total of bytes at each entry of the window
         self._dropped_bytes = 0  # that total just before the window
         self._handed = last  # the last index handed to the disk
-        self._jobs: list[_Job] = []
+        self._jobs: Queue[_Job] = Queue()
         self.configs: list[tuple[int, Membership]] = [
             (entry.index, Membership.decode(entry.payload))
             for entry in configs
@@ -180,27 +180,33 @@ class EntryLog:
         place = lo - self._window_first
         if place < 0:
             return self._storage.read(lo, min(hi, self._window_first), bytes_max)
-        ends = self._ends
-        before = ends[place - 1] if place else self._dropped_bytes
-        if place == len(ends) - 1:
-            return self._window[place:]
-        upto = bisect_right(ends, before + bytes_max, place)
+        upto = self._ends.count_up_to(self._bytes_before(place) + bytes_max)
         return self._window[place : max(place + 1, min(upto, hi - self._window_first))]
+
+    def entry(self, index: int) -> Entry | None:
+        """One entry, or None if it is not in the log."""
+        if index > self.last:
+            return None
+        if index >= self._window_first:
+            return self._window[index - self._window_first]
+        found = self.read(index, index + 1, 1)
+        return found[0] if found else None
+
+    def _bytes_before(self, place: int) -> int:
+        """The running total of bytes before a place in the window."""
+        return self._ends.at(place - 1) if place > 0 else self._dropped_bytes
+
+    def _bytes_from(self, place: int) -> int:
+        return self._bytes_before(self._ends.size) - self._bytes_before(place)
 
     def newest_time_ms(self) -> int:
         """The cluster time of the last entry, or 0 if the log is empty."""
-        newest = self.read(self.last, self.last + 1, 1)
-        return newest[0].time_ms if newest else 0
+        newest = self.entry(self.last)
+        return 0 if newest is None else newest.time_ms
 
     def uncommitted_bytes(self) -> int:
         """The size of the uncommitted entries that were appended since this process started."""
-        ends = self._ends
-        if not ends:
-            return 0
-        place = self.commit - self._window_first
-        before = ends[place] if place >= 0 else self._dropped_bytes
-        total = ends[-1]
-        return total - before
+        return self._bytes_from(self.commit + 1 - self._window_first)
 
     # Writing
 
@@ -213,9 +219,7 @@ class EntryLog:
             check(term > self.last_term, "terms never fall", entry, self.last_term)
             self._begin_run(entry.index, term)
         self.last = entry.index
-        ends = self._ends
-        before = ends[-1] if ends else self._dropped_bytes
-        ends.append(before + entry.size)
+        self._ends.append(self._bytes_before(self._ends.size) + entry.size)
         self._window.append(entry)
         if entry.kind == KIND_CONFIG:
             self._append_config(entry)
@@ -239,7 +243,8 @@ class EntryLog:
         term = self.term(last)
         check(term != UNKNOWN, "the log ends with a known term", last, self.first)
         keep = max(last + 1 - self._window_first, 0)
-        del self._window[keep:], self._ends[keep:]
+        del self._window[keep:]
+        self._ends.keep(keep)
         if not keep:
             self._window_first = last + 1
             self._dropped_bytes = 0
@@ -267,7 +272,8 @@ class EntryLog:
         self.last_term = self.base_term = term
         self._run_starts[:] = [index]
         self._run_terms[:] = [term]
-        del self._window[:], self._ends[:]
+        del self._window[:]
+        self._ends.keep(0)
         self._window_first = index + 1
         self._dropped_bytes = 0
         for job in self._jobs:
@@ -297,7 +303,7 @@ class EntryLog:
         never the last one.
         """
         count = min(index, self.stable, self.commit, self.last - 1) + 1 - self._window_first
-        if count <= 0 or self._ends[count - 1] - self._dropped_bytes < LOG_RELEASED_BYTES_MIN:
+        if count <= 0 or self._bytes_before(count) - self._dropped_bytes < LOG_RELEASED_BYTES_MIN:
             return False
         self._drop(count)
         return True
@@ -306,8 +312,9 @@ class EntryLog:
         """Drop up to `count` of the oldest entries from the window."""
         count = min(count, len(self._window))
         if count > 0:
-            self._dropped_bytes = self._ends[count - 1]
-            del self._window[:count], self._ends[:count]
+            self._dropped_bytes = self._bytes_before(count)
+            del self._window[:count]
+            self._ends.drop(count)
             self._window_first += count
 
     # The disk
@@ -318,7 +325,9 @@ class EntryLog:
             return ()
         entries = self._window[self._handed + 1 - self._window_first :]
         self._handed = self.last
-        self._jobs.append(_Job(self.last, self.last_term))
+        job = _Job.__new__(_Job)
+        job.index, job.term, job.proves = self.last, self.last_term, self.last
+        self._jobs.append(job)
         return entries
 
     def persisted(self, index: int, term: int) -> bool:
@@ -330,23 +339,20 @@ class EntryLog:
         """
         jobs = self._jobs
         before = stable = self.stable
-        for count, job in enumerate(jobs, 1):
+        for place in range(jobs.size):
+            job = jobs.at(place)
             stable = max(stable, job.proves)
             if job.index == index and job.term == term:
-                del jobs[:count]
+                while jobs.popleft() is not job:
+                    continue
                 self.stable = stable
                 break
-        if self._ends and (
-            self._ends[-1] - self._dropped_bytes > self._bytes_max
-            or len(self._ends) > LOG_CACHE_ENTRIES_MAX
-        ):
+        if self._bytes_from(0) > self._bytes_max or self._ends.size > LOG_CACHE_ENTRIES_MAX:
             self._trim()
         return self.stable > before
 
     def _trim(self) -> None:
         """Shrink the window to 3/4 of its limits, keeping unstable and uncommitted entries."""
-        bound = self._ends[-1] - self._bytes_max * 3 // 4
-        count = max(
-            bisect_right(self._ends, bound), len(self._ends) - LOG_CACHE_ENTRIES_MAX * 3 // 4
-        )
+        bound = self._ends.at(-1) - self._bytes_max * 3 // 4
+        count = max(self._ends.count_up_to(bound), self._ends.size - LOG_CACHE_ENTRIES_MAX * 3 // 4)
         self._drop(min(count, min(self.stable, self.commit) + 1 - self._window_first))

@@ -12,8 +12,8 @@ steps down (4.2.2). A removed node is notified when its removal is committed.
 from __future__ import annotations
 
 from pyraft_fast._native._entry import KIND_CONFIG
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft import removal, replication, transfer
-from pyraft_fast._raft.entry import Entry
 from pyraft_fast._raft.membership import LEARNER, OBSERVER, VOTER, Member, Membership
 from pyraft_fast._raft.progress import REPLICATE, Progress
 from pyraft_fast._raft.state import RaftState

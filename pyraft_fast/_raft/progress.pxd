@@ -1,5 +1,7 @@
 cimport cython
 
+from pyraft_fast._native._queues cimport Numbers
+
 
 @cython.final
 cdef class Progress:
@@ -9,9 +11,8 @@ cdef class Progress:
     cdef public long long commit_sent, awaits, delegated, next_loan_tick, round_end, round_tick
     cdef public long long inflight, inflight_bytes
     cdef public bint is_voter, is_paused, must_check, has_waiters, lacks_loan
-    cdef list _inflight
+    cdef Numbers _inflight
 
     cpdef measure(self, long long took_ms)
     cpdef sent(self, long long last, long long size)
-    @cython.locals(last=cython.longlong, size=cython.longlong)
     cpdef accepted(self, long long index)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast._native._queues import Numbers
 from pyraft_fast.errors import check
 
 PROBE: Final = "probe"
@@ -73,7 +74,7 @@ class Progress:
         self.lacks_loan = False
         self.round_end = next_index - 1
         self.round_tick = tick
-        self._inflight: list[tuple[int, int]] = []  # (last index, bytes) of each message
+        self._inflight = Numbers()  # the last index and the bytes of each message, in turn
         self.inflight = self.inflight_bytes = 0  # their number, and their size
 
     def move(self, state: str) -> None:
@@ -82,7 +83,7 @@ class Progress:
         self.state = state
         self.is_paused = False
         self.must_check = False
-        self._inflight.clear()
+        self._inflight.keep(0)
         self.inflight = self.inflight_bytes = 0
         if state == PROBE:
             self.next = self.match + 1
@@ -98,7 +99,8 @@ class Progress:
 
     def sent(self, last: int, size: int) -> None:
         """Record that `size` bytes of entries were sent, ending at index `last`."""
-        self._inflight.append((last, size))
+        self._inflight.append(last)
+        self._inflight.append(size)
         self.inflight += 1
         self.inflight_bytes += size
         self.next = last + 1
@@ -108,10 +110,7 @@ class Progress:
         self.match = index
         if self.next <= index:
             self.next = index + 1
-        while self._inflight:
-            last, size = self._inflight[0]
-            if last > index:
-                return
-            del self._inflight[0]
+        while self.inflight and self._inflight.at(0) <= index:
             self.inflight -= 1
-            self.inflight_bytes -= size
+            self.inflight_bytes -= self._inflight.at(1)
+            self._inflight.drop(2)

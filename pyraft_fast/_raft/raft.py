@@ -21,7 +21,7 @@ from __future__ import annotations
 from random import Random
 
 from pyraft_fast._native._entry import seal
-from pyraft_fast._native._wire import Entry, Message
+from pyraft_fast._native._wire import HardState, Message, entry_of, hard_state
 from pyraft_fast._raft import election, follower, membership_change, removal, replication, transfer
 from pyraft_fast._raft.dispatch import TABLE
 from pyraft_fast._raft.log import EntryLog
@@ -30,9 +30,9 @@ from pyraft_fast._raft.messages import REMOVED, REPLIES, SNAPSHOT_STORED
 from pyraft_fast._raft.placement import Placement
 from pyraft_fast._raft.progress import SNAPSHOT
 from pyraft_fast._raft.state import RaftState, is_full
-from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SoftState
+from pyraft_fast._raft.work import RaftConfig, RaftWork, Role, SoftState, no_work
 
-__all__ = ["HardState", "Raft", "RaftConfig", "RaftWork", "Role", "SoftState"]
+__all__ = ["Raft", "RaftConfig", "RaftWork", "Role", "SoftState"]
 
 
 class Raft(RaftState):
@@ -126,18 +126,20 @@ class Raft(RaftState):
             return
         if message.to_incarnation not in (0, self.incarnation):
             return  # meant for another incarnation of this node
-        if self.known.get(message.sender) != message.incarnation and not self._admits(message):
+        known = self.known.get(message.sender, -1)
+        if known != message.incarnation and not self._admits(message):
             return
         if message.clock_ms > self.clock_ms:
             self.clock_ms = message.clock_ms
+        number = kind
         if kind is REMOVED:
             removal.on_removed(self, message)
         elif term == self.term:
-            self.table[kind](self, message)
+            self.table[number](self, message)
         elif term < self.term:
             election.on_older_term(self, message)
         elif election.accepts_newer_term(self, message):
-            self.table[kind](self, message)
+            self.table[number](self, message)
 
     def _admits(self, message: Message) -> bool:
         """Whether to process this message from a node outside the current membership.
@@ -182,7 +184,7 @@ class Raft(RaftState):
         index = log.last + 1
         time_ms = self.clock_ms
         record = seal(kind, index, self.term, time_ms, incarnation, start, batch, count, payload)
-        log.append(Entry(index, self.term, kind, record, time_ms))
+        log.append(entry_of(record))
         if incarnation != self.incarnation:
             replication.expect(self, incarnation, index)
         return True
@@ -207,7 +209,8 @@ class Raft(RaftState):
         """
         if by_lease and not self.is_leader:
             self.borrower.want(self)
-        (self.reads.by_lease if by_lease else self.reads.waiting).append(("", 0, context))
+        asks = self.reads.by_lease if by_lease else self.reads.waiting
+        asks.append(("", 0, context))
 
     def transfer(self, nid: str | None) -> None:
         """Transfer leadership to voter `nid`, or to the best successor if it is None or "".
@@ -257,11 +260,10 @@ class Raft(RaftState):
         elif self.reads.waiting or self.reads.by_lease:
             self.reads.ask_leader(self)
         log = self.log
-        work = RaftWork(log.commit)
+        work = no_work(log.commit)
         entries = log.hand_out()
         if entries or not self._is_saved or self._snapshot is not None:
-            # A named tuple's own constructor would be the only interpreted code of this turn.
-            work.state = tuple.__new__(HardState, (self.term, self.vote, log.commit))
+            work.state = hard_state(self.term, self.vote, log.commit)
             work.entries = entries
             work.snapshot, self._snapshot = self._snapshot, None
             self._is_saved = True

@@ -19,21 +19,22 @@ perhaps because a key is about to expire, and goes to the leader.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._quorum import commit_index
 from pyraft_fast._native._wire import Message
 from pyraft_fast._raft.base import BaseState, compose
 from pyraft_fast._raft.leases import LeaderLease
 from pyraft_fast._raft.loans import Borrower, Lender
 from pyraft_fast._raft.messages import READ, READ_REPLY
-from pyraft_fast._raft.work import ReadState
+from pyraft_fast._raft.work import ReadState, read_state
 
 ROUNDS_MAX: Final = 4  # in flight at once; further reads wait for the next round
 LEASE_WANTED_TICKS: Final = 1000  # how long a lease stays published after a read asked for it
 
 
-class PublishedLease(NamedTuple):
+class PublishedLease:
     """A published lease: nothing after `commit` is committed until `until_ms` (steady clock).
 
     `clock_ms` is the cluster time for reads at that index. `is_sole` means that the leader is the
@@ -45,22 +46,39 @@ class PublishedLease(NamedTuple):
     clock_ms: int
     until_ms: int
     is_sole: bool
-    horizon_ms: int = 0
+    horizon_ms: int
+
+    def equals(self, other: PublishedLease) -> bool:
+        same_times = self.clock_ms == other.clock_ms and self.until_ms == other.until_ms
+        same_kind = self.is_sole == other.is_sole and self.horizon_ms == other.horizon_ms
+        return self.commit == other.commit and same_times and same_kind
 
 
-NO_LEASE: Final = PublishedLease(0, 0, 0, False)
+def _published(
+    commit: int, clock_ms: int, until_ms: int, is_sole: bool, horizon_ms: int
+) -> PublishedLease:
+    lease = PublishedLease.__new__(PublishedLease)
+    lease.commit, lease.clock_ms, lease.until_ms = commit, clock_ms, until_ms
+    lease.is_sole, lease.horizon_ms = is_sole, horizon_ms
+    return lease
+
+
+NO_LEASE: Final = _published(0, 0, 0, False, 0)
 
 
 class _Round:
     """Reads that share a confirmation. Each is (nid or "" if local, incarnation, context)."""
 
-    def __init__(
-        self, number: int, commit: int, clock_ms: int, asks: list[tuple[str, int, int]]
-    ) -> None:
-        self.number = number
-        self.commit = commit
-        self.clock_ms = clock_ms
-        self.asks = asks
+    number: int
+    commit: int
+    clock_ms: int
+    asks: list[tuple[str, int, int]]
+
+
+def _round(number: int, commit: int, clock_ms: int, asks: list[tuple[str, int, int]]) -> _Round:
+    made = _Round.__new__(_Round)
+    made.number, made.commit, made.clock_ms, made.asks = number, commit, clock_ms, asks
+    return made
 
 
 class _Bundle:
@@ -82,6 +100,7 @@ class Reads:
         self._borrower = borrower
         self.waiting: list[tuple[str, int, int]] = []
         self.by_lease: list[tuple[str, int, int]] = []  # like `waiting`, but a lease is enough
+        self.has_requests = False  # some of them may be from other nodes
         self.done: list[ReadState] = []
         self.failed: list[int] = []
         self.postponed: list[Message] = []  # the leader's answers whose index is not committed
@@ -89,7 +108,7 @@ class Reads:
         self.number = 0  # of the newest round
         self.clock_ms = 0  # the latest cluster time handed out that a majority has seen
         self._unconfirmed_ms = 0  # the latest one handed out before a majority was known to have it
-        self.rounds: list[_Round] = []
+        self.rounds: Queue[_Round] = Queue()
         self._bundles: dict[int, _Bundle] = {}
         self._bundle_number = first_bundle  # must not repeat across restarts
 
@@ -104,11 +123,10 @@ class Reads:
         log = raft.log
         allowed_ms = self._lender.limit_time(clock_ms)
         if allowed_ms < clock_ms:  # holders have the committed entries, and so their time
-            newest = log.read(log.commit, log.commit + 1, 1)
-            clock_ms = max(allowed_ms, newest[0].time_ms) if newest else allowed_ms
-        index = _read_index(raft)
-        following = log.read(index + 1, index + 2, 1) if index < log.last else ()
-        return min(clock_ms, following[0].time_ms) if following else clock_ms
+            newest = log.entry(log.commit)
+            clock_ms = allowed_ms if newest is None else max(allowed_ms, newest.time_ms)
+        following = log.entry(_read_index(raft) + 1)
+        return clock_ms if following is None else min(clock_ms, following.time_ms)
 
     def lend(self, raft: BaseState) -> None:
         """Answer requests for loans, with a time that no later read on any node is behind."""
@@ -123,7 +141,7 @@ class Reads:
         self.lease_wanted_until_tick = raft.ticks + LEASE_WANTED_TICKS
         shown = self.by_lease_now(raft)
         if raft.steady_ms < shown.until_ms:
-            self._finish(raft, _Round(self.number, shown.commit, shown.clock_ms, asks))
+            self._finish(raft, _round(self.number, shown.commit, shown.clock_ms, asks))
         else:
             self.waiting += asks
 
@@ -133,15 +151,15 @@ class Reads:
             return self._borrowed(raft)
         until_ms = self._lease.until_ms(raft)
         commit = raft.log.commit
-        newest = raft.log.read(commit, commit + 1, 1) if until_ms else ()
-        if not newest:
+        newest = raft.log.entry(commit) if until_ms else None
+        if newest is None:
             return NO_LEASE
-        clock_ms = max(self.clock_ms, newest[0].time_ms, self._lease.clock_ms(raft))
+        clock_ms = max(self.clock_ms, newest.time_ms, self._lease.clock_ms(raft))
         if clock_ms < self._unconfirmed_ms:
             return NO_LEASE  # it could show a key that a follower's read has seen expire
         clock_ms = self._cap(raft, clock_ms)
         self.clock_ms = max(self.clock_ms, clock_ms)
-        return PublishedLease(commit, clock_ms, until_ms, not raft.voting_peers)
+        return _published(commit, clock_ms, until_ms, not raft.voting_peers, 0)
 
     def answer_voters(self, raft: BaseState) -> None:
         """Answer without a round each follower that makes a majority with this leader.
@@ -152,7 +170,7 @@ class Reads:
         """
         if len(raft.voting_peers) > 2 or not raft.is_voter or raft.log.commit < raft.term_start:
             return
-        asks, self.waiting = self.waiting, []
+        asks, self.waiting, self.has_requests = self.waiting, [], False
         for nid, incarnation, context in asks:
             peer = raft.progress.get(nid)
             can_wait = raft.delegated <= raft.log.commit or raft.settings_of(nid).commits_alone
@@ -160,17 +178,17 @@ class Reads:
                 self.waiting.append((nid, incarnation, context))
                 continue
             clock_ms = self._unconfirmed_ms = self._cap(raft, raft.clock_ms)
-            done = _Round(self.number, _read_index(raft), clock_ms, [])
+            done = _round(self.number, _read_index(raft), clock_ms, [])
             self._answer(raft, nid, incarnation, context, done)
 
     def begin_round(self, raft: BaseState) -> bool:
         """Start a round for the waiting reads. Returns whether peers must confirm it."""
-        if raft.log.commit < raft.term_start or len(self.rounds) >= ROUNDS_MAX:
+        if raft.log.commit < raft.term_start or self.rounds.size >= ROUNDS_MAX:
             return False
         self.number += 1
         asks, self.waiting = self.waiting, []
         clock_ms = self._cap(raft, raft.clock_ms)
-        self.rounds.append(_Round(self.number, _read_index(raft), clock_ms, asks))
+        self.rounds.append(_round(self.number, _read_index(raft), clock_ms, asks))
         if raft.voting_peers:
             return True
         self.confirm(raft)
@@ -178,17 +196,19 @@ class Reads:
 
     def confirm(self, raft: BaseState) -> None:
         """Answer the rounds that a majority has confirmed."""
-        if not self.rounds:
+        if not self.rounds.size:
             return
-        confirmed = [peer.read_round for peer in raft.voting_peers]
+        confirmed = raft.tally
+        for peer in raft.voting_peers:
+            confirmed.append(peer.read_round)
         if raft.is_voter:
             confirmed.append(self.number)
         upto = commit_index(confirmed)
-        while self.rounds:
-            oldest = self.rounds[0]
+        while self.rounds.size:
+            oldest = self.rounds.at(0)
             if oldest.number > upto or oldest.commit > raft.log.commit:
                 return
-            self._finish(raft, self.rounds.pop(0))
+            self._finish(raft, self.rounds.popleft())
 
     def _finish(self, raft: BaseState, done: _Round) -> None:
         self.clock_ms = max(self.clock_ms, done.clock_ms)
@@ -196,7 +216,7 @@ class Reads:
             if nid:
                 self._answer(raft, nid, incarnation, context, done)
             else:
-                self.done.append(ReadState(context, done.commit, done.clock_ms))
+                self.done.append(read_state(context, done.commit, done.clock_ms))
 
     def _answer(
         self, raft: BaseState, nid: str, incarnation: int, context: int, done: _Round | None
@@ -218,14 +238,16 @@ class Reads:
         loan = self._borrower
         if not loan.covers_commit(raft):
             return NO_LEASE
-        return PublishedLease(raft.log.commit, loan.clock_ms, loan.until_ms, False, loan.horizon_ms)
+        return _published(raft.log.commit, loan.clock_ms, loan.until_ms, False, loan.horizon_ms)
 
     def ask_leader(self, raft: BaseState) -> None:
         """Send the waiting reads to the leader, one bundle per kind. Without one, they fail."""
-        asks, self.waiting = self.waiting, []
-        self._ask(raft, asks, by_lease=False)
-        asks, self.by_lease = self.by_lease, []
-        self._ask(raft, asks, by_lease=True)
+        if self.waiting:
+            asks, self.waiting = self.waiting, []
+            self._ask(raft, asks, by_lease=False)
+        if self.by_lease:
+            asks, self.by_lease = self.by_lease, []
+            self._ask(raft, asks, by_lease=True)
 
     def _ask(self, raft: BaseState, asks: list[tuple[str, int, int]], by_lease: bool) -> None:
         contexts = [context for nid, _, context in asks if not nid]
@@ -249,7 +271,7 @@ class Reads:
             self.failed += bundle.contexts
             return
         for context in bundle.contexts:
-            self.done.append(ReadState(context, message.index, message.clock_ms))
+            self.done.append(read_state(context, message.index, message.clock_ms))
 
     def resume(self, raft: BaseState) -> None:
         """Complete the postponed answers whose index is committed now."""

@@ -1,5 +1,7 @@
 cimport cython
 
+from pyraft_fast._native._queues cimport Numbers
+from pyraft_fast._native._quorum cimport commit_index
 from pyraft_fast._native._wire cimport Entry, Message
 from pyraft_fast._raft.base cimport compose
 from pyraft_fast._raft.log cimport EntryLog
@@ -9,6 +11,7 @@ from pyraft_fast._raft.state cimport RaftState
 
 cdef object APPEND, HEARTBEAT
 cdef str PROBE, REPLICATE
+cdef long long APPEND_ENTRIES_MAX, PROBE_BYTES_MAX, UNKNOWN
 
 
 @cython.locals(
@@ -37,14 +40,14 @@ cpdef send_heartbeat(RaftState raft, Progress peer, bint must_answer)
 cpdef tick(RaftState raft)
 @cython.locals(log=EntryLog, peer=Progress, is_even=bint)
 cpdef long long rest_ticks(RaftState raft)
-@cython.locals(peer=Progress)
+@cython.locals(peer=Progress, ticks=Numbers)
 cdef long long _majority_contact_tick(RaftState raft)
-@cython.locals(peer=Progress, index=cython.longlong, is_news=bint)
+@cython.locals(peer=Progress, index=cython.longlong, is_new=bint)
 cpdef on_append_reply(RaftState raft, Message message)
 cpdef on_own_disk(RaftState raft)
-@cython.locals(index=cython.longlong, peer=Progress)
+@cython.locals(index=cython.longlong, peer=Progress, matches=Numbers)
 cpdef advance_commit(RaftState raft)
 @cython.locals(peer=Progress, is_stalled=bint)
 cpdef on_heartbeat_reply(RaftState raft, Message message)
-@cython.locals(reads=Reads)
+@cython.locals(reads=Reads, asks=list)
 cpdef on_read(RaftState raft, Message message)

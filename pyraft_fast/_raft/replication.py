@@ -47,8 +47,8 @@ def update_peers(raft: RaftState) -> None:
             peer = Progress(member.nid, member.incarnation, raft.log.last + 1, raft.ticks)
         peer.is_voter = member.is_voter
         peers[member.nid] = peer
-    raft.progress = peers
-    raft.voting_peers = [peer for peer in peers.values() if peer.is_voter]
+    raft.progress, raft.peers = peers, list(peers.values())
+    raft.voting_peers = [peer for peer in raft.peers if peer.is_voter]
     raft.reads.confirm(raft)  # a smaller majority may have answered already
 
 
@@ -64,16 +64,16 @@ def replicate(raft: RaftState) -> None:
         raft.lender.recall(raft)
     if reads.by_lease:
         reads.answer_by_lease(raft)
-    if reads.waiting:
+    if reads.waiting and reads.has_requests:
         reads.answer_voters(raft)
     if reads.waiting and reads.begin_round(raft):
         _ask_majority(raft)
     commit = log.commit
     notifies_all = raft.sends_commit or raft.config.commit_at_once
     raft.sends_commit = False
-    for peer in raft.progress.values():
+    for peer in raft.peers:
         state = peer.state
-        if state == REPLICATE:
+        if state is REPLICATE:
             if peer.next <= log.last or peer.must_check:
                 _fill_window(raft, peer)
             if max(commit, peer.delegated) < min(peer.awaits, log.stable):
@@ -82,7 +82,7 @@ def replicate(raft: RaftState) -> None:
             is_awaited = notifies_all or peer.has_waiters or known < peer.awaits
             if is_awaited and known < commit and known < peer.match:
                 send_heartbeat(raft, peer, False)
-        elif state == PROBE and not peer.is_paused:
+        elif state is PROBE and not peer.is_paused:
             _probe(raft, peer)
 
 
@@ -101,7 +101,7 @@ def _ask_majority(raft: RaftState) -> None:
 
 
 def _answers_sooner(peer: Progress, other: Progress) -> bool:
-    keeps_up, other_keeps_up = peer.state == REPLICATE, other.state == REPLICATE
+    keeps_up, other_keeps_up = peer.state is REPLICATE, other.state is REPLICATE
     if keeps_up != other_keeps_up:
         return keeps_up
     if peer.read_round != other.read_round:
@@ -140,7 +140,7 @@ def part_from(raft: RaftState, peer: Progress) -> None:
     """
     config = raft.config
     while (
-        peer.state == REPLICATE
+        peer.state is REPLICATE
         and transfer.is_alive(raft, peer)
         and peer.inflight_bytes < config.inflight_bytes_max
     ):
@@ -155,7 +155,7 @@ def expect(raft: RaftState, incarnation: int, index: int) -> None:
     The other peers learn of the commit with the next entries or after a tick. That saves a busy
     leader a message and a busy follower a turn.
     """
-    for peer in raft.progress.values():
+    for peer in raft.peers:
         if peer.incarnation == incarnation:
             peer.awaits = index
 
@@ -197,11 +197,11 @@ def _send_append(raft: RaftState, peer: Progress, bytes_max: int) -> bool:
         return False
     last, size = previous, 0
     for entry in entries:
-        if not size and entry.size > PROBE_BYTES_MAX and peer.state == PROBE:
+        if not size and entry.size > PROBE_BYTES_MAX and peer.state is PROBE:
             entries = ()  # hold back a large entry until we know where the logs match
             break
         last, size = entry.index, size + entry.size
-    if entries and peer.state == REPLICATE:
+    if entries and peer.state is REPLICATE:
         peer.sent(last, size)
     peer.commit_sent = min(log.commit, last)
     message = compose(raft, APPEND, peer.nid, peer.incarnation)
@@ -218,7 +218,7 @@ def send_heartbeat(raft: RaftState, peer: Progress, must_answer: bool) -> None:
     A peer that is being probed gets 0. In the weaker sync modes it may have lost entries that it
     accepted, and have older ones in their place.
     """
-    commit = min(peer.match, raft.log.commit) if peer.state == REPLICATE else 0
+    commit = min(peer.match, raft.log.commit) if peer.state is REPLICATE else 0
     peer.commit_sent = commit
     if must_answer:
         peer.asked_round = raft.reads.number
@@ -238,7 +238,7 @@ def tick(raft: RaftState) -> None:
     raft.heartbeat_elapsed += 1
     if raft.heartbeat_elapsed < raft.config.heartbeat_ticks:
         for peer in raft.voting_peers:
-            if raft.reads.rounds and peer.asked_round < raft.reads.number:
+            if raft.reads.rounds.size and peer.asked_round < raft.reads.number:
                 send_heartbeat(raft, peer, True)
         return
     raft.heartbeat_elapsed = 0
@@ -248,30 +248,32 @@ def tick(raft: RaftState) -> None:
     if not raft.is_term_durable:
         return  # do not reveal a term until our own vote is on disk
     raft.lender.on_heartbeat_due(raft)
-    for peer in raft.progress.values():
+    for peer in raft.peers:
         send_heartbeat(raft, peer, True)
 
 
 def rest_ticks(raft: RaftState) -> int:
     """See `Raft.rest_ticks`."""
     log = raft.log
-    if log.commit < log.last or raft.transferee or raft.reads.rounds:
+    if log.commit < log.last or raft.transferee or raft.reads.rounds.size:
         return 1
-    for peer in raft.progress.values():
-        is_even = peer.state == REPLICATE and peer.match == log.last == peer.commit_sent
+    for peer in raft.peers:
+        is_even = peer.state is REPLICATE and peer.match == log.last == peer.commit_sent
         if not is_even:
             return 1
-    if not raft.progress:
+    if not raft.peers:
         return raft.config.election_ticks_min  # alone: nobody waits for a heartbeat
     return max(1, raft.config.heartbeat_ticks - raft.heartbeat_elapsed)
 
 
 def _majority_contact_tick(raft: RaftState) -> int:
     """The latest tick since which we have heard from a majority."""
-    ticks = [peer.contact_tick for peer in raft.voting_peers]
+    ticks = raft.tally
+    for peer in raft.voting_peers:
+        ticks.append(peer.contact_tick)
     if raft.is_voter:
         ticks.append(raft.ticks)
-    return int(commit_index(ticks))
+    return commit_index(ticks)
 
 
 # Replies
@@ -290,19 +292,19 @@ def on_append_reply(raft: RaftState, message: Message) -> None:
     index = message.index
     if index > raft.log.last:
         return  # committed there but lost here; that node will stop (see `commit_check`)
-    is_news = index > peer.match
-    if is_news:
+    is_new = index > peer.match
+    if is_new:
         peer.accepted(index)
-    if peer.state == REPLICATE:
-        if not is_news:
+    if peer.state is REPLICATE:
+        if not is_new:
             return
     elif index == peer.match and index >= raft.log.first - 1:
         if peer.state == SNAPSHOT:
             peer.move(PROBE)
         peer.move(REPLICATE)
-    if is_news and peer.is_voter:
+    if is_new and peer.is_voter:
         advance_commit(raft)
-        if raft.transferee == peer.nid:
+        if raft.transferee and raft.transferee == peer.nid:
             transfer.prompt_successor(raft)  # it may have caught up with this answer
 
 
@@ -333,7 +335,7 @@ def _on_rejection(raft: RaftState, peer: Progress, message: Message) -> None:
     refused = message.index
     if peer.state == SNAPSHOT:
         return
-    if peer.state == REPLICATE:
+    if peer.state is REPLICATE:
         if refused < peer.match:
             return  # stale: the peer has matched a later index since
         peer.move(PROBE)
@@ -376,7 +378,9 @@ def advance_commit(raft: RaftState) -> None:
 
     Followers that hold a loan must have the entry too.
     """
-    matches = [peer.match for peer in raft.voting_peers]
+    matches = raft.tally
+    for peer in raft.voting_peers:
+        matches.append(peer.match)
     if raft.is_voter:
         matches.append(raft.log.stable)
     index = raft.lender.limit_commit(raft, commit_index(matches))
@@ -392,7 +396,7 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
         return
     peer.contact_tick = peer.answered_tick = raft.ticks
     peer.is_paused = False
-    if peer.state == REPLICATE:
+    if peer.state is REPLICATE:
         # Suspect a lost message if nothing was acknowledged since the last heartbeat, or if the
         # peer's log has shrunk.
         is_stalled = peer.match < peer.next - 1 and peer.match == peer.stalled_at
@@ -403,7 +407,7 @@ def on_heartbeat_reply(raft: RaftState, message: Message) -> None:
         peer.answered_ms = message.hint
         peer.lease_ms = raft.settings_of(peer.nid).lease_ms
         peer.clock_ms = message.clock_ms
-    if message.borrower_id:
+    if message.asks_for_loan():
         raft.lender.requests[peer.nid] = message
     if peer.is_voter and message.context > peer.read_round:
         peer.read_round = message.context
@@ -444,9 +448,9 @@ def on_partial_message(raft: RaftState, nid: str, incarnation: int) -> None:
 
 def on_lost_messages(peer: Progress) -> None:
     """Resend everything after `peer.match` once the peer responds again."""
-    if peer.state == REPLICATE:
+    if peer.state is REPLICATE:
         peer.move(PROBE)
-    if peer.state == PROBE:
+    if peer.state is PROBE:
         peer.is_paused = True
 
 
@@ -467,5 +471,6 @@ def end_snapshot(raft: RaftState, peer: Progress, ok: bool) -> None:
 def on_read(raft: RaftState, message: Message) -> None:
     """Queue another node's request for a read index."""
     reads = raft.reads
+    reads.has_requests = True
     asks = reads.by_lease if message.flag else reads.waiting
     asks.append((message.sender, message.incarnation, message.context))

@@ -6,6 +6,8 @@ from pyraft_fast._raft.loans cimport Borrower, Lender
 from pyraft_fast._raft.log cimport EntryLog
 from pyraft_fast._raft.reads cimport Reads
 
+cdef long long UNCOMMITTED_ENTRIES_MAX
+
 
 cdef class RaftState(BaseState):
     cdef public object rng
@@ -25,4 +27,5 @@ cdef class RaftState(BaseState):
     cpdef commit_to(self, long long index)
 
 
+@cython.locals(is_long=bint)
 cpdef bint is_full(EntryLog log, long long bytes_max)

@@ -11,14 +11,14 @@ from random import Random
 from typing import Final
 
 from pyraft_fast._limits import UNCOMMITTED_ENTRIES_MAX
-from pyraft_fast._native._wire import Message
+from pyraft_fast._native._wire import HardState, Message
 from pyraft_fast._raft.base import BaseState
 from pyraft_fast._raft.leases import LeaderLease
 from pyraft_fast._raft.loans import Borrower, Lender
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.reads import Reads
-from pyraft_fast._raft.work import HardState, RaftConfig, Role, SnapshotState
+from pyraft_fast._raft.work import RaftConfig, Role, SnapshotState
 from pyraft_fast.errors import broken, check
 
 LEGAL: Final = frozenset(
@@ -149,7 +149,7 @@ class RaftState(BaseState):
             self.delegated = 0  # that was meant for the followers
             self.transferee = ""
             self.progress = {}
-            self.voting_peers = []
+            self.peers, self.voting_peers = [], []
             self.wants_snapshot = []
             self._is_full = False
         if not self.is_follower:

@@ -1,6 +1,6 @@
 cimport cython
 
-cdef tuple NOTHING
+from pyraft_fast._native._wire cimport HardState
 
 
 @cython.final
@@ -13,14 +13,28 @@ cdef class ConfigFields:
 
 
 @cython.final
+cdef class PeerSettings:
+    cdef public long long lease_ms
+    cdef public object priority
+    cdef public bint commits_alone
+
+
+@cython.final
 cdef class ReadState:
     cdef public long long context, index, clock_ms
 
 
 @cython.final
 cdef class RaftWork:
-    cdef public object state, entries, snapshot, send_now, send_after_sync, reads, failed_reads
+    cdef public HardState state
+    cdef public object entries, snapshot, send_now, send_after_sync, reads, failed_reads
     cdef public object role_change, membership, wants_snapshot
     cdef public long long commit
 
     cpdef bint needs_disk(self)
+
+
+@cython.locals(read=ReadState)
+cpdef ReadState read_state(long long context, long long index, long long clock_ms)
+@cython.locals(work=RaftWork)
+cpdef RaftWork no_work(long long commit)

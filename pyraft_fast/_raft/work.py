@@ -25,7 +25,7 @@ from pyraft_fast._limits import (
     INFLIGHT_MESSAGES_MAX,
     UNCOMMITTED_BYTES_MAX,
 )
-from pyraft_fast._native._wire import Entry, Message
+from pyraft_fast._native._wire import Entry, HardState, Message
 from pyraft_fast._raft.membership import Membership
 
 DEFAULT_PRIORITY: Final = 1
@@ -99,30 +99,22 @@ class ConfigFields:
             setattr(self, name, getattr(config, name))
 
 
-class PeerSettings(NamedTuple):
+class PeerSettings:
     """What another node has said about its settings. The defaults stand for releases before 0.5.0.
 
     `lease_ms` is the longest lease that may rest on its answers to heartbeats. `commits_alone`
     means that it can commit entries before the leader does; see `replication._delegate`.
     """
 
-    lease_ms: int = 0
-    priority: int = DEFAULT_PRIORITY
-    commits_alone: bool = False
+    def __init__(
+        self, lease_ms: int = 0, priority: int = DEFAULT_PRIORITY, commits_alone: bool = False
+    ) -> None:
+        self.lease_ms = lease_ms
+        self.priority = priority
+        self.commits_alone = commits_alone
 
 
 UNKNOWN_SETTINGS: Final = PeerSettings()
-
-
-class HardState(NamedTuple):
-    """The state that must survive a crash. `vote` is a nid, or "" for none.
-
-    `commit` is only a hint: it may lag, and is never trusted beyond the end of the log.
-    """
-
-    term: int = 0
-    vote: str = ""
-    commit: int = 0
 
 
 class SoftState(NamedTuple):
@@ -141,10 +133,15 @@ class SoftState(NamedTuple):
 class ReadState:
     """A read may be answered from a state that has applied `index`, at cluster time `clock_ms`."""
 
-    def __init__(self, context: int, index: int, clock_ms: int) -> None:
-        self.context = context
-        self.index = index
-        self.clock_ms = clock_ms
+    context: int
+    index: int
+    clock_ms: int
+
+
+def read_state(context: int, index: int, clock_ms: int) -> ReadState:
+    read = ReadState.__new__(ReadState)
+    read.context, read.index, read.clock_ms = context, index, clock_ms
+    return read
 
 
 @dataclass(slots=True)
@@ -159,27 +156,33 @@ class SnapshotState:
 class RaftWork:
     """The driver's tasks for the latest inputs. The module docstring gives the order.
 
-    `state` is None if it needs no saving. Entries up to `commit` may be published. `role_change`
+    `state` is None if nothing needs writing. Entries up to `commit` may be published. `role_change`
     and `membership` (the one in force) are None if unchanged. `wants_snapshot` lists the peers that
     need a snapshot; report each outcome with `Raft.snapshot_sent`.
     """
 
-    def __init__(self, commit: int) -> None:
-        self.state: HardState | None = None
-        self.entries: Sequence[Entry] = NOTHING
-        self.snapshot: SnapshotState | None = None
-        self.send_now: Sequence[Message] = NOTHING
-        self.send_after_sync: Sequence[Message] = NOTHING
-        self.commit = commit
-        self.reads: Sequence[ReadState] = NOTHING
-        self.failed_reads: Sequence[int] = NOTHING
-        self.role_change: SoftState | None = None
-        self.membership: Membership | None = None
-        self.wants_snapshot: Sequence[str] = NOTHING
+    commit: int
+    state: HardState | None
+    entries: Sequence[Entry]
+    snapshot: SnapshotState | None
+    send_now: Sequence[Message]
+    send_after_sync: Sequence[Message]
+    reads: Sequence[ReadState]
+    failed_reads: Sequence[int]
+    role_change: SoftState | None
+    membership: Membership | None
+    wants_snapshot: Sequence[str]
 
     def needs_disk(self) -> bool:
         """Whether there is anything to write, or to send after pending writes."""
-        return bool(self.entries or self.state or self.snapshot or self.send_after_sync)
+        return self.state is not None or bool(self.send_after_sync)
 
 
-NOTHING: Final[tuple[()]] = ()
+def no_work(commit: int) -> RaftWork:
+    """A Work with nothing to do."""
+    work = RaftWork.__new__(RaftWork)
+    work.commit = commit
+    work.state = work.snapshot = work.role_change = work.membership = None
+    work.entries = work.send_now = work.send_after_sync = ()
+    work.reads = work.failed_reads = work.wants_snapshot = ()
+    return work

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, header, verify
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, entry_of
 from pyraft_fast._storage.disk import Disk, failed, read_exactly
 from pyraft_fast._storage.segments import Positions, damaged
 from pyraft_fast._storage.write_groups import Head
@@ -85,7 +85,7 @@ def _read_run(
         if not verify(data, at) or header(data, at).index != index:
             raise damaged(file.path, offset, f"entry {index} is corrupt")
         bytes_max -= length
-        found.append(Entry.from_record(data[at : at + length]))
+        found.append(entry_of(data[at : at + length]))
     return found
 
 

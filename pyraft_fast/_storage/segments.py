@@ -16,21 +16,18 @@ entry must not rejoin, since the others still rely on it.
 
 from __future__ import annotations
 
-from array import array
-from bisect import bisect_left
-from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
 from pyraft_fast._native._entry import KIND_CONFIG, KIND_RESET, Header
-from pyraft_fast._native._wire import Entry
+from pyraft_fast._native._queues import Numbers
+from pyraft_fast._native._wire import Entry, HardState, entry_of
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk, failed, read_exactly, too_new
 from pyraft_fast._storage.write_groups import (
     BrokenGroup,
     Head,
     LogIdentity,
-    StoredHardState,
     WriteGroup,
     claims_beyond,
     decode_head,
@@ -44,7 +41,6 @@ __all__ = [
     "Positions",
     "RecoveredLog",
     "Segment",
-    "StoredHardState",
     "TornTail",
     "damaged",
     "find_segments",
@@ -72,7 +68,7 @@ class RecoveredLog(NamedTuple):
 
     fresh: bool
     identity: LogIdentity
-    state: StoredHardState
+    state: HardState
     first: int
     last: int
     last_term: int
@@ -111,27 +107,17 @@ class Positions:
     read.
     """
 
-    __slots__ = ("_cells", "first")
-
     def __init__(self, first: int) -> None:
         self.first = first
-        self._cells = array("Q")
+        self.last = first - 1  # of the newest entry
+        self._cells = Numbers()
 
-    @property
-    def last(self) -> int:
-        """Index of the newest entry; `first - 1` where there is none."""
-        return self.first + len(self._cells) - 1
-
-    def put(self, index: int, sequence: int, offsets: Sequence[int]) -> None:
-        """Record `offsets` in segment `sequence` for entries from `index` on; drop later ones."""
-        if not offsets:
-            return
-        cells = self._cells
-        if index != self.first + len(cells):
+    def put(self, index: int, sequence: int, offset: int) -> None:
+        """Record that entry `index` is at `offset` of segment `sequence`, and drop later ones."""
+        if index != self.last + 1:
             self._cut(index)
-        base = sequence << _OFFSET_BITS
-        for offset in offsets:
-            cells.append(base | offset)
+        self._cells.append(sequence << _OFFSET_BITS | offset)
+        self.last = index
 
     def _cut(self, index: int) -> None:
         """Drop entry `index`, which is being overwritten, and all later ones."""
@@ -140,27 +126,28 @@ class Positions:
         if index <= self.first:
             self.restart(index)
         else:
-            del self._cells[index - self.first :]
+            self._cells.keep(index - self.first)
 
     def restart(self, first: int) -> None:
         """Forget all entries; the next one is `first`."""
-        self.first = first
-        del self._cells[:]
+        self.first, self.last = first, first - 1
+        self._cells.keep(0)
 
     def forget_below(self, index: int) -> None:
         """Forget any entries below `index`."""
-        count = min(max(index - self.first, 0), len(self._cells))
-        del self._cells[:count]
+        count = min(max(index - self.first, 0), self._cells.size)
+        self._cells.drop(count)
         self.first += count
 
     def locate(self, index: int) -> tuple[int, int]:
         """(sequence, offset) of an entry among `first`..`last`."""
-        cell = self._cells[index - self.first]
-        return cell >> _OFFSET_BITS, cell & (1 << _OFFSET_BITS) - 1
+        cell = self._cells.at(index - self.first)
+        sequence = cell >> _OFFSET_BITS
+        return sequence, cell - (sequence << _OFFSET_BITS)
 
     def first_behind(self, sequence: int) -> int:
         """The lowest index in a segment newer than `sequence`; `last + 1` if there is none."""
-        return self.first + bisect_left(self._cells, sequence + 1 << _OFFSET_BITS)
+        return self.first + self._cells.count_up_to((sequence + 1 << _OFFSET_BITS) - 1)
 
 
 class LogOnDisk(NamedTuple):
@@ -172,7 +159,7 @@ class LogOnDisk(NamedTuple):
 
     segments: list[Segment]
     positions: Positions
-    state: StoredHardState
+    state: HardState
     last_term: int
     reset: tuple[int, int] | None
     configs: list[Entry]
@@ -302,7 +289,7 @@ class _Replay:
 
     def __init__(self, oldest: Head) -> None:
         self.positions = Positions(oldest.first_index)
-        self.state = StoredHardState(0, "", 0)
+        self.state = HardState(0, "", 0)
         self.last_term = oldest.last_term
         self._is_bare = True  # no record yet, so only the headers tell where the log starts
         self.reset: tuple[int, int] | None = None
@@ -367,11 +354,11 @@ class _Replay:
             raise damaged(
                 segment.path, offset, f"entry {found.index} replaces one that was committed"
             )
-        self.positions.put(found.index, segment.head.sequence, [offset])
+        self.positions.put(found.index, segment.head.sequence, offset)
         while self.configs and self.configs[-1].index >= found.index:
             self.configs.pop()
         if found.kind == KIND_CONFIG:
-            self.configs.append(Entry.from_record(data[offset : offset + found.length]))
+            self.configs.append(entry_of(data[offset : offset + found.length]))
 
     def _was_to_replace(self, head: Head, index: int) -> bool:
         """Whether this segment was started to overwrite entries, but got later ones instead.

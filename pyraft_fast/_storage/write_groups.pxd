@@ -1,3 +1,5 @@
-cpdef encode_group(
-    head, long long offset, state, long long start, long long durable_offset, records,
-)
+cimport cython
+
+
+@cython.locals(unit=cython.longlong)
+cpdef long long padded(long long length)

@@ -32,7 +32,7 @@ parses them when a log is opened.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from pyraft_fast import _serialization
 from pyraft_fast._native._entry import (
@@ -50,6 +50,7 @@ from pyraft_fast._native._entry import (
     unpackb,
     verify,
 )
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.disk import SECTOR_BYTES
 from pyraft_fast.errors import NewerFile, ProtocolError, StorageError
 
@@ -61,25 +62,6 @@ KINDS_IN_LOG = frozenset((KIND_NOOP, KIND_COMMANDS, KIND_CONFIG, KIND_RESET))
 
 _STATE_BYTES_MAX = 1024  # a STATE record with room for a list of blank sectors
 _STATE_MARK = bytes((KIND_STATE, VERSION, 0, 0))  # the last four bytes of a STATE header
-
-
-class StoredHardState(NamedTuple):
-    """The Raft state that must survive a crash. `vote` is "" if the node has not voted."""
-
-    term: int
-    vote: str
-    commit: int
-
-
-class HardStateView(Protocol):
-    """A read-only view of a hard state. `vote` is "" if the node has not voted."""
-
-    @property
-    def term(self) -> int: ...
-    @property
-    def vote(self) -> str: ...
-    @property
-    def commit(self) -> int: ...
 
 
 class LogIdentity(NamedTuple):
@@ -105,7 +87,7 @@ class WriteGroup(NamedTuple):
 
     offset: int
     end: int
-    state: StoredHardState
+    state: HardState
     start: int
     durable_offset: int
     records: list[tuple[int, Header]]
@@ -126,7 +108,7 @@ class BrokenGroup(NamedTuple):
 class _State(NamedTuple):
     """A STATE record, decoded; `end` is where its group ends."""
 
-    state: StoredHardState
+    state: HardState
     start: int
     durable_offset: int
     end: int
@@ -135,7 +117,8 @@ class _State(NamedTuple):
 
 def padded(length: int) -> int:
     """Round `length` up to the record alignment."""
-    return -(-length // ALIGN_BYTES) * ALIGN_BYTES
+    unit = ALIGN_BYTES
+    return (length + unit - 1) // unit * unit
 
 
 def encode_head(head: Head) -> bytes:
@@ -194,17 +177,14 @@ def decode_head(data: bytes) -> tuple[Head, int]:
 def encode_group(
     head: Head,
     offset: int,
-    state: HardStateView,
+    state: HardState,
     start: int,
     durable_offset: int,
     records: Sequence[bytes],
-) -> tuple[bytes, list[int]]:
-    """Encode a group to be written at `offset` of the segment `head`.
-
-    Returns its bytes and each record's offset in the segment.
-    """
+) -> bytes:
+    """Encode a group to be written at `offset` of the segment `head`."""
     return seal_group(
-        records,
+        list(records),
         head.identity.incarnation,
         head.sequence,
         offset,
@@ -272,7 +252,7 @@ def _parse_state(data: bytes, head: Head, offset: int) -> _State | BrokenGroup:
         term, vote, commit, durable_offset, start, body_bytes, blanks, _ = values
         end = offset + padded(found.length) + body_bytes
         pairs = list(zip(blanks[::2], blanks[1::2], strict=True))
-        return _State(StoredHardState(term, vote, commit), start, durable_offset, end, pairs)
+        return _State(HardState(term, vote, commit), start, durable_offset, end, pairs)
     except (ProtocolError, TypeError, ValueError) as error:
         return BrokenGroup(offset, f"a state record is malformed ({error})", False)
 

@@ -100,7 +100,7 @@ def difference(rng: Random) -> str:
     numbers = (random_number(rng), random_number(rng), offset)
     more = (random_number(rng), random_number(rng), random_number(rng))
     vote = rng.choice(VOTES)
-    group = (rng.choice((list, tuple))(records), *numbers, *more, vote, random_number(rng))
+    group = (records, *numbers, *more, vote, random_number(rng))
     got, wanted = (outcome(module.seal_group, *group) for module in (_entry, group_twin))
     if got != wanted:
         return f"seal_group{group} is {got}, not {wanted}"

@@ -6,14 +6,23 @@ The seed decides everything. The exit status is 1 if they differ.
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterable
 from random import Random
 
 from pyraft_fast._limits import MEMBERS_MAX
 from pyraft_fast._native import _quorum
+from pyraft_fast._native._queues import Numbers
 from tests.fuzz.command import run
 from tests.support.twins import quorum_twin
 
 TWIN_VOTERS_MAX = 7  # the twin tries every way in which silent voters could answer
+
+
+def commit_index(matches: Iterable[int]) -> int:
+    tally = Numbers()
+    for match in matches:
+        tally.append(match)
+    return _quorum.commit_index(tally)
 
 
 def difference(rng: Random) -> str:
@@ -21,7 +30,7 @@ def difference(rng: Random) -> str:
     voters = rng.randint(1, MEMBERS_MAX)
     top = rng.choice((3, 100, 2**32, 2**63 - 1))
     matches = [rng.randint(0, top) for _ in range(voters)]
-    got, wanted = _quorum.commit_index(matches), quorum_twin.commit_index(matches)
+    got, wanted = commit_index(matches), quorum_twin.commit_index(matches)
     if got != wanted:
         return f"commit_index({matches}) is {got}, not {wanted}"
     voters = rng.randint(1, TWIN_VOTERS_MAX)

@@ -64,7 +64,7 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
 REPEATED: Final = {  # tests that start nodes as processes already run them compiled
     "core": ["tests/unit/raft"],
     "storage": [f"tests/unit/storage/test_{name}.py" for name in ("wal", "wal_crash")],
-    "consensus": [f"tests/unit/consensus/test_{name}.py" for name in ("publish", "ticking")],
+    "consensus": ["tests/unit/consensus/test_ticking.py"],
     "handlers": ["tests/unit/commands"],
     "scenarios": ["tests/sim/scenarios"],
     "serving": [

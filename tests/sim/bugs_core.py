@@ -108,7 +108,7 @@ ELECTION: Final[list[Bug]] = [
         (
             f"{_REPLICATION}advance_commit",
             "commit_index(matches)",
-            "sorted(matches)[len(matches) // 2]",
+            "(len(matches) % 2 or matches.append(raft.log.last), commit_index(matches))[1]",
         ),
         seeds=300,
     ),
@@ -222,7 +222,7 @@ REPLICATION: Final[list[Bug]] = [
         "heartbeats carry the commit index whatever the follower holds",
         (
             f"{_REPLICATION}send_heartbeat",
-            "min(peer.match, raft.log.commit) if peer.state == REPLICATE else 0",
+            "min(peer.match, raft.log.commit) if peer.state is REPLICATE else 0",
             "raft.log.commit",
         ),
         seeds=300,
@@ -309,7 +309,11 @@ READS: Final[list[Bug]] = [
     bug(
         "read-without-quorum",
         "a leader answers reads without asking whether it still leads",
-        (f"{_READS}confirm", "upto = commit_index(confirmed)", "upto = self.number"),
+        (
+            f"{_READS}confirm",
+            "upto = commit_index(confirmed)",
+            "upto = max(self.number, commit_index(confirmed))",
+        ),
         (
             f"{_READS}begin_round",
             "if raft.voting_peers:",
@@ -382,7 +386,7 @@ LEASES: Final[list[Bug]] = [
     bug(
         "lease-without-quorum",
         "a leader believes in its lease whoever answers",
-        (f"{_LEASE}until_ms", "commit_index(ends)", "1 << 61"),
+        (f"{_LEASE}until_ms", "commit_index(ends)", "max(commit_index(ends), 1 << 61)"),
         seeds=40,
     ),
     bug(

@@ -117,8 +117,8 @@ RING: Final[list[Bug]] = [
         "the ring takes what the log holds, committed or not",
         (
             "_consensus.driver:Driver._turn",
-            "self.publisher.pump(work.commit, self)",
-            "self.publisher.pump(self.raft.log.last, self)",
+            "self.publisher.pump(work.commit, self.raft.log)",
+            "self.publisher.pump(self.raft.log.last, self.raft.log)",
         ),
         seeds=10,
     ),
@@ -147,7 +147,11 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-kept",
         "the lease that shows is not taken back from a leader that steps down or hands over",
-        ("_consensus.lease_notice:LeaseNotice.show", "if lease != self._shown:", "if lease[2]:"),
+        (
+            "_consensus.lease_notice:LeaseNotice.show",
+            "not lease.equals(self._shown)",
+            "lease.until_ms",
+        ),
         seeds=300,
     ),
     bug(

@@ -23,7 +23,7 @@ LOG: Final[list[Bug]] = [
     bug(
         "sync-left-for-later",
         "a group is reported when it is written, and synced when the log is idle",
-        (f"{_WRITER}_must_sync", "or self._fsync == ALWAYS", ""),
+        (f"{_WRITER}_must_sync", "or self._syncs_always", ""),
         seeds=10,
     ),
     bug(

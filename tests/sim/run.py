@@ -16,8 +16,9 @@ from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.dialer import CONNECT_SECONDS_MAX
 from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
-from pyraft_fast._raft.work import HardState, Role
+from pyraft_fast._raft.work import Role
 from tests import COMPILED, SHIPPED_SIZES
 from tests.sim import checks, patches
 from tests.sim.checks import Checks

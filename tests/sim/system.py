@@ -10,6 +10,7 @@ from random import Random
 from typing import Any, NoReturn
 
 from pyraft_fast._consensus.system import ConsensusSystem
+from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._storage.disk import write_all
@@ -120,7 +121,7 @@ class SimWork:
         process.at(self._told_at, function, *arguments)
 
 
-class SimWalWriter(SimWork):
+class SimWalWriter(SimWork, WalWriter):
     """The log writer's thread. It writes atomically, then wakes its loop."""
 
     def __init__(self, process: Process, wakeup: int, blank_behind: bool) -> None:

@@ -27,7 +27,7 @@ from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.propose import Proposer
 from pyraft_fast._server.replica.reader import Reader
 from pyraft_fast._server.replica.reads import ReadQueue
-from pyraft_fast._server.replica.rounds import ReadGroup, ReadMode, Rounds
+from pyraft_fast._server.replica.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
@@ -178,7 +178,7 @@ class World:
         self.asked_idle = 0
         self.rounds = Rounds("linearizable", lambda group: None)
         self.rounds.open = self.new_group()
-        local = ReadGroup("local", confirmed=True)
+        local = read_group("local", confirmed=True)
         self.levels = [
             ReadMode(ReadLevel("any"), Allowance(left), local, self.rounds)
             for left in (0, 1 << 30, FRESH_JOINS)
@@ -326,7 +326,7 @@ class World:
 
     def new_group(self) -> Any:
         self.groups += 1
-        group = ReadGroup("linearizable")
+        group = read_group("linearizable")
         group.context = self.groups
         return group
 

@@ -37,3 +37,21 @@ def test_every_assigned_field_is_declared(path):
                 and ast.unparse(node.value) == "self"
             }
             assert not assigned - declared(path, found.name), found.name
+
+
+def test_no_module_imports_a_name_that_is_a_c_variable():
+    """A constant that a `.pxd` file declares is not an attribute of the compiled module."""
+    hidden = {
+        (".".join(path.relative_to(ROOT).with_suffix("").parts), name)
+        for path in DECLARATIONS
+        for names in re.findall(r"(?m)^cdef (?!class)[^(\n]*$", path.read_text())
+        for name in re.findall(r"\w+", names)
+    }
+    imported = {
+        (module, name)
+        for path in (ROOT / "pyraft_fast").rglob("*.py")
+        for module, names in re.findall(r"from (\S+) import (\([^)]*\)|.*)", path.read_text())
+        for name in re.findall(r"\b[A-Z_]+\b", names)
+    }
+    assert hidden
+    assert not sorted(hidden & imported)

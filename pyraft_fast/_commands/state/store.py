@@ -74,6 +74,7 @@ from pyraft_fast.errors import CommandError
 
 Due = tuple[int, str, Key]
 
+GROWN_KEYS_MIN: Final[int] = _keyspace.GROWN_KEYS_MIN
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
@@ -217,7 +218,7 @@ class Store:
 
     def grow(self) -> None:
         """Grow the tables in steps. Python would pause for a second with millions of keys."""
-        if len(self.data):
+        if len(self.data) >= GROWN_KEYS_MIN:
             self.data.grow()
             self.deadlines.grow()
 

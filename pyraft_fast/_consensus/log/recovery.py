@@ -17,9 +17,8 @@ from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._ipc.system import System
 from pyraft_fast._native import _entry
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
-from pyraft_fast._raft.work import HardState
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
 from pyraft_fast._storage.disk import Disk, failed
@@ -118,7 +117,7 @@ def open_log(
         settings.folder, settings.nid, start=start, disk=disk, segment_bytes=settings.segment_bytes
     )
     snapshot = found.snapshot
-    hard = HardState(*recovered.state)
+    hard = recovered.state
     warnings = [*found.warnings, *([recovered.torn] if recovered.torn else [])]
     cluster = recovered.identity.cluster
     check_joins(settings.folder, cluster, recovered.first, snapshot, found.snapshot_cluster)

@@ -30,14 +30,13 @@ from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._limits import MIB, SEGMENT_BYTES
 from pyraft_fast._native._entry import KIND_CONFIG, header
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
 from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly, replace_file
 from pyraft_fast._storage.reader import OpenSegment, read_entries
 from pyraft_fast._storage.segments import LogIdentity, LogOnDisk, read_log
-from pyraft_fast._storage.write_groups import StoredHardState
 from pyraft_fast.errors import DamagedFile, RaftException, StartError
 
 READ_BYTES: Final = 4 * MIB
@@ -337,7 +336,7 @@ def _write_log(
         segment_bytes=segment_bytes,
     )
     try:
-        state = StoredHardState(survivor.term, "", base)
+        state = HardState(survivor.term, "", base)
         if base:
             wal.reset(base, base_term, state)
         if survivor.last > base:
@@ -349,15 +348,15 @@ def _write_log(
             payload = membership.encode()
             entry = Entry.make(KIND_CONFIG, index, term, survivor.last_time_ms, payload)
             records.append(entry.record)
-        wal.append(StoredHardState(term, identity.nid, survivor.last), records)
+        wal.append(HardState(term, identity.nid, survivor.last), records)
         wal.sync()
-        wal.append(StoredHardState(term, identity.nid, index), [])
+        wal.append(HardState(term, identity.nid, index), [])
     finally:
         wal.close()
 
 
 def _copy_entries(
-    survivor: Survivor, cluster: int, first: int, wal: Wal, state: StoredHardState, disk: Disk
+    survivor: Survivor, cluster: int, first: int, wal: Wal, state: HardState, disk: Disk
 ) -> None:
     log = read_log(disk, survivor.folder, survivor.identity.nid)
     if log is None:

@@ -17,14 +17,14 @@ One writer at a time may call `append`, `stage`, `landed`, `lost`, `sync`, `seal
 `compact`, `rewrite_missing` and `close`. One background thread, which may be the writer, calls
 `prepare_next` and `delete_old`. Any thread may use `read`, `first`, `last` and `wants_upkeep`. A
 lock guards the table of positions and segments. Readers hold it while they read. The writer never
-holds it during I/O, so readers wait microseconds at most.
+holds it during I/O, so readers wait microseconds at most. Adding a position moves no other,
+and needs no lock.
 """
 
 from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Sequence
 from typing import Final
 
 from pyraft_fast._limits import FIRST_SEGMENT_BYTES, SEGMENT_BYTES
@@ -36,7 +36,7 @@ from pyraft_fast._native._entry import (
     seal,
     seal_group,
 )
-from pyraft_fast._native._wire import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import (
     FULL,
@@ -56,26 +56,17 @@ from pyraft_fast._storage.segments import (
     Positions,
     RecoveredLog,
     Segment,
-    StoredHardState,
     find_segments,
     read_log,
 )
 from pyraft_fast._storage.spares import Spares, remove_temporary
-from pyraft_fast._storage.write_groups import HardStateView, Head, encode_group, encode_head
+from pyraft_fast._storage.write_groups import TRAILER, Head, encode_group, encode_head, padded
 from pyraft_fast.errors import StorageError, broken, check
 
 START_RANDOM_BITS: Final = 10  # random low bits of a start number
 _HEAD_BYTES_MAX = 1024  # segment record and first group of a new segment, generously
+_TRAILER_BYTES = len(TRAILER)
 _RESERVE_BYTES = 4096  # at the end of a segment, or an eighth of it if that is less
-
-
-class Piece:
-    """Bytes to be written to an open segment."""
-
-    def __init__(self, fd: int, data: bytes, offset: int) -> None:
-        self.fd = fd
-        self.data = data
-        self.offset = offset
 
 
 class Wal:
@@ -84,6 +75,7 @@ class Wal:
     def __init__(self, folder: str, identity: LogIdentity, disk: Disk, segment_bytes: int) -> None:
         self._folder = folder
         self._identity = identity
+        self._incarnation = identity.incarnation
         self._disk = disk
         self._segment_bytes = segment_bytes
         self._lock = threading.Lock()
@@ -93,15 +85,15 @@ class Wal:
         self._spares = Spares(disk, folder, identity.nid, segment_bytes, self._left_bytes)
         self._old = OldFiles(disk, self._sync_folder)
         self._closed = False
-        self._state: HardStateView = StoredHardState(0, "", 0)
+        self._state = HardState(0, "", 0)
         self._last_term = 0
         self._start = 0
-        self._fd = -1  # these three describe the current segment; see `_use_newest`
+        self.fd = -1  # these three describe the current segment; see `_use_newest`
         self._sequence = 0
         self._limit = 0  # the offset up to which it accepts commands
-        self._end = 0  # the write offset in the current segment
+        self.end = 0  # the write offset in the current segment
         self._durable = 0  # the offset up to which it is synced
-        self._sealed = 0  # `_end` when the last group written was a seal
+        self._sealed = 0  # `end` when the last group written was a seal
         self._dead = ""  # why this log cannot be written any more
 
     # Opening
@@ -141,7 +133,7 @@ class Wal:
             wal = cls(folder, LogIdentity(cluster, nid, incarnation), disk, segment_bytes)
             wal._start = start
             try:
-                wal._rotate(1, 0, StoredHardState(0, "", 0), [])
+                wal._rotate(1, 0, HardState(0, "", 0), [])
             except BaseException:
                 wal._close_files()
                 raise
@@ -165,7 +157,7 @@ class Wal:
         return RecoveredLog(
             fresh,
             self._identity,
-            found.state if found else StoredHardState(0, "", 0),
+            found.state if found else HardState(0, "", 0),
             self._positions.first,
             self._positions.last,
             self._last_term,
@@ -188,7 +180,7 @@ class Wal:
         # If the clock was set back, the random bits still distinguish two copies of this log.
         behind = found.start + max(1, start % (1 << START_RANDOM_BITS))
         self._start = start if start > found.start else behind
-        self._end = self._durable = found.end
+        self.end = self._durable = found.end
         file = self._files[-1]
         try:
             data = read_exactly(
@@ -240,7 +232,7 @@ class Wal:
 
     # Writing
 
-    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
+    def append(self, state: HardState, records: list[bytes]) -> None:
         """Write one group: the hard state and sealed `records` with consecutive indexes.
 
         A record whose index is already in the log replaces that entry and all later ones. Nothing
@@ -249,10 +241,10 @@ class Wal:
         Raises StorageError if the log is dead or the group was not written. In the second case the
         log is unchanged, errno gives the reason (such as ENOSPC), and the call may be retried.
         """
-        first_index, term = self._check(state, records)
+        first_index = self._check(state, records)
         size = sum(map(len, records))  # nearly the size of the group
         if self._fits(size):
-            group, places = self._encode(state, records)
+            group = self._encode(state, records)
             size = len(group)
         if not self._fits(size):
             is_needed = not _has_commands(records)
@@ -264,36 +256,37 @@ class Wal:
                 if error.errno not in FULL or self._dead or not is_needed:
                     raise
                 full = error
-            group, places = self._encode(state, records)
-            if full is not None and self._end + len(group) > self._files[-1].head.size_bytes:
+            group = self._encode(state, records)
+            if full is not None and self.end + len(group) > self._files[-1].head.size_bytes:
                 raise full
         self._write(group)
-        self._accept(state, len(group), first_index, term, places)
+        self._accept(state, records, first_index, len(group))
 
-    def stage(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> Piece | None:
+    def stage(self, state: HardState, records: list[bytes], synced: bool) -> bytes | None:
         """Return the bytes that `append` would write, for the caller to write itself.
+
+        They belong in the file `fd`, and end at the offset `end`.
 
         The caller must then call `landed` before any other writing method. Returns None if one
         write is not enough and `append` must be used: a new segment is due, or the caller will sync
         only this piece (`synced`) and earlier data are not durable. Writer thread.
         """
-        first_index, term = self._check(state, records)
-        end = self._end
+        first_index = self._check(state, records)
         size = 0
         for record in records:
             size += len(record)
-        if not self._fits(size) or (synced and self._durable < end):
+        if not self._fits(size) or (synced and self._durable < self.end):
             return None
-        group, places = self._encode(state, records)
+        group = self._encode(state, records)
         if not self._fits(len(group)):
             return None
-        self._accept(state, len(group), first_index, term, places)
-        return Piece(self._fd, group, end)
+        self._accept(state, records, first_index, len(group))
+        return group
 
     def landed(self, synced: bool) -> None:
         """Record that the staged piece is written, and durable if `synced`. Writer thread."""
         if synced:
-            self._durable = self._end
+            self._durable = self.end
 
     def lost(self, error: OSError) -> StorageError:
         """Mark the log as dead because writing the staged piece failed, and return the error."""
@@ -309,9 +302,9 @@ class Wal:
         which rewrites the tail, can recover.
         """
         self._check_alive()
-        if self._durable < self._end:
+        if self._durable < self.end:
             self._sync_file(self._files[-1].fd, self._files[-1].path)
-            self._durable = self._end
+            self._durable = self.end
 
     def seal(self) -> None:
         """Sync, and write a group that records it, so that any earlier corruption is detectable.
@@ -319,25 +312,24 @@ class Wal:
         Call this when the log goes idle; otherwise the next group has the same effect. Writer
         thread. Raises StorageError.
         """
-        if self._sealed == self._end:
+        if self._sealed == self.end:
             return
         self.sync()
         self.append(self._state, [])
         self.sync()
-        self._sealed = self._end
+        self._sealed = self.end
 
-    def reset(self, index: int, term: int, state: HardStateView) -> None:
+    def reset(self, index: int, term: int, state: HardState) -> None:
         """Drop all entries, and continue after a durable snapshot at `index`.
 
         On return the change is durable and older segments are deleted. Writer thread. After a
         StorageError, retry or keep using the old log.
         """
         self._check_alive()
-        hard = StoredHardState(state.term, state.vote, state.commit)
-        check(hard.term >= self._state.term, "terms never go back", hard, self._state)
+        check(state.term >= self._state.term, "terms never go back", state, self._state)
         record = seal(KIND_RESET, index, term, 0, 0, 0, 0, 0, b"")
-        self._rotate(index + 1, term, hard, [record])
-        self._state = hard
+        self._rotate(index + 1, term, state, [record])
+        self._state = state
         self._last_term = term
         with self._lock:
             self._positions.restart(index + 1)
@@ -470,8 +462,8 @@ class Wal:
         if self._dead:
             raise StorageError(f"the log in {self._folder} cannot be written: {self._dead}")
 
-    def _check(self, state: HardStateView, records: Sequence[bytes]) -> tuple[int, int]:
-        """Validate a group, and return its first index and the term of its last record."""
+    def _check(self, state: HardState, records: list[bytes]) -> int:
+        """Validate a group, and return its first index."""
         self._check_alive()
         if state.term < self._state.term:
             raise broken("terms never go back", state, self._state)
@@ -479,42 +471,48 @@ class Wal:
 
     def _fits(self, size: int) -> bool:
         """Whether `size` more bytes fit in the current segment."""
-        return self._end + size <= self._limit
+        return self.end + size <= self._limit
 
-    def _encode(self, state: HardStateView, records: Sequence[bytes]) -> tuple[bytes, list[int]]:
-        """Encode a group for the current offset. Also returns the offsets of its records."""
+    def _encode(self, state: HardState, records: list[bytes]) -> bytes:
+        """Encode a group for the current offset."""
         return seal_group(
-            records, self._identity.incarnation, self._sequence, self._end, self._start,
+            records, self._incarnation, self._sequence, self.end, self._start,
             self._durable, state.term, state.vote, state.commit,
         )  # fmt: skip
 
-    def _accept(
-        self, state: HardStateView, size: int, first_index: int, last_term: int, places: list[int]
-    ) -> None:
-        """Record a group of `size` bytes as part of the log."""
+    def _accept(self, state: HardState, records: list[bytes], index: int, size: int) -> None:
+        """Record a group of `size` bytes, whose first entry has `index`, as part of the log."""
         self._state = state
-        if places:
-            with self._lock:
-                self._positions.put(first_index, self._sequence, places)
-            self._last_term = last_term
-        self._end += size
+        self.end += size
+        offset = self.end - _TRAILER_BYTES
+        for record in records:
+            offset -= padded(len(record))
+        for record in records:
+            if index <= self._positions.last:
+                with self._lock:
+                    self._positions.put(index, self._sequence, offset)
+            else:
+                self._positions.put(index, self._sequence, offset)
+            index, offset = index + 1, offset + padded(len(record))
+        if records:
+            self._last_term = header(records[-1]).term
 
     def _write(self, group: bytes) -> None:
         """Write `group` at the end of the log. A failed write is undone before this raises."""
         file = self._files[-1]
         try:
-            write_all(self._disk, file.fd, group, self._end)
+            write_all(self._disk, file.fd, group, self.end)
         except OSError as error:
             problem = failed("append to", file.path, error)
             try:
                 # Erase the partial write durably before the next group overwrites it. Otherwise a
                 # crash could mix the two into something that looks corrupt.
-                write_zeros(self._disk, file.fd, self._end, self._end + len(group))
+                write_zeros(self._disk, file.fd, self.end, self.end + len(group))
                 self._disk.fdatasync(file.fd)
             except OSError as second:
                 self._dead = f"{problem}, and that write could not be taken back ({second})"
             else:
-                self._durable = self._end
+                self._durable = self.end
             raise problem from error
 
     def _sync_file(self, fd: int, path: str) -> None:
@@ -536,15 +534,15 @@ class Wal:
     def _use_newest(self) -> None:
         """Copy what every write needs to know about the last of `_files`."""
         fd, _, head = self._files[-1]
-        self._fd, self._sequence = fd, head.sequence
+        self.fd, self._sequence = fd, head.sequence
         self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
 
     def _rotate(
         self,
         first_index: int,
         last_term: int,
-        state: HardStateView,
-        records: Sequence[bytes],
+        state: HardState,
+        records: list[bytes],
         space_bytes: int = 0,
         is_urgent: bool = False,
     ) -> None:
@@ -562,7 +560,7 @@ class Wal:
         spare = self._spares.take(least_bytes, size_bytes, is_urgent)
         head = Head(self._identity, sequence, first_index, last_term, spare.size_bytes)
         top = encode_head(head)
-        group, _ = encode_group(head, len(top), state, self._start, 0, records)
+        group = encode_group(head, len(top), state, self._start, 0, records)
         try:
             write_all(self._disk, spare.fd, top + group, 0)
             path = self._free_path(first_index, sequence)
@@ -577,7 +575,7 @@ class Wal:
         with self._lock:
             self._files.append(OpenSegment(spare.fd, path, head))
         self._use_newest()
-        self._end = self._durable = self._sealed = len(top) + len(group)
+        self.end = self._durable = self._sealed = len(top) + len(group)
         self._sync_folder()
 
     def _free_path(self, first_index: int, sequence: int) -> str:
@@ -610,5 +608,5 @@ class Wal:
             return read_entries(self._disk, self._files, self._positions, lo, hi, bytes_max)
 
 
-def _has_commands(records: Sequence[bytes]) -> bool:
+def _has_commands(records: list[bytes]) -> bool:
     return any(header(record).kind == KIND_COMMANDS for record in records)

@@ -27,18 +27,18 @@ A new term or vote is synced in every mode, because forgetting one could elect t
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from threading import Thread
-from typing import Final, NamedTuple, cast
+from typing import Final, NamedTuple
 
 from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.helper_thread import call_in_loop
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.system import OS, ConsensusSystem
+from pyraft_fast._native._queues import Numbers, Queue
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.disk import FULL
-from pyraft_fast._storage.write_groups import HardStateView
 from pyraft_fast.errors import StorageError
 
 ALWAYS: Final = "always"
@@ -61,20 +61,21 @@ class WriteJob:
     `is_quiet` means that `done` can wait for the next call of `LogWriter.listen`.
     """
 
-    def __init__(
-        self,
-        state: HardStateView,
-        records: Sequence[bytes],
-        first_index: int,
-        done: Callable[[], None],
-        may_wait: bool = False,
-    ) -> None:
-        self.state = state
-        self.records = records
-        self.first_index = first_index
-        self.done = done
-        self.may_wait = may_wait
-        self.is_quiet = False
+    state: HardState
+    records: list[bytes]
+    first_index: int
+    done: Callable[[], None]
+    may_wait: bool
+    is_quiet: bool
+
+
+def write_job(
+    state: HardState, records: list[bytes], first_index: int, done: Callable[[], None]
+) -> WriteJob:
+    job = WriteJob.__new__(WriteJob)
+    job.state, job.records, job.first_index, job.done = state, records, first_index, done
+    job.may_wait = job.is_quiet = False
+    return job
 
 
 class CallJob(NamedTuple):
@@ -103,26 +104,6 @@ class WalStats(NamedTuple):
     syncs: list[int]  # how many took less than 1 us, 2, 4, 8 ...; each is counted once
 
 
-class JobGroup:
-    """Jobs that are carried out together: one write, or none at all."""
-
-    def __init__(
-        self,
-        jobs: list[Job],
-        state: HardStateView | None,
-        records: Sequence[bytes],
-        may_wait: bool = False,
-    ) -> None:
-        self.jobs = jobs
-        self.state = state
-        self.records = records
-        self.may_wait = may_wait
-        self.is_quiet = False
-
-
-NO_JOBS: Final = JobGroup([], None, [])
-
-
 def _give_up(error: StorageError) -> StorageError | None:
     """The default `on_full`: fail at once."""
     return error
@@ -140,10 +121,10 @@ class LogWriter:
         system: ConsensusSystem = OS,
     ) -> None:
         self._system = system
-        self._monotonic = system.monotonic
         self._poller = poller_of(system)
         self._wal = wal
         self._fsync = fsync
+        self._syncs_always = fsync == ALWAYS
         self._on_error = on_error
         self._on_warning = on_warning
         self._loop = asyncio.get_running_loop()
@@ -152,19 +133,19 @@ class LogWriter:
         self._wal_writer = system.make_wal_writer(self._wakeup, blank_behind=True)
         self._helper = system.make_helper(self._helped)
         self._poller.add_wakeup(self._wakeup, self._written)
-        self._jobs: deque[Job] = deque()
-        self._waiting = 0  # jobs handed over and not yet reported
-        self._group: JobGroup | None = None  # in progress, on the WAL writer or the helper
+        self._next_group_callback = self._start_next_group
+        self._jobs: Queue[Job] = Queue()  # until they are reported
+        self._taken = 0  # how many of them are in progress, as one group
+        self._is_busy = False  # the WAL writer or the helper is at work, or is being reported
         self._is_writing = False  # the WAL writer has the group
         self._is_synced = False  # the WAL writer's current write includes a sync
-        self._fd = -1  # the file of the WAL writer's latest write
-        self._is_same_file = False  # the next write goes to that file too
+        self._is_same_file = False  # the next write goes to the file of the WAL writer's latest
         self._is_quiet = False  # the current write will not wake this loop
         self._is_tidy = False  # no segment needs to be made or deleted
         self._usual_us = 2.0 * QUICK_US_MAX  # average write time; assume slow at first
         self._is_stopped = self._is_finished = False
         self._is_lost = False  # a job has failed
-        self._vote: tuple[int, str] | None = None
+        self._state: HardState | None = None  # of the latest group
         self._dirty_since: float | None = None  # when the oldest unsynced group was written
         self._is_sealed = True
         self._written_at = 0.0
@@ -176,19 +157,19 @@ class LogWriter:
         self._is_blocked = False  # there was no room a moment ago
         self._full_timer: asyncio.TimerHandle | None = None
         self._keep_from = self._kept_from = 0  # the wanted and the actual start of the log
-        self._syncs = [0] * SYNC_CLASSES
+        self._syncs = Numbers()
+        for _ in range(SYNC_CLASSES):
+            self._syncs.append(0)
         self._groups = self._fsyncs = self._fsync_us_sum = self._fsync_us_max = 0
 
-    @property
     def is_idle(self) -> bool:
         """Whether every submitted job has been reported."""
-        return self._waiting == 0
+        return self._jobs.size == 0
 
     def submit(self, job: Job) -> None:
         """Queue a job."""
-        self._waiting += 1
         self._jobs.append(job)
-        if self._group is None:
+        if not self._is_busy:
             self._advance()
         elif isinstance(job, WriteJob):
             job.is_quiet = False  # the call of `listen` may come before its write begins
@@ -204,8 +185,7 @@ class LogWriter:
         """Drop the log before `keep_from`. This goes ahead of jobs, which may need the space."""
         self._keep_from = max(self._keep_from, keep_from)
         self._upkeep_not_before = 0.0
-        if self._group is None:
-            self._advance()
+        self._advance()
 
     def halt(self) -> None:
         """Start no more jobs, so that this node acknowledges nothing more."""
@@ -214,7 +194,8 @@ class LogWriter:
     def stats(self) -> WalStats:
         """Counts for INFO."""
         mean = self._fsync_us_sum // self._fsyncs if self._fsyncs else 0
-        return WalStats(self._groups, self._fsyncs, mean, self._fsync_us_max, self._syncs)
+        syncs = [self._syncs.at(place) for place in range(SYNC_CLASSES)]
+        return WalStats(self._groups, self._fsyncs, mean, self._fsync_us_max, syncs)
 
     def stop(self, seconds_max: float) -> bool:
         """Finish all jobs without reporting them, and stop. Returns False on a timeout."""
@@ -236,92 +217,75 @@ class LogWriter:
 
     def _advance(self) -> None:
         """Start the next piece of work, unless one is in progress."""
-        while self._group is None and not self._is_stopped:
+        while not self._is_busy and not self._is_stopped:
             if self._keep_from > self._kept_from:
-                self._help(NO_JOBS, self._compact)
+                self._help(self._compact)
                 return
-            if self._is_blocked or not self._jobs:
+            if self._is_blocked or not self._jobs.size:
                 return
-            job = self._jobs[0]
+            job = self._jobs.at(0)
             if self._is_sync_due():
-                self._help(NO_JOBS, self._sync)
+                self._help(self._sync)
+                return
+            self._taken, self._is_busy = 1, True
+            if isinstance(job, WriteJob):
+                self._begin(job if self._jobs.size == 1 else self._gather(job))
             elif isinstance(job, CallJob):
-                self._jobs.popleft()
-                self._help(JobGroup([job], None, []), partial(self._call, job.call))
+                self._help(partial(self._call, job.call))
             else:
-                self._begin(self._gather())
+                self._report()
+                self._is_busy = False
 
-    def _gather(self) -> JobGroup:
-        """Collect as many queued jobs as can share one write."""
-        if len(self._jobs) == 1:
-            job = self._jobs.popleft()
-            if isinstance(job, WriteJob):
-                only = job
-                group = JobGroup([only], only.state, only.records, only.may_wait)
-                group.is_quiet = only.is_quiet
-                return group
-            return JobGroup([job], None, [])
-        jobs: list[Job] = []
-        may_wait = True
-        state: HardStateView | None = None
-        records: list[bytes] = []
-        next_index = 0
-        while self._jobs:
-            job = self._jobs[0]
-            if isinstance(job, CallJob):
+    def _gather(self, first: WriteJob) -> WriteJob:
+        """Take as many of the following jobs as can share one write, and return that write."""
+        group = write_job(first.state, first.records[:], first.first_index, first.done)
+        group.may_wait = first.may_wait
+        while self._taken < self._jobs.size:
+            queued = self._jobs.at(self._taken)
+            if isinstance(queued, WriteJob):
+                job = queued
+                if not group.records:
+                    group.first_index = job.first_index
+                elif job.records and job.first_index != group.first_index + len(group.records):
+                    break  # it replaces some of these
+                group.records += job.records
+                group.state = job.state
+                group.may_wait = group.may_wait and job.may_wait
+            elif isinstance(queued, CallJob):
                 break
-            if isinstance(job, WriteJob):
-                if job.records:
-                    if records and job.first_index != next_index:
-                        break  # it replaces some of these
-                    next_index = job.first_index + len(job.records)
-                    records.extend(job.records)
-                state = job.state
-                may_wait = may_wait and job.may_wait
-            jobs.append(self._jobs.popleft())
-        return JobGroup(jobs, state, records, may_wait)
+            self._taken += 1
+        return group
 
-    def _begin(self, group: JobGroup) -> None:
-        state = group.state
-        if state is None:
-            self._report(group)
-            return
-        synced = self._must_sync(state)
+    def _begin(self, group: WriteJob) -> None:
+        synced = self._must_sync(group.state)
+        wal = self._wal
         try:
-            piece = self._wal.stage(state, group.records, synced)
+            data = wal.stage(group.state, group.records, synced)
         except BaseException as error:
             self._fail(error)
             return
-        if piece is None:
-            self._help(group, partial(self._append, state, group.records, synced))
+        if data is None:
+            self._help(partial(self._append, group.state, group.records, synced))
             return
-        self._group = group
         self._is_writing, self._is_synced = True, synced
-        waits = (
-            group.may_wait and self._usual_us <= QUICK_US_MAX and len(piece.data) <= QUICK_BYTES_MAX
-        )
-        self._fd = piece.fd
+        offset = wal.end - len(data)
         is_same_file, self._is_same_file = self._is_same_file, True
-        if waits:
-            self._wal_writer.write_here(piece.fd, piece.data, piece.offset, synced, is_same_file)
-            if self._is_landed(group):
-                self._group = None
+        if group.may_wait and self._usual_us <= QUICK_US_MAX and len(data) <= QUICK_BYTES_MAX:
+            self._wal_writer.write_here(wal.fd, data, offset, synced, is_same_file)
+            self._is_busy = not self._is_landed()
         else:
             self._is_quiet = group.is_quiet
-            self._wal_writer.write(
-                piece.fd, piece.data, piece.offset, synced, is_same_file, group.is_quiet
-            )
+            self._wal_writer.write(wal.fd, data, offset, synced, is_same_file, group.is_quiet)
 
-    def _must_sync(self, state: HardStateView) -> bool:
+    def _must_sync(self, state: HardState) -> bool:
         """Whether this group needs a sync. Call once per group, in order, to track the vote."""
-        vote = (state.term, state.vote)
-        is_new = vote != self._vote
-        self._vote = vote
-        return is_new or self._fsync == ALWAYS
+        before, self._state = self._state, state
+        is_new = before is None or state.term != before.term or state.vote != before.vote
+        return is_new or self._syncs_always
 
-    def _help(self, group: JobGroup, call: Callable[[], None]) -> None:
-        """Run `call` on the helper, and then report the group."""
-        self._group = group
+    def _help(self, call: Callable[[], None]) -> None:
+        """Run `call` on the helper, and then report the jobs that are taken."""
+        self._is_busy = True
         self._is_same_file = self._is_tidy = False  # it may begin or drop segments
         self._helper.run(partial(self._run_call, call))
 
@@ -329,22 +293,21 @@ class LogWriter:
 
     def _written(self) -> None:
         """Handle the WAL writer's wakeup."""
-        group = self._group
-        if self._is_writing and group is not None and self._is_landed(group):
-            self._poller.call_soon(self._start_next_group)
+        if self._is_writing and self._is_landed():
+            self._poller.call_soon(self._next_group_callback)
 
-    def _is_landed(self, group: JobGroup) -> bool:
+    def _is_landed(self) -> bool:
         """Report the WAL writer's group, or its failure. Returns whether it was written."""
         error = self._collect_write()
         if error is not None:
             self._fail(error)
             return False
-        self._report(group)
+        self._report()
         return True
 
     def _start_next_group(self) -> None:
         """Start the next group. Runs after the current turn, so as to include that turn's jobs."""
-        self._group = None
+        self._is_busy = False
         self._advance()
 
     def _collect_write(self) -> StorageError | None:
@@ -365,25 +328,23 @@ class LogWriter:
         return None
 
     def _helped(self, error: BaseException | None) -> None:
-        group, self._group = self._group, None
         if self._is_stopped:
             return
+        if error is None:
+            self._report()
+            self._start_next_group()
+            return
+        if isinstance(error, StorageError) and error.errno in FULL and self._wal.is_alive:
+            self._retry_later()
+            error = self.on_full(error)
         if error is not None:
-            is_full = isinstance(error, StorageError) and error.errno in FULL
-            if group is not None and is_full and self._wal.is_alive:
-                self._put_back(group)
-                error = self.on_full(cast(StorageError, error))
-            if error is not None:
-                self._fail(error)
-        elif group is not None:
-            self._report(group)
-            self._advance()
+            self._fail(error)
 
-    def _put_back(self, group: JobGroup) -> None:
-        """Requeue a group that found no space, and retry shortly."""
-        self._is_lost = False
-        self._jobs.extendleft(reversed(group.jobs))
-        self._vote = None  # make the retry sync again
+    def _retry_later(self) -> None:
+        """Leave the jobs that found no space in the queue, and try again shortly."""
+        self._is_lost = self._is_busy = False
+        self._taken = 0
+        self._state = None  # make the retry sync again
         self._is_blocked = True
         self._full_timer = self._loop.call_later(FULL_AGAIN_SECONDS, self._unblock)
 
@@ -391,16 +352,21 @@ class LogWriter:
         self._is_blocked = False
         self._advance()
 
-    def _report(self, group: JobGroup) -> None:
-        self._waiting -= len(group.jobs)
-        if group.state is not None:
-            self._written_at = self._monotonic()
-            if self._idle_timer is None:
-                self._watch()
+    def _report(self) -> None:
+        """Report the jobs that are taken."""
         if not self._is_tidy:
             self._start_upkeep()
-        for job in group.jobs:
-            job.done()
+        while self._taken:
+            self._taken -= 1
+            job = self._jobs.popleft()
+            if isinstance(job, WriteJob):
+                write = job
+                self._written_at = self._poller.time()
+                if self._idle_timer is None:
+                    self._watch()
+                write.done()
+            else:
+                job.done()
         self.on_reported()
 
     def _fail(self, error: BaseException) -> None:
@@ -413,14 +379,17 @@ class LogWriter:
         self._groups += 1
         self._is_sealed = False
         if self._dirty_since is None:
-            self._dirty_since = self._monotonic()
+            self._dirty_since = self._poller.time()
 
     def _count_sync(self, took_us: int) -> None:
         """Count a sync, which covers everything written so far."""
         self._dirty_since = None
         self._fsyncs += 1
         self._fsync_us_sum += took_us
-        self._syncs[min(took_us.bit_length(), SYNC_CLASSES - 1)] += 1
+        bits = 0
+        while took_us >> bits and bits < SYNC_CLASSES - 1:
+            bits += 1
+        self._syncs.put(bits, self._syncs.at(bits) + 1)
         if took_us > self._fsync_us_max:
             self._fsync_us_max = took_us
 
@@ -444,7 +413,7 @@ class LogWriter:
         self._sync()
         call()
 
-    def _append(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> None:
+    def _append(self, state: HardState, records: list[bytes], synced: bool) -> None:
         self._wal.append(state, records)
         self._count_group()
         if synced:
@@ -453,9 +422,9 @@ class LogWriter:
     def _sync(self) -> None:
         if self._dirty_since is None:
             return
-        started = self._monotonic()
+        started = self._poller.time()
         self._wal.sync()
-        self._count_sync(int((self._monotonic() - started) * 1e6))
+        self._count_sync(int((self._poller.time() - started) * 1e6))
 
     def _seal(self) -> None:
         """Record in the idle log that everything so far is synced."""
@@ -468,8 +437,7 @@ class LogWriter:
             return
         if self._is_writing and self._collect_write() is not None:
             return
-        while self._jobs:
-            job = self._jobs.popleft()
+        for job in list(self._jobs)[self._taken :]:
             if isinstance(job, CallJob):
                 self._call(job.call)
             elif isinstance(job, WriteJob):
@@ -484,7 +452,7 @@ class LogWriter:
         return (
             since is not None
             and self._fsync == EVERYSEC
-            and self._monotonic() >= since + SYNC_SECONDS
+            and self._poller.time() >= since + SYNC_SECONDS
         )
 
     def _watch(self) -> None:
@@ -496,11 +464,12 @@ class LogWriter:
         self._idle_timer = None
         if self._is_stopped or self._is_sealed:
             return
-        if self._group is None and not self._jobs:
+        is_at_rest = self._poller.time() >= self._written_at + REST_SECONDS
+        if not self._is_busy and not self._jobs.size:
             if self._is_sync_due():
-                self._help(NO_JOBS, self._sync)
-            elif self._monotonic() >= self._written_at + REST_SECONDS and self._dirty_since is None:
-                self._help(NO_JOBS, self._seal)
+                self._help(self._sync)
+            elif is_at_rest and self._dirty_since is None:
+                self._help(self._seal)
                 return
         self._idle_timer = self._loop.call_later(REST_SECONDS, self._on_idle_timer)
 
@@ -509,7 +478,7 @@ class LogWriter:
         if self._upkeep is not None and self._upkeep.is_alive():
             return
         self._is_tidy = not self._wal.wants_upkeep()
-        if self._is_tidy or self._monotonic() < self._upkeep_not_before:
+        if self._is_tidy or self._poller.time() < self._upkeep_not_before:
             return
         self._upkeep = self._system.make_thread(target=self._tidy, name="log upkeep", daemon=True)
         self._upkeep.start()
@@ -523,9 +492,9 @@ class LogWriter:
 
     def _prepare_next(self) -> None:
         try:
-            self._wal.prepare_next(self._fsync == ALWAYS and self._system.passes_cache(self._fd))
+            self._wal.prepare_next(self._syncs_always and self._system.passes_cache(self._wal.fd))
         except StorageError as error:  # nothing is lost: the current segment still has room
-            self._upkeep_not_before = self._monotonic() + PREPARE_AGAIN_SECONDS
+            self._upkeep_not_before = self._poller.time() + PREPARE_AGAIN_SECONDS
             if error.errno in FULL:
                 return  # `DiskSpace` handles a full disk
             call_in_loop(

@@ -1,4 +1,4 @@
-"""Relay digest notes between the members' divergence guards, outside of Raft.
+"""Carry notes between the members' divergence guards, outside of Raft.
 
 Apart from `readiness` reports, notes are opaque bytes to this process. They use the existing links,
 never block, and are dropped if a link is down.

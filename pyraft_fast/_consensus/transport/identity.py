@@ -15,6 +15,7 @@ from msgspec import Meta, Struct, structs
 from pyraft_fast._consensus.transport.frames import MAGIC, Incarnation, Name, Word
 from pyraft_fast._consensus.transport.frames import Refusal as Refusal
 from pyraft_fast._consensus.transport.handshake import Authenticator
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
 from pyraft_fast._native._wire import VERSION, Frame
 from pyraft_fast._raft.work import DEFAULT_PRIORITY
@@ -161,15 +162,15 @@ class PeerHost(Protocol):
         """Return why this caller may not open a link, or None if it may."""
         ...
 
-    def caller_up(self, caller: Identity) -> None:
+    def caller_up(self, caller: Caller) -> None:
         """Called when another node has opened its link to this one."""
         ...
 
-    def peer_frame(self, caller: Identity, frame: Frame) -> None:
+    def peer_frame(self, caller: Caller, frame: Frame) -> None:
         """Handle a frame from an open link. Raising ProtocolError closes the link."""
         ...
 
-    def peer_part(self, caller: Identity) -> None:
+    def peer_part(self, caller: Caller) -> None:
         """Called when part of a frame has arrived on an open link."""
         ...
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._consensus.transport.peers import PeerLinks
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._limits import KIB
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.replication import on_partial_message
@@ -27,15 +27,16 @@ class Transfers:
         self._links = links
         self._seen: dict[str, tuple[int, int]] = {}  # (queued, moved) bytes at the last tick
 
-    def came(self, caller: Identity) -> None:
+    def on_partial(self, caller: Caller) -> None:
         """Report that part of a message has arrived from `caller`."""
         on_partial_message(self._raft, caller.nid, caller.incarnation)
 
     def tick(self) -> None:
         """Report the links that have sent part of a large message since the last tick."""
-        for nid, peer in self._raft.progress.items():
+        for peer in self._raft.peers:
+            nid = peer.nid
             queued = self._links.queued_bytes(nid)
-            if not queued and nid not in self._seen:
+            if not queued and not (self._seen and nid in self._seen):
                 continue
             moved = self._links.moved_bytes(nid)
             was_queued, had_moved = self._seen.pop(nid, (0, 0))

@@ -12,16 +12,20 @@ from pyraft_fast.errors import ProtocolError
 class Proposal:
     """A batch that is to become a log entry. The fields are those of the record header."""
 
-    def __init__(
-        self, incarnation: int, start: int, batch: int, count: int, payload: bytes
-    ) -> None:
-        self.incarnation = incarnation
-        self.start = start
-        self.batch = batch
-        self.count = count
-        self.payload = payload
-        self.code = 0  # unless it has to pass the leader's stage; see `pipe.Uncomputed`
-        self.time_ms = 0  # unless the stage has chosen its time
+    incarnation: int
+    start: int
+    batch: int
+    count: int
+    payload: bytes
+    code: int  # 0, unless it has to pass the leader's stage; see `pipe.Uncomputed`
+    time_ms: int  # 0, unless the stage has chosen its time
+
+
+def new_proposal(incarnation: int, start: int, batch: int, count: int, payload: bytes) -> Proposal:
+    made = Proposal.__new__(Proposal)
+    made.incarnation, made.start, made.batch = incarnation, start, batch
+    made.count, made.payload, made.code, made.time_ms = count, payload, 0, 0
+    return made
 
 
 def encode_forward(proposal: Proposal) -> list[bytes]:
@@ -44,6 +48,6 @@ def decode_forward(frame: Frame) -> Proposal:
     payload = bytes(frame.body)
     if _entry.crc32c(payload) != header.crc:
         raise ProtocolError("a forwarded batch does not match its checksum")
-    proposal = Proposal(header.origin, header.start, header.batch, header.count, payload)
+    proposal = new_proposal(header.origin, header.start, header.batch, header.count, payload)
     proposal.code = header.code
     return proposal

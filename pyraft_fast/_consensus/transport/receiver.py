@@ -4,8 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyraft_fast._consensus.transport.identity import Identity, PeerHost
 from pyraft_fast._native._wire import Frame, FrameReader
+
+
+class Caller:
+    """A node that has opened its link to this one. Its last frame came at loop time `heard_at`."""
+
+    def __init__(self, nid: str, addr: str, incarnation: int) -> None:
+        self.nid = nid
+        self.addr = addr
+        self.incarnation = incarnation
+        self.heard_at = 0.0
 
 
 class Receiver(FrameReader):
@@ -14,18 +23,21 @@ class Receiver(FrameReader):
     Any exception goes to `failed`.
     """
 
-    def __init__(
-        self,
-        host: PeerHost,
-        first: Callable[[Frame], None],
-        failed: Callable[[Exception], None],
-    ) -> None:
+    def __init__(self, first: Callable[[Frame], None], failed: Callable[[Exception], None]) -> None:
         FrameReader.__init__(self)
-        self.caller: Identity | None = None  # once it has greeted
         self.is_open = True
-        self._host = host
+        self._caller: Caller | None = None
         self._first = first
         self._failed = failed
+
+    def link(
+        self,
+        caller: Caller,
+        on_frame: Callable[[Caller, Frame], None],
+        on_part: Callable[[Caller], None],
+    ) -> None:
+        """The caller has greeted. `on_part` hears of bytes that complete no frame."""
+        self._caller, self._on_frame, self._on_part = caller, on_frame, on_part
 
     def close(self) -> None:
         """Drop the callbacks of a closed connection, so that no cycle keeps its buffer alive."""
@@ -41,12 +53,12 @@ class Receiver(FrameReader):
                 is_part = False
                 if not self.is_open:
                     return
-                if self.caller is None:
+                if self._caller is None:
                     self._first(frame)
                 else:
-                    self._host.peer_frame(self.caller, frame)
-            if is_part and self.caller is not None:
-                self._host.peer_part(self.caller)
+                    self._on_frame(self._caller, frame)
+            if is_part and self._caller is not None:
+                self._on_part(self._caller)
         except Exception as error:
             self._failed(error)
 

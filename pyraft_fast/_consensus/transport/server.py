@@ -24,7 +24,7 @@ from pyraft_fast._consensus.transport.identity import (
     Refusal,
     read_hello,
 )
-from pyraft_fast._consensus.transport.receiver import Receiver
+from pyraft_fast._consensus.transport.receiver import Caller, Receiver
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._poller import SocketTransport
 from pyraft_fast._native._wire import VERSION, Frame, encode_frame
@@ -45,8 +45,8 @@ class PeerServer:
     def __init__(self, host: PeerHost) -> None:
         self._host = host
         self._server: asyncio.Server | None = None
-        self._connections: dict[_Caller, None] = {}  # oldest first
-        self._links: dict[str, _Caller] = {}
+        self._connections: dict[_Accepted, None] = {}  # oldest first
+        self._links: dict[str, _Accepted] = {}
         self._lines_left = LOG_LINES_MAX
         self._lines_from = 0.0
         self._strangers = ThrottledLog(host.log, LOG_SECONDS)
@@ -80,14 +80,14 @@ class PeerServer:
             link.drop()
 
     def _new_caller(self) -> Any:
-        caller, auth = _Caller(self, self._host), self._host.auth
+        caller, auth = _Accepted(self, self._host), self._host.auth
         return caller if auth is None else auth.lead_in(caller, self._not_secured)
 
     def _not_secured(self, error: Exception | None) -> None:
         if error is not None:
             self.turned_away(f"a connection on the peer port closed: {reason_of(error)}")
 
-    def opened(self, connection: _Caller) -> bool:
+    def opened(self, connection: _Accepted) -> bool:
         """Register a new connection.
 
         Returns False if there are too many. At the limit, a silent connection is dropped first, so
@@ -102,14 +102,14 @@ class PeerServer:
         self._connections[connection] = None
         return True
 
-    def greeted(self, connection: _Caller, caller: Identity) -> None:
+    def greeted(self, connection: _Accepted, caller: Identity) -> None:
         """Make `connection` the link of `caller`, and close that node's previous link."""
         old = self._links.get(caller.nid)
         self._links[caller.nid] = connection
         if old is not None and old is not connection:
             old.drop()
 
-    def closed(self, connection: _Caller) -> None:
+    def closed(self, connection: _Accepted) -> None:
         """Forget a connection."""
         self._connections.pop(connection, None)
         caller = connection.caller
@@ -130,13 +130,13 @@ class PeerServer:
             self._host.log(logging.WARNING, text)
 
 
-class _Caller(asyncio.BufferedProtocol):
+class _Accepted(asyncio.BufferedProtocol):
     """One accepted connection."""
 
     def __init__(self, server: PeerServer, host: PeerHost) -> None:
         self._server = server
         self._host = host
-        receiver = self._receiver = Receiver(host, self._on_opening_frame, self._failed)
+        receiver = self._receiver = Receiver(self._on_opening_frame, self._failed)
         self.get_buffer = receiver.get_buffer  # type: ignore[method-assign]
         self.buffer_updated = receiver.buffer_updated  # type: ignore[method-assign, assignment]
         self._transport: asyncio.Transport | None = None
@@ -144,11 +144,7 @@ class _Caller(asyncio.BufferedProtocol):
         self._task: asyncio.Task[None] | None = None
         self.address = "?"
         self.entry = ServerHandshake(host.auth, False)
-
-    @property
-    def caller(self) -> Identity | None:
-        """The calling node, once it has sent its greeting."""
-        return self._receiver.caller
+        self.caller: Identity | None = None  # once it has sent its greeting
 
     @property
     def is_silent(self) -> bool:
@@ -243,13 +239,15 @@ class _Caller(asyncio.BufferedProtocol):
                 self._server.complain(f"link from {self.address} refused: {refusal.reason}")
             self._refuse(refusal)
             return
-        self._receiver.caller = hello.caller
+        self.caller = hello.caller
+        caller = Caller(hello.caller.nid, hello.caller.addr, hello.caller.incarnation)
+        self._receiver.link(caller, self._host.peer_frame, self._host.peer_part)
         self._stop_deadline()
         self._receiver.frame_bytes_max = PEER_FRAME_BYTES_MAX
         me = self._host.identity
         self._send(FrameType.WELCOME, {"nid": me.nid, "incarnation": me.incarnation})
         self._server.greeted(self, hello.caller)
-        self._host.caller_up(hello.caller)
+        self._host.caller_up(caller)
 
     def _refuse(self, refusal: Refusal) -> None:
         me = self._host.identity

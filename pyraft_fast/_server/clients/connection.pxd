@@ -1,6 +1,7 @@
 cimport cython
 
 from pyraft_fast._native._resp cimport Parser, drain, encode_into
+from pyraft_fast._native._system cimport send_some
 from pyraft_fast._server.replica.bounds cimport Bounds
 from pyraft_fast._server.clients.client_state cimport ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front cimport Front
@@ -19,7 +20,7 @@ cdef Py_ssize_t SMALL_OUTPUT_BYTES
 cdef class Connection(Origin):
     cdef object __weakref__
     cdef public Front front
-    cdef public object id
+    cdef public long long id
     cdef readonly ClientInfo info
     cdef readonly InputBuffer input
     cdef readonly ReplyBudget budget
@@ -42,6 +43,8 @@ cdef class Connection(Origin):
     cdef public object socket
     cdef public bint closing
     cdef object _dispatch
+    cdef int _fd
+    cdef bint _may_be_queued
 
     @cython.locals(full=bint, want=bint)
     cdef _update_reading(self)
@@ -51,7 +54,9 @@ cdef class Connection(Origin):
     cdef push(self, bytearray messages)
     cdef _schedule_push(self, Py_ssize_t unread)
     cpdef flush(self)
-    @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t)
+    @cython.locals(sent=Py_ssize_t)
+    cdef bint _send_at_once(self, transport) except -1
+    @cython.locals(is_small=bint, is_last=bint, size=Py_ssize_t, front=Front)
     cdef bint _send(self, transport) except -1
     @cython.locals(due=Py_ssize_t)
     cpdef reply(self, value, source=*)

@@ -21,6 +21,7 @@ cdef class Dispatcher:
     cdef readonly InputBuffer input
     cdef Front _front
 
+    @cython.locals(front=Front, was_last=bint, sends=bint, asks=bint)
     cpdef data_received(self, bytes data)
     @cython.locals(client=Connection, front=Front)
     cpdef handle_input(self, Py_ssize_t size)

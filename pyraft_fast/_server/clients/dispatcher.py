@@ -43,7 +43,21 @@ class Dispatcher:
 
     def data_received(self, data: bytes) -> None:
         self.input.parser.feed(data)
-        self.handle_input(len(data))
+        front = self._front
+        was_last, front.last_heard = front.last_heard == self.connection.id, self.connection.id
+        if not was_last:
+            self.handle_input(len(data))
+            return
+        # No other client is likely to share its batch or its round, so do not wait for a turn.
+        sends = not front.proposer.is_delegated and front.proposer.take_turn()
+        asks = front.read_queue.take_turn()
+        try:
+            self.handle_input(len(data))
+        finally:
+            if sends:
+                front.proposer.end_turn()
+            if asks:
+                front.read_queue.end_turn()
 
     def eof_received(self) -> bool:
         """The client sends no more (`printf ... | nc`), but its commands are still answered.

@@ -1,4 +1,5 @@
 from pyraft_fast._server.replica.reader cimport Reader
+from pyraft_fast._server.replica.reads cimport ReadQueue
 from pyraft_fast._server.replica.propose cimport Proposer
 from pyraft_fast._commands.gate cimport Gate
 
@@ -19,7 +20,8 @@ cdef class Front:
     cdef public object flush_soon
     cdef public object rows
     cdef public Reader reader
-    cdef public object read_queue
+    cdef public ReadQueue read_queue
+    cdef public long long last_heard
     cdef public object host
     cdef public Gate gate
     cdef public Proposer proposer

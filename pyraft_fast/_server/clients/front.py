@@ -73,6 +73,7 @@ class Front:
         self.is_parting = False  # the node stops: a refusal also ends its connection
         self.clock = loop.time()  # advances once a second
         self._ids = 0
+        self.last_heard = 0  # the id of the client whose input came last
         self.clients_max = CLIENTS_MAX
         self.limits = BufferLimits(loop)
         self.subscriber_bytes_max = SUBSCRIBER_BYTES_MAX

@@ -298,7 +298,7 @@ class Transaction(Origin):
 
     def proceed(self) -> None:
         """Answer EXEC when the last command is answered."""
-        if self.reads:
+        if self.reads.size:
             self._front.reader.run_reads(self)
         if self._is_awaited and not self.waiting:
             self._is_awaited = False

@@ -13,11 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import takewhile
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from msgspec import Struct
+from msgspec import DecodeError, Struct, msgpack
 
 from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._quorum import commit_index
 from pyraft_fast._serialization import Unsigned, convert
 from pyraft_fast._server.divergence.running_digest import (
@@ -76,6 +77,13 @@ class _Head(Struct, array_like=True):
 _BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a report or an answer
 
 
+# Reports are by far the most frequent notes, so they are recognized and decoded in one step each.
+REPORT_PREFIX: Final = packb([REPORT, VERSION, 0, 0, 0, 0])[:-4]
+_decode_report: Final = msgpack.Decoder(
+    tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned]]
+).decode
+
+
 def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
     """A note as bytes; msgpack."""
     if isinstance(note, DigestReport):
@@ -93,21 +101,31 @@ def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply | None:
 
     Raises ProtocolError for anything malformed.
     """
-    fields, what = unpackb(data), "a note about digests"
+    what = "a note about digests"
+    try:
+        if data.startswith(REPORT_PREFIX):
+            return _report(*_decode_report(data)[2:])
+        return _decode_other(unpackb(data), what)
+    except (ValueError, IndexError, DecodeError) as error:
+        raise ProtocolError(f"{what} is malformed: {error}") from error
+
+
+def _report(mode: int, index: int, sums: list[int], flat: list[int]) -> DigestReport:
+    every = Sum(sums[2], sums[3]) if len(sums) == 4 else None
+    return DigestReport(MODES[mode], index, Sum(sums[0], sums[1]), every, _pairs(flat))
+
+
+def _decode_other(fields: Any, what: str) -> DigestReport | DigestRequest | DigestReply | None:
     head = convert(fields, _Head, what)
     if head.version != VERSION:
         return None
     if head.kind == ASK:
         return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
     low, high, first, second = convert(fields[2:6], _BODY, what)
-    try:
-        if head.kind == REPORT:
-            every = Sum(first[2], first[3]) if len(first) == 4 else None
-            return DigestReport(MODES[low], high, Sum(first[0], first[1]), every, _pairs(second))
-        if head.kind == ANSWER:
-            return DigestReply(low, high, _pairs(first), second)
-    except (ValueError, IndexError) as error:
-        raise ProtocolError(f"{what} is malformed: {error}") from error
+    if head.kind == REPORT:  # of a later release, with more fields
+        return _report(low, high, first, second)
+    if head.kind == ANSWER:
+        return DigestReply(low, high, _pairs(first), second)
     raise ProtocolError(f"{what} of kind {head.kind!r:.40}")
 
 
@@ -264,7 +282,10 @@ class Judge:
         """
         if not self.voters:
             return self._track.index
-        return int(commit_index(self._agreed_of(nid) for nid in self.voters))
+        indexes = Numbers()
+        for nid in self.voters:
+            indexes.append(self._agreed_of(nid))
+        return commit_index(indexes)
 
     def agreed_by_all(self) -> int:
         """The highest index up to which every voter is known to have this node's data."""

@@ -20,7 +20,6 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import OS, System
-from pyraft_fast._native._entry import packb
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._server.replica.consensus_link import ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.replica.link import Spawn
@@ -55,16 +54,17 @@ class ConsensusChild:
         events: ConsensusEvents,
         system: System = OS,
     ) -> None:
-        self._clear = system.clear
         self._loop = loop
         self._events = events
         self._child = system.start_child(listen_fd, lock_fd, ring_bytes=settings.ring_bytes)
         self._pipe = self._child.pipe
         self._wake = partial(system.wake, self._child.to_consensus)
-        ring = self._ring = self._child.ring
+        self._clear = partial(system.clear, self._child.to_serving)
+        self._on_records = events.records
+        ring, mailbox = self._child.ring, self._child.mailbox
+        self._ring, self._mailbox = ring, mailbox
         self.take, self.sleep, self.lease = ring.take, ring.sleep, ring.posted
-        self._mailbox = self._child.mailbox
-        shortcut = Shortcut(self._mailbox.put, self._wake)
+        shortcut = Shortcut(mailbox.put, self._wake)
         self.shortcut = None if has_greenlets() else shortcut  # they must not hold a thread's lock
         self._given_bytes = 0  # total written or queued for the pipe
         # End of the last batch in the pipe; the mailbox must not overtake it.
@@ -107,9 +107,10 @@ class ConsensusChild:
         return self._open and self._ring.received() != self._given_bytes
 
     def read(self, context: int, by_lease: bool) -> None:
-        if len(self._backlog) < BACKLOG_PARTS_MAX:
-            payload = packb((context, by_lease))
-            self._write(pipe.PREFIX.pack(len(payload), pipe.READ_REQUEST) + payload)
+        if self._open and not self.is_behind() and self._mailbox.put_read(2 * context + by_lease):
+            self._wake()
+        elif len(self._backlog) < BACKLOG_PARTS_MAX:
+            self._send(pipe.ReadRequest(context, by_lease))
 
     def applied(self, index: int) -> None:
         self._send(pipe.AppliedIndex(index))
@@ -230,8 +231,8 @@ class ConsensusChild:
         self._events.ended(self._child.how())
 
     def _on_wakeup(self) -> None:
-        self._clear(self._child.to_serving)
-        self._events.records()
+        self._clear()
+        self._on_records()
 
     def release(self) -> None:
         if self._ring.release():  # consensus waits for space

@@ -10,10 +10,14 @@ from pyraft_fast._server.replica.row cimport Row
 from pyraft_fast._server.replica.sessions cimport Sessions
 from pyraft_fast._server.replica.command_stats cimport Stopwatch, CommandStats
 
+cdef int KIND_COMMANDS, KIND_READ
+cdef Py_ssize_t AT_ONCE_MAX, SIGNATURE_AT
+
 
 cdef class Applier:
     cdef public object _system
     cdef public object _host
+    cdef object _store, _data_lock
     cdef public object _rows
     cdef public Stopwatch _stopwatch
     cdef public Proposer _proposer
@@ -24,7 +28,7 @@ cdef class Applier:
     cdef public bint _digesting
     cdef list _checked
     cdef object _outcomes
-    cdef unsigned long long _recorded_index
+    cdef unsigned long long _recorded_index, _digests_every
     cdef bint _are_ttls_paused
     cdef public dict _foreign
     cdef public object _has_new_others
@@ -55,6 +59,7 @@ cdef class Applier:
     cpdef record(self, record)
     @cython.locals(count=cython.longlong)
     cdef _take(self, Header head, record)
+    @cython.locals(kind=int)
     cdef _other(self, Header head, record)
     cdef _check_next(self, Header head)
     cdef _advance(self, Header head)
@@ -69,6 +74,7 @@ cdef class Applier:
     cdef Py_ssize_t _answer(
         self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known
     ) except -1
+    @cython.locals(own=bint)
     cdef list _own(self, Header head)
     cdef _row_of(self, dict known, offset, words)
     @cython.locals(

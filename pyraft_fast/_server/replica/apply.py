@@ -22,7 +22,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native import _entry
 from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
-from pyraft_fast._native._entry import KIND_COMMANDS, CommandDecoder, Header, header
+from pyraft_fast._native._entry import KIND_COMMANDS, KIND_READ, CommandDecoder, Header, header
 from pyraft_fast._native._keyspace import DigestedRow
 from pyraft_fast._native._system import monotonic_ns, tick_ns
 from pyraft_fast._server.divergence.outcomes import OutcomeLog
@@ -83,7 +83,7 @@ class Applier:
         system: System = OS,
     ) -> None:
         self._system = system
-        self._host = host
+        self._host, self._store, self._data_lock = host, host.store, host.data_lock
         self._rows = rows
         self._stopwatch: Stopwatch = rows.stopwatch
         self._proposer = proposer
@@ -91,6 +91,7 @@ class Applier:
         self._dirty = dirty
         self._membership_changed = membership_changed
         self._track = Track(OFF, host.store) if track is None else track
+        self._digests_every = self._track.every
         self._digesting = False  # the entry being applied is digested
         self._checked = host.store.outcome.log  # its commands whose outcomes are checked
         self._outcomes: OutcomeLog | None = None
@@ -132,10 +133,12 @@ class Applier:
         long, to avoid falling behind. We never yield in digest mode `all`, where other nodes wait
         for us.
         """
+        if self._dirty:
+            return
         began = now = self._system.monotonic()
         if began >= self._runs_until:
-            waited_for = self._dirty or not (self._proposer.idle and self._read_queue.idle)
-            if not waited_for and self._track.every != 1:
+            waited_for = not (self._proposer.idle and self._read_queue.idle)
+            if not waited_for and self._digests_every != 1:
                 self._system.yield_cpu()
                 now = self._system.monotonic()
             self._runs_until = now + max(RUN_SECONDS, now - began)
@@ -180,12 +183,11 @@ class Applier:
         self._begin_digest(self.index)
         self.applying = True
         self._stopwatch.start()
-        host = self._host
         try:
-            with host.data_lock:
+            with self._data_lock:
                 if self._are_ttls_paused:
                     self._pause_ttls(head)
-                host.store.begin(head.time_ms)
+                self._store.begin(head.time_ms)
                 known = self._rows.digested if self._digesting else self._rows.logged
                 if heading is not None:
                     self.results.begin(heading)
@@ -232,7 +234,7 @@ class Applier:
 
     def _begin_digest(self, index: int) -> None:
         """An entry is about to apply: digest it if its turn has come."""
-        every = self._track.every
+        every = self._digests_every
         self._digesting = every != 0 and index % every == 0
         if self._digesting:
             self._track.begin()
@@ -263,10 +265,10 @@ class Applier:
         while True:
             if source is not None:
                 piece = source.take(AT_ONCE_MAX)
-                store = self._host.store
-                elsewhere = store.databases.first_keys
-                data = elsewhere.get(piece[0][1][0]) if elsewhere and piece else None
-                warm_entry(store.data if data is None else data, piece)
+                if len(piece) > 1:
+                    elsewhere = self._store.databases.first_keys
+                    data = elsewhere.get(piece[0][1][0]) if elsewhere else None
+                    warm_entry(self._store.data if data is None else data, piece)
             if ops is None:
                 self._apply(piece, done, known)
             else:
@@ -407,7 +409,7 @@ class Applier:
     def _other(self, head: Header, record: bytes | memoryview) -> None:
         """Process a record that holds no commands."""
         kind = head.kind
-        if kind == _entry.KIND_READ:
+        if kind == KIND_READ:
             self._read_queue.came_back(head.batch, head.index, head.time_ms, self.index)
         elif kind == _entry.KIND_READ_FAILED:
             self._read_queue.failed(head.batch)

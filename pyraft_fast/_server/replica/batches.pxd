@@ -1,12 +1,18 @@
+cimport cython
+
 from pyraft_fast._server.replica.calls cimport CallTally
 
 
 cdef class OpenBatch(CallTally):
     cdef public object commands
     cdef public list ops
+    cdef public Py_ssize_t nbytes
     cdef public double born
 
+    cdef reset(self)
 
+
+@cython.final
 cdef class SentBatch:
     cdef public long long code
     cdef public unsigned long long number
@@ -14,6 +20,12 @@ cdef class SentBatch:
     cdef public Py_ssize_t nbytes
     cdef public list ops
     cdef public double deadline
-    cdef list _parts
+    cdef list parts
 
     cdef add(self, Py_ssize_t count, bytes payload, list ops)
+
+
+@cython.locals(sent=SentBatch)
+cpdef SentBatch sent_batch(
+    unsigned long long number, double deadline, Py_ssize_t count, bytes payload, list ops
+)

@@ -35,32 +35,44 @@ class OpenBatch(CallTally):
 
     def __init__(self, born: float) -> None:
         self.commands = Batch()
-        self.ops: Ops = []
+        self.reset()
         self.born = born
+
+    def reset(self) -> None:
+        """Start over, once the commands have been taken."""
+        self.ops: Ops = []
+        self.nbytes = 0  # of the commands
+        self.born = 0.0
         self.clear_tally()
 
 
 class SentBatch:
     """A numbered batch. `ops` is None once its clients have timed out."""
 
-    def __init__(self, number: int, deadline: float) -> None:
-        self.number = number
-        self.deadline = deadline
-        self.count = 0
-        self.code = 0  # as in `OpenBatch`
-        self.nbytes = 0  # of the payload
-        self.ops: Ops | None = []
-        self._parts: list[bytes] = []  # of the payload
+    number: int
+    deadline: float
+    count: int
+    code: int  # as in `OpenBatch`
+    nbytes: int  # of the payload
+    ops: Ops | None
+    parts: list[bytes]  # of the payload
 
     def add(self, count: int, payload: bytes, ops: Ops) -> None:
         """Record more commands that were sent as part of this batch."""
         self.count += count
         self.nbytes += len(payload)
-        self._parts.append(payload)
+        self.parts.append(payload)
         if self.ops is not None:
             self.ops += ops
 
     @property
     def payload(self) -> bytes:
         """All commands, encoded."""
-        return self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
+        return self.parts[0] if len(self.parts) == 1 else b"".join(self.parts)
+
+
+def sent_batch(number: int, deadline: float, count: int, payload: bytes, ops: Ops) -> SentBatch:
+    sent = SentBatch.__new__(SentBatch)
+    sent.number, sent.deadline, sent.count, sent.code = number, deadline, count, 0
+    sent.nbytes, sent.parts, sent.ops = len(payload), [payload], ops
+    return sent

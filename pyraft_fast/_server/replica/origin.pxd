@@ -1,13 +1,15 @@
 cimport cython
 
+from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.replica.row cimport Row
 
-cdef object _append, _popleft
+cdef Queue NO_READS
+cdef double EVER
 
 
 cdef class Origin:
     cdef readonly Py_ssize_t waiting
-    cdef readonly object reads
+    cdef readonly Queue reads
     cdef readonly Py_ssize_t queued_count
     cdef readonly Py_ssize_t noop_writes
     cdef readonly long long batch_serial

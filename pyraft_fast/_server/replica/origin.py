@@ -8,19 +8,16 @@ and may run only when both are answered (`may_read`).
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Any, Final, TypeAlias
 
 from pyraft_fast._commands.words import Words
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast.errors import RaftException
 
-# Looking these up on the deque costs each read 200 instructions.
-_append: Any = deque.append
-_popleft: Any = deque.popleft
 EVER: Final = float("-inf")
-Reads: TypeAlias = "deque[tuple[Any, Row, Any]]"  # (group, row, words)
-NO_READS: Final[Reads] = deque(maxlen=0)  # most calls and transactions never need a queue
+Reads: TypeAlias = "Queue[tuple[Any, Row, Any]]"  # (group, row, words)
+NO_READS: Final[Reads] = Queue()  # most calls and transactions never need a queue
 
 
 class Origin:
@@ -62,26 +59,26 @@ class Origin:
     def queue_read(self, group: Any, row: Row, words: Words) -> None:
         """A read, or a write that is likely to change nothing, waits for the round of `group`."""
         if self.reads is NO_READS:
-            self.reads = deque()
-        _append(self.reads, (group, row, words))
+            self.reads = Queue()
+        self.reads.append((group, row, words))
         self.queued_count += row.read_count
         self.noop_writes += row.write
         self.waiting += 1
 
     def may_read(self) -> bool:
         """Whether every command before the queued reads is answered."""
-        return self.waiting == len(self.reads)
+        return self.waiting == self.reads.size
 
     def pop_read(self, row: Row) -> None:
         """The oldest queued read runs now, and `take` follows."""
-        _popleft(self.reads)
+        self.reads.popleft()
         self.queued_count -= row.read_count
         self.noop_writes -= row.write
 
     def withdraw_reads(self) -> Reads:
         """Remove and return the queued reads, as if they had not been sent yet."""
         reads, self.reads = self.reads, NO_READS
-        self.waiting -= len(reads)
+        self.waiting -= reads.size
         self.queued_count = self.noop_writes = 0
         return reads
 

@@ -1,18 +1,20 @@
 cimport cython
 
 from pyraft_fast._native._entry cimport add_command
+from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._native._system cimport monotonic_ns
-from pyraft_fast._server.replica.batches cimport OpenBatch, SentBatch
+from pyraft_fast._server.replica.batches cimport OpenBatch, SentBatch, sent_batch
 from pyraft_fast._server.replica.bounds cimport Bounds
 from pyraft_fast._server.replica.origin cimport Origin
 from pyraft_fast._server.replica.row cimport Row
 from pyraft_fast._server.replica.command_stats cimport CommandStats, Times
 
 cdef Bounds bounds
+cdef Py_ssize_t BATCH_CALLS_MAX, TIMED_ONE_IN
 
 
 cdef class Proposer:
-    cdef public object _loop
+    cdef public object _loop, _time
     cdef public object _sink
     cdef public list dirty
     cdef public object _resume
@@ -25,8 +27,8 @@ cdef class Proposer:
     cdef public bint full
     cdef public OpenBatch open
     cdef public long long serial
-    cdef public object _unsent
-    cdef public object _sent
+    cdef public Queue _unsent, _sent
+    cdef OpenBatch _spare
     cdef public SentBatch _growing
     cdef public Py_ssize_t _unsent_bytes
     cdef public Py_ssize_t _sent_bytes
@@ -48,13 +50,12 @@ cdef class Proposer:
     cdef unsigned long long _staged_number
     cdef unsigned long long _returned_number
 
-    @cython.locals(nbytes=Py_ssize_t)
-    cpdef write(self, Origin origin, words, offset)
+    cpdef write(self, Origin origin, words, long long offset)
     @cython.locals(name=str)
     cdef _note_calls(self, OpenBatch batch, offset, words)
     cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
     @cython.locals(most=Py_ssize_t, is_long=cython.bint)
-    cdef _close_full(self, OpenBatch batch, Py_ssize_t nbytes)
+    cdef _close_full(self, OpenBatch batch)
     cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
     cpdef bint may_piggyback(self, Origin origin) except -1
     cpdef piggyback(self, Origin origin, row, words)
@@ -62,6 +63,9 @@ cdef class Proposer:
     cpdef write_together(self, Origin origin, Origin sender, list commands)
     cdef _first(self, OpenBatch batch)
     cdef _schedule(self)
+    @cython.locals(is_free=bint)
+    cpdef bint take_turn(self) except -1
+    cpdef end_turn(self)
     @cython.locals(count=Py_ssize_t)
     cdef bint _joins(self, OpenBatch batch, SentBatch sent) except -1
     @cython.locals(count=Py_ssize_t)
@@ -71,9 +75,10 @@ cdef class Proposer:
     cdef _close(self)
     cdef OpenBatch _fresh(self)
     cdef _send_unsent(self)
+    @cython.locals(batch=OpenBatch)
     cdef OpenBatch _next_unsent(self)
     cdef _relieve(self)
-    @cython.locals(count=Py_ssize_t, payload=bytes)
+    @cython.locals(count=Py_ssize_t, deadline=double, payload=bytes)
     cdef _send(self, OpenBatch batch)
     cdef bint _propose(self, SentBatch batch) except -1
     cdef _keep(self, SentBatch sent)
@@ -82,4 +87,5 @@ cdef class Proposer:
     @cython.locals(sent=SentBatch, payload=bytes)
     cpdef bint send_direct(self, Origin origin, words, double now) except -1
     cpdef list applied(self, unsigned long long number)
+    @cython.locals(batch=SentBatch)
     cdef SentBatch _next_sent(self)

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections import deque
 from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
@@ -32,8 +31,15 @@ from pyraft_fast._limits import (
 )
 from pyraft_fast._native._entry import Batch, add_command
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._system import monotonic_ns
-from pyraft_fast._server.replica.batches import OpenBatch, Ops, PiggybackedRead, SentBatch
+from pyraft_fast._server.replica.batches import (
+    OpenBatch,
+    Ops,
+    PiggybackedRead,
+    SentBatch,
+    sent_batch,
+)
 from pyraft_fast._server.replica.bounds import bounds
 from pyraft_fast._server.replica.command_stats import CommandStats, Times
 from pyraft_fast._server.replica.origin import Origin
@@ -90,7 +96,7 @@ class Proposer:
         resume: Callable[[], None],
         arm: Callable[[], None],
     ) -> None:
-        self._loop = loop
+        self._loop, self._time = loop, loop.time
         self._sink: Any = None  # ProposalSink; None without consensus
         self.dirty = dirty
         self._resume = resume  # called when `full` has become false again
@@ -103,8 +109,9 @@ class Proposer:
         self.full = False  # back-pressure: connections must not add writes
         self.open = OpenBatch(0.0)
         self.serial = 0  # of the open batch
-        self._unsent: deque[OpenBatch] = deque()
-        self._sent: deque[SentBatch] = deque()
+        self._spare: OpenBatch | None = None  # one that was sent, and keeps its buffer
+        self._unsent: Queue[OpenBatch] = Queue()
+        self._sent: Queue[SentBatch] = Queue()
         self._growing: SentBatch | None = None  # the last sent batch, while it can grow
         self._unsent_bytes = self._sent_bytes = 0
         self._next_number = 1
@@ -138,12 +145,12 @@ class Proposer:
         if origin.noop_writes:
             self.propose_queued(origin)
         batch = self.open
-        nbytes = add_command(batch.commands, words, offset)
+        batch.nbytes = add_command(batch.commands, words, offset)
         self._enter(origin, batch, 1)
         batch.ops.append(origin)
         if self._codes:
             self._note_calls(batch, offset, words)
-        self._close_full(batch, nbytes)
+        self._close_full(batch)
 
     def _note_calls(self, batch: OpenBatch, offset: int, words: Words) -> None:
         """Record what a command needs from the stage."""
@@ -155,7 +162,7 @@ class Proposer:
 
     def follow(self, origin: Origin) -> None:
         """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
-        if not origin.reads:
+        if not origin.reads.size:
             self._enter(origin, self.open, 0)
 
     def _enter(self, origin: Origin, batch: OpenBatch, writes: int) -> None:
@@ -163,15 +170,15 @@ class Proposer:
         if not batch.ops:
             self._first(batch)
         origin.wrote(self.serial, writes)
-        if origin.reads:
+        if origin.reads.size:
             for group, row, words in origin.withdraw_reads():
                 self._counts_from(batch, origin, group)
                 self.piggyback(origin, row, words)
 
-    def _close_full(self, batch: OpenBatch, nbytes: int) -> None:
+    def _close_full(self, batch: OpenBatch) -> None:
         most = bounds.batch_commands_max
         is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
-        if is_long or nbytes >= bounds.batch_bytes_soft or batch.calls >= BATCH_CALLS_MAX:
+        if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.calls >= BATCH_CALLS_MAX:
             self._close()
             self._send_unsent()
 
@@ -214,6 +221,7 @@ class Proposer:
             self._close()  # they may fit into one of their own
             nbytes = self.open.commands.add_all(writes)
         batch = self.open
+        batch.nbytes = nbytes
         self._enter(sender, batch, 1)
         sender.count_piggybacks(len(commands) - len(writes))
         for offset, words in writes if self._codes else ():
@@ -221,32 +229,34 @@ class Proposer:
         for row, words in commands:
             batch.ops.append(origin if row.write else PiggybackedRead(origin, row, words))
         origin.expect(len(commands))
-        self._close_full(batch, nbytes)
+        self._close_full(batch)
 
     def write_ahead(self, words: Words, offset: int) -> None:
         """Queue a write ahead of all unsent ones. Its answer is dropped."""
-        batch, origin = OpenBatch(self._loop.time()), Origin()
-        batch.commands.add(words, offset)
+        batch, origin = OpenBatch(self._time()), Origin()
+        batch.nbytes = batch.commands.add(words, offset)
         if self._codes:
             self._note_calls(batch, offset, words)
         batch.ops.append(origin)
         origin.expect(1)
-        self._unsent.appendleft(batch)
-        self._unsent_bytes += batch.commands.nbytes
+        self._unsent.append(batch)
+        for _ in range(self._unsent.size - 1):
+            self._unsent.append(self._unsent.popleft())
+        self._unsent_bytes += batch.nbytes
         self._arm()
         self._schedule()
 
     def tick(self) -> None:
         """Propose an empty batch, whose timestamp expires keys."""
-        self._unsent.append(OpenBatch(self._loop.time()))
+        self._unsent.append(OpenBatch(self._time()))
         self._arm()
         self._schedule()
 
     def propose_queued(self, origin: Origin) -> None:
         """Propose the queued writes that we had hoped to answer without the log, in order."""
         reads = origin.withdraw_reads()
-        while reads:
-            group, row, words = reads[0]
+        while reads.size:
+            group, row, words = reads.at(0)
             if row.write:
                 if origin.queued_count > self.piggybacks_left(origin):
                     break  # retried once the client has read the earlier answers
@@ -271,7 +281,7 @@ class Proposer:
 
         Part of the limit always remains. A batch that left with none would be UNCERTAIN at once.
         """
-        since = max(since, self._loop.time() - LEADERLESS_SHARE * ANSWER_SECONDS)
+        since = max(since, self._time() - LEADERLESS_SHARE * ANSWER_SECONDS)
         self.open.born = min(self.open.born, since)
         return since + ANSWER_SECONDS
 
@@ -286,7 +296,7 @@ class Proposer:
 
     def _first(self, batch: OpenBatch) -> None:
         """Start a batch's timeout, and schedule sending it."""
-        batch.born = self._loop.time()
+        batch.born = self._time()
         self._arm()
         self._schedule()
 
@@ -314,9 +324,7 @@ class Proposer:
         if self._may_grow(batch):
             self._schedule()
             return
-        if batch.ops and (
-            self._has_space(batch) or self._loop.time() - batch.born >= GATHER_SECONDS
-        ):
+        if batch.ops and (self._has_space(batch) or self._time() - batch.born >= GATHER_SECONDS):
             self._close()
         self._send_unsent()
 
@@ -327,7 +335,7 @@ class Proposer:
             sent.ops is None
             or not count  # only reads
             or batch.code
-            or self._unsent
+            or self._unsent.size
             or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
             or not self._has_space(batch)
             or sent.count + count > bounds.batch_commands_max
@@ -352,10 +360,10 @@ class Proposer:
         self._seen = count
         return (
             count > 0
-            and self._still <= STILL_TURNS_MAX
             and self._has_space(batch)
             and self._sink.is_behind()
-            and self._loop.time() - batch.born < GROW_SECONDS_MAX
+            and self._still <= STILL_TURNS_MAX
+            and self._time() - batch.born < GROW_SECONDS_MAX
         )
 
     def _has_space(self, batch: OpenBatch) -> bool:
@@ -367,55 +375,59 @@ class Proposer:
         return (
             self.serving
             and self.start != 0
-            and len(self._sent) < self.batches_max
-            and not (self._returned_number and self._sent)  # each pauses the stage, so gather more
-            and (not under_way or under_way + batch.commands.nbytes <= self.bytes_max)
+            and self._sent.size < self.batches_max
+            and not (
+                self._returned_number and self._sent.size
+            )  # each pauses the stage, so gather more
+            and (not under_way or under_way + batch.nbytes <= self.bytes_max)
         )
 
     def _close(self) -> None:
         batch = self._fresh()
         self._unsent.append(batch)
-        self._unsent_bytes += batch.commands.nbytes
-        if len(self._unsent) >= self.unsent_max or self._unsent_bytes >= self.bytes_max:
+        self._unsent_bytes += batch.nbytes
+        if self._unsent.size >= self.unsent_max or self._unsent_bytes >= self.bytes_max:
             self.full = True
 
     def _fresh(self) -> OpenBatch:
         """Open a new batch, and return the previous one."""
         batch = self.open
-        self.open = OpenBatch(0.0)
+        self.open = OpenBatch(0.0) if self._spare is None else self._spare
+        self._spare = None
         self.serial += 1
         self._seen = self._still = 0
         return batch
 
     def _send_unsent(self) -> None:
-        while self._unsent and self._has_space(self._unsent[0]):
+        while self._unsent.size and self._has_space(self._unsent.at(0)):
             self._send(self._next_unsent())
         if self.full:
             self._relieve()
 
     def _next_unsent(self) -> OpenBatch:
         batch = self._unsent.popleft()
-        self._unsent_bytes -= batch.commands.nbytes
+        self._unsent_bytes -= batch.nbytes
         return batch
 
     def _relieve(self) -> None:
         """End back-pressure once the queue is half empty."""
         if (
             self.full
-            and len(self._unsent) <= self.unsent_max // 2
+            and self._unsent.size <= self.unsent_max // 2
             and self._unsent_bytes <= self.bytes_max // 2
         ):
             self.full = False
             self._resume()
 
     def _send(self, batch: OpenBatch) -> None:
-        sent = SentBatch(self._next_number, batch.born + ANSWER_SECONDS)
-        count = len(batch.commands)
+        count, deadline = len(batch.commands), batch.born + ANSWER_SECONDS
         payload = batch.commands.take()
-        sent.add(count, payload, batch.ops)
+        sent = sent_batch(self._next_number, deadline, count, payload, batch.ops)
         self._keep(sent)
         if batch.code:
             sent.code, self._staged_number = batch.code, sent.number
+        batch.reset()
+        self._spare = batch
         self._growing = sent if self._propose(sent) else None
 
     def _propose(self, batch: SentBatch) -> bool:
@@ -446,13 +458,13 @@ class Proposer:
     @property
     def oldest_staged(self) -> int:
         """The number of the oldest pending batch, if any has to pass the stage; otherwise 0."""
-        return self._sent[0].number if self._staged_number else 0
+        return self._sent.at(0).number if self._staged_number else 0
 
     def restart_timeouts(self) -> None:
         """The pending batches are held up by a slow write, which does not count against them."""
         self.reclaim()
         if self._staged_number:
-            now = self._loop.time()
+            now = self._time()
             for sent in self._sent:
                 sent.deadline = now + ANSWER_SECONDS
             for batch in (*self._unsent, self.open):
@@ -508,12 +520,12 @@ class Proposer:
 
         `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
         """
-        commands, sent = Batch(), SentBatch(0, now + ANSWER_SECONDS)
+        commands = Batch()
         add_command(commands, words, 0)
         if self._codes and "." in words[0]:
             return False  # it may need the stage
         payload = commands.take()
-        sent.add(1, payload, [origin])
+        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [origin])
         # Create no containers under the lock: a garbage collection could run the program's code.
         if not self._direct_lock.acquire(False):
             return False
@@ -538,7 +550,7 @@ class Proposer:
     def applied(self, number: int) -> Ops | None:
         """Retire batch `number`, and return the recipients of its answers."""
         self.reclaim()
-        if not self._sent:
+        if not self._sent.size:
             check(False, "an applied batch of this session is pending", number)
         batch = self._next_sent()
         if batch.number != number:
@@ -546,7 +558,7 @@ class Proposer:
         if batch.number == self._timed:
             self._timed = 0
             self.commits.add(monotonic_ns() - self._timed_ns, 1)
-        if self._unsent or self.full or (self._returned_number and self.open.ops):
+        if self._unsent.size or self.full or (self._returned_number and self.open.ops):
             self._schedule()
         if number > self._returned_number:
             self._returned_number = 0
@@ -567,18 +579,18 @@ class Proposer:
         self.reclaim()
         self._timed = 0
         error = Uncertain("the write was applied, but its result was lost with a snapshot install")
-        while self._sent and self._sent[0].number <= number:
+        while self._sent.size and self._sent.at(0).number <= number:
             batch = self._next_sent()
             if batch.ops:
                 self._refuse(batch.ops, error)
-        if self._unsent or self.full:
+        if self._unsent.size or self.full:
             self._schedule()
 
     def new_session(
         self, start: int, sink: ProposalSink | None, shortcut: Shortcut | None = None
     ) -> None:
         """Start numbering from 1 for a new consensus process."""
-        check(not self._sent, "a new session begins with nothing sent", len(self._sent))
+        check(not self._sent, "a new session begins with nothing sent", self._sent.size)
         self.start = start
         self._sink, self._shortcut = sink, shortcut
         self._next_number = 1
@@ -596,7 +608,7 @@ class Proposer:
         self.start = 0
         self.serving = False
         self._shortcut = None
-        sent, self._sent = self._sent, deque()
+        sent, self._sent = self._sent, Queue()
         self._sent_bytes = self._staged_number = self._returned_number = 0
         for batch in sent:
             if batch.ops:
@@ -604,7 +616,7 @@ class Proposer:
 
     def refuse_unsent(self, error: RaftException) -> None:
         """Fail all batches that have no number yet."""
-        while self._unsent:
+        while self._unsent.size:
             self._refuse(self._next_unsent().ops, error)
         if self.open.ops:
             self._refuse(self._fresh().ops, error)
@@ -620,7 +632,7 @@ class Proposer:
         now = timeout_clock(now, self.serving)
         oldest = now - ANSWER_SECONDS
         is_open_late = bool(self.open.ops) and self.open.born <= oldest
-        unsent, sent = len(self._unsent), len(self._sent)
+        unsent, sent = self._unsent.size, self._sent.size
         if not is_open_late:
             unsent = up_to_last(batch.born <= oldest for batch in self._unsent)
             if not unsent:
@@ -631,7 +643,7 @@ class Proposer:
             self._refuse(self._next_unsent().ops, error)
         if is_open_late:
             self._refuse(self._fresh().ops, error)
-        if self._unsent or self.open.ops or self.full:
+        if self._unsent.size or self.open.ops or self.full:
             self._schedule()
 
     def _refuse(self, ops: Ops, error: RaftException) -> None:
@@ -656,7 +668,7 @@ class Proposer:
     @property
     def idle(self) -> bool:
         """Whether no batch is pending."""
-        return not (self._sent or self._unsent or self.open.ops)
+        return not (self._sent.size or self._unsent.size or self.open.ops)
 
     @property
     def is_awaited(self) -> bool:
@@ -671,7 +683,7 @@ class Proposer:
     @property
     def pending_batches(self) -> int:
         """How many sent batches the log has not applied yet."""
-        return len(self._sent)
+        return self._sent.size
 
 
 def up_to_last(late: Iterable[bool]) -> int:

@@ -1,12 +1,13 @@
 cimport cython
 
 from pyraft_fast._native._ahead cimport warm_reads
+from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._native._system cimport monotonic_ns, tick_ns
 from pyraft_fast._server.replica.bounds cimport Bounds
 from pyraft_fast._server.replica.origin cimport Origin
 from pyraft_fast._server.replica.propose cimport Proposer
 from pyraft_fast._server.replica.reads cimport ReadQueue
-from pyraft_fast._server.replica.rounds cimport ReadMode, ReadGroup, Rounds
+from pyraft_fast._server.replica.rounds cimport ReadMode, ReadGroup, Rounds, read_group
 from pyraft_fast._server.replica.row cimport Row
 from pyraft_fast._server.replica.command_stats cimport Stopwatch, CommandStats
 from pyraft_fast._commands.gate cimport Gate
@@ -16,6 +17,7 @@ cdef Bounds bounds
 
 cdef class Reader:
     cdef public object host
+    cdef object _store, _data_lock
     cdef public Proposer proposer
     cdef public ReadQueue read_queue
     cdef public Stopwatch stopwatch
@@ -32,7 +34,7 @@ cdef class Reader:
     cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
     @cython.locals(
         group=ReadGroup, row=Row, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
-        is_timed=cython.bint, began=cython.longlong, now=cython.longlong
+        is_timed=cython.bint, began=cython.longlong, now=cython.longlong, reads=Queue
     )
     cpdef run_reads(self, Origin origin)
     cdef bint is_noop(self, Origin origin, Row row, words) except -1

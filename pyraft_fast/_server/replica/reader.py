@@ -23,7 +23,7 @@ from pyraft_fast._server.replica.command_stats import Stopwatch
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.propose import Proposer
 from pyraft_fast._server.replica.reads import ReadQueue
-from pyraft_fast._server.replica.rounds import Barrier, ReadGroup, ReadMode, Rounds
+from pyraft_fast._server.replica.rounds import Barrier, ReadGroup, ReadMode, Rounds, read_group
 from pyraft_fast._server.replica.row import Row
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
@@ -42,7 +42,7 @@ class Reader:
     def __init__(
         self, host: Host, proposer: Proposer, read_queue: ReadQueue, stopwatch: Stopwatch
     ) -> None:
-        self.host = host
+        self.host, self._store, self._data_lock = host, host.store, host.data_lock
         self.gate = host.store.databases.gate
         self.proposer = proposer
         self.read_queue = read_queue
@@ -91,7 +91,7 @@ class Reader:
     def go_on(self, error: RaftException | None = None) -> None:
         """Resume the postponed reads, or fail them with `error`."""
         postponed, self.postponed = self.postponed, []
-        refused = ReadGroup("", confirmed=True)  # later reads share their own groups
+        refused = read_group("", True)  # later reads share their own groups
         refused.error = error
         for origin in postponed:
             for _, row, words in () if error is None else origin.withdraw_reads():
@@ -119,26 +119,26 @@ class Reader:
         """Run reads that need no round. Returns `group` if the next read can still join it."""
         if group is None or not group.confirmed:
             return group
-        if origin.reads and not origin.writing_paused and origin.may_read():
+        if origin.reads.size and not origin.writing_paused and origin.may_read():
             self.run_reads(origin)
         return None
 
     def run_reads(self, origin: Origin) -> None:
         """Execute the reads of an origin that are confirmed and next in order."""
         reads = origin.reads
-        group = reads[0][0]
+        group = reads.at(0)[0]
         if not group.confirmed or not origin.may_read():
             return
         host, stopwatch = self.host, self.stopwatch
-        store = host.store
+        store = self._store
         warm = 0  # upcoming reads whose keys are prefetched
         self.reading = True
         stopwatch.start()
         try:
-            with host.data_lock:
+            with self._data_lock:
                 store.begin_read(self.read_queue.clock_ms)
-                while reads:
-                    group, row, words = reads[0]
+                while reads.size:
+                    group, row, words = reads.at(0)
                     if not group.confirmed:
                         break
                     if group.error is None and self.gate.loading:

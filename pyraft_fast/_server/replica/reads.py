@@ -28,7 +28,7 @@ from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.replica.command_stats import Times
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.propose import ANSWER_SECONDS, GATHER_SECONDS, timeout_clock
-from pyraft_fast._server.replica.rounds import NEVER_NS, ReadGroup, ReadMode, Rounds
+from pyraft_fast._server.replica.rounds import ReadGroup, ReadMode, Rounds, read_group
 from pyraft_fast.errors import ClusterDown, RaftException
 from pyraft_fast.read_level import (
     LEASE,
@@ -41,6 +41,7 @@ from pyraft_fast.read_level import (
 )
 
 RETRY_SECONDS: Final = 0.02
+NEVER_NS: Final = -(1 << 62)  # older than any maximum age
 NS_PER_MS: Final = 1_000_000
 TIMED_ONE_IN: Final = 8  # rounds; a power of two
 
@@ -77,7 +78,7 @@ class ReadQueue:
         arm: Callable[[], None],
         system: System = OS,
     ) -> None:
-        self._loop = loop
+        self._loop, self._time = loop, loop.time
         self._sink = sink
         self._dirty = dirty
         self._arm = arm  # schedules `sweep`
@@ -90,11 +91,11 @@ class ReadQueue:
         self.fresh_ns = NEVER_NS  # when the newest confirmed round was asked for
         self.linearizable = Rounds(LINEARIZABLE, self._begin)
         self.lease = Rounds(LEASE, self._begin)
-        self._at_once = {level: ReadGroup(level, confirmed=True) for level in LEVELS}
+        # They also count the reads of each level whose round came back.
+        self._at_once = {level: read_group(level, True) for level in LEVELS}
         self.strict = self._make_level(ReadLevel(LINEARIZABLE), None)
         self.leased = self._make_level(ReadLevel(LEASE), self.is_leased)
         self.local = self._make_level(ReadLevel(LOCAL), lambda: True)
-        self._fulfilled = dict.fromkeys(LEVELS, 0)  # reads whose round came back, by level
         self.default = self.level(parse_level(default))
         self._held: list[ReadGroup] = []  # waiting for a leader
         self._asked: dict[int, ReadGroup] = {}
@@ -118,11 +119,10 @@ class ReadQueue:
     @property
     def reads(self) -> dict[str, int]:
         """The number of confirmed reads, by level."""
-        return {name: count + self._at_once[name].count for name, count in self._fulfilled.items()}
+        return {name: group.count for name, group in self._at_once.items()}
 
     def reset_stats(self) -> None:
         self.round_times.reset()
-        self._fulfilled = dict.fromkeys(LEVELS, 0)
         for group in self._at_once.values():
             group.count = 0
 
@@ -149,14 +149,17 @@ class ReadQueue:
         """
         if self.steady_ns() >= until_ms * NS_PER_MS:
             return False
+        self._advance_clock(clock_ms)
+        return True
+
+    def _advance_clock(self, clock_ms: int) -> None:
         if clock_ms > self.clock_ms:
             with self.lock:  # two threads must not set it back
                 self.clock_ms = max(self.clock_ms, clock_ms)
-        return True
 
     def _begin(self, group: ReadGroup) -> None:
         """Start a group's timeout, and schedule its round."""
-        group.deadline = self._loop.time() + ANSWER_SECONDS
+        group.deadline = self._time() + ANSWER_SECONDS
         self._arm()
         if not self._turn_scheduled:
             self._turn_scheduled = True
@@ -182,7 +185,7 @@ class ReadQueue:
         group.context = self._contexts
         group.asked_ns = self.steady_ns()
         self._asked[group.context] = group
-        self._sink.read(group.context, group.level == LEASE)
+        self._sink.read(group.context, group.level is LEASE)
 
     def set_serving(self, serving: bool) -> None:
         """Record whether a leader is known, and start the rounds that waited for one."""
@@ -235,9 +238,10 @@ class ReadQueue:
 
     def _fulfil(self, group: ReadGroup) -> None:
         """Confirm a group. Its clock is valid only now that its index is applied."""
-        self.clock_ms = max(self.clock_ms, group.clock_ms)
+        self._advance_clock(group.clock_ms)
         self.fresh_ns = max(self.fresh_ns, group.asked_ns)
-        self._fulfilled[group.level] += group.count
+        counted = self.leased if group.level is LEASE else self.strict
+        counted.at_once.count += group.count
         group.confirm(self._dirty)
 
     def sweep(self, now: float) -> None:

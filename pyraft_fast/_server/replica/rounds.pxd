@@ -3,12 +3,11 @@ cimport cython
 from pyraft_fast._server.replica.origin cimport Origin
 
 
+@cython.final
 cdef class ReadGroup:
     cdef public str level
-    cdef public object context
+    cdef public long long context, asked_ns, clock_ms
     cdef public Py_ssize_t count
-    cdef public object asked_ns
-    cdef public object clock_ms
     cdef public double deadline
     cdef public list origins
     cdef public bint confirmed
@@ -18,11 +17,16 @@ cdef class ReadGroup:
     cpdef confirm(self, list dirty)
 
 
+@cython.locals(group=ReadGroup)
+cpdef ReadGroup read_group(str level, bint confirmed=*)
+
+
 cdef class Rounds:
     cdef public ReadGroup open
     cdef public object _begin
 
     cpdef ReadGroup join(self, Origin origin)
+    cpdef ReadGroup take(self)
 
 
 cdef class ReadMode:

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.row import Row, fail
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
-
-NEVER_NS: Final = -(1 << 62)  # older than any maximum age
 
 
 class ReadGroup:
@@ -20,24 +17,32 @@ class ReadGroup:
     `asked_ns` is the steady clock before the request, and `clock_ms` the cluster time in the reply.
     """
 
-    def __init__(self, level: str, confirmed: bool = False) -> None:
-        self.level = level
-        self.context = 0
-        self.count = 0
-        self.asked_ns = NEVER_NS
-        self.clock_ms = 0
-        self.deadline = 0.0
-        self.origins: list[Origin] = []
-        self.confirmed = confirmed
-        self.error: RaftException | None = None
+    level: str
+    context: int
+    count: int
+    asked_ns: int
+    clock_ms: int
+    deadline: float
+    origins: list[Origin]
+    confirmed: bool
+    error: RaftException | None
 
     def confirm(self, dirty: list[Origin]) -> None:
         """Wake the origins, so that they run these reads."""
         self.confirmed = True
         for origin in self.origins:
-            if origin.reads:
+            if origin.reads.size:
                 origin.wake(dirty)
         self.origins.clear()
+
+
+def read_group(level: str, confirmed: bool = False) -> ReadGroup:
+    """A group without reads."""
+    group = ReadGroup.__new__(ReadGroup)
+    group.level, group.confirmed, group.origins, group.error = level, confirmed, [], None
+    group.context = group.count = group.asked_ns = group.clock_ms = 0
+    group.deadline = 0.0
+    return group
 
 
 class Barrier(Origin):
@@ -49,7 +54,7 @@ class Barrier(Origin):
         self.queue_read(rounds.join(self), Row("catch up", fail, 0, 0, {}), ())
 
     def proceed(self) -> None:
-        error = self.reads[0][0].error
+        error = self.reads.at(0)[0].error
         self.future.set(True if error is None else error)
 
     def lapse(self, error: RaftException) -> None:
@@ -60,7 +65,7 @@ class Rounds:
     """The rounds of one kind. The reads of one turn share the group `open`."""
 
     def __init__(self, name: str, begin: Callable[[ReadGroup], None]) -> None:
-        self.open = ReadGroup(name)
+        self.open = read_group(name)
         self._begin = begin  # called when the open group gets its first read
 
     def join(self, origin: Origin) -> ReadGroup:
@@ -77,7 +82,7 @@ class Rounds:
 
     def take(self) -> ReadGroup:
         """Open a new group, and return the previous one."""
-        group, self.open = self.open, ReadGroup(self.open.level)
+        group, self.open = self.open, read_group(self.open.level)
         return group
 
 

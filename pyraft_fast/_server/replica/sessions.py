@@ -17,43 +17,52 @@ GAP: Final = 2  # an earlier batch of its session is missing
 STALE: Final = 3  # of a session that a newer one replaced, or of a removed member
 
 
+class _Session:
+    """A serving process, and the number of its last batch that was applied."""
+
+    def __init__(self, start: int, last: int) -> None:
+        self.start = start
+        self.last = last
+
+
 class Sessions:
     """{incarnation: (start, last applied batch)}; part of every snapshot."""
 
     def __init__(self) -> None:
-        self._known: dict[int, tuple[int, int]] = {}
+        self._known: dict[int, _Session] = {}
         self._removed: frozenset[int] = frozenset()
 
     def judge(self, origin: int, start: int, batch: int) -> int:
         """Classify an entry, and record it if it is FRESH. Incarnation 0 has no session."""
         if origin == 0:
             return FRESH
-        if origin in self._removed:
+        if self._removed and origin in self._removed:
             return STALE
-        known_start, last = self._known.get(origin, (-1, 0))
-        if start == known_start:
+        known = self._known.get(origin)
+        if known is not None and start == known.start:
+            last = known.last
             if batch == last + 1:
-                self._known[origin] = (start, batch)
+                known.last = batch
                 return FRESH
             return DUPLICATE if batch <= last else GAP
-        if start > known_start:
+        if known is None or start > known.start:
             if batch == 1:
-                self._known[origin] = (start, 1)
+                self._known[origin] = _Session(start, 1)
                 return FRESH
             return GAP
         return STALE
 
     def last(self, origin: int, start: int) -> int:
         """The number of a session's last applied batch, or 0."""
-        known_start, last = self._known.get(origin, (-1, 0))
-        return last if start == known_start else 0
+        known = self._known.get(origin)
+        return known.last if known is not None and start == known.start else 0
 
     def distance(self, origin: int, start: int, batch: int) -> int:
         """1 for the batch that is next in its session; less for one that cannot take effect."""
-        known_start, last = self._known.get(origin, (-1, 0))
-        if start < known_start or origin in self._removed:
+        known = self._known.get(origin)
+        if (known is not None and start < known.start) or origin in self._removed:
             return 0
-        return batch - last if start == known_start else batch
+        return batch - self.last(origin, start)
 
     def bar(self, removed: Iterable[int]) -> None:
         """Reject all further entries from removed incarnations."""
@@ -62,12 +71,12 @@ class Sessions:
     def keep(self, incarnations: Iterable[int]) -> None:
         """Forget the sessions of all other incarnations."""
         stay = set(incarnations)
-        self._known = {origin: pair for origin, pair in self._known.items() if origin in stay}
+        self._known = {origin: one for origin, one in self._known.items() if origin in stay}
 
     def replace(self, known: Mapping[int, tuple[int, int]]) -> None:
         """Restore the sessions from a snapshot."""
-        self._known = {origin: (pair[0], pair[1]) for origin, pair in known.items()}
+        self._known = {origin: _Session(pair[0], pair[1]) for origin, pair in known.items()}
 
     def copy(self) -> dict[int, tuple[int, int]]:
         """A copy for a snapshot."""
-        return dict(self._known)
+        return {origin: (one.start, one.last) for origin, one in self._known.items()}

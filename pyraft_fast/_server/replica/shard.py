@@ -25,6 +25,7 @@ from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.divergence.digests import REPORT_PREFIX
 from pyraft_fast._server.divergence.guard import Guard
 from pyraft_fast._server.divergence.outcomes import OutcomeLog
 from pyraft_fast._server.divergence.repair import Repair
@@ -238,9 +239,12 @@ class Shard:
 
     def _receive(self, nid: str, note: bytes) -> None:
         """Route a note from another node's serving process."""
-        for part in (self._takeover, self.versions, self._host.store.channels.census):
-            if part is not None and part.receive(nid, note):
-                return
+        if note.startswith(REPORT_PREFIX):
+            self.versions.on_digest(nid)
+        else:
+            for part in (self._takeover, self.versions, self._host.store.channels.census):
+                if part is not None and part.receive(nid, note):
+                    return
         self.guard.receive(nid, note)
 
     def _ended(self, how: str) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections import deque
 from typing import Any, Final
 
 from pyraft_fast._commands.state.store import Store
@@ -16,6 +15,8 @@ from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
 from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import MIB
 from pyraft_fast._native import _entry
+from pyraft_fast._native._entry import KIND_READ, header
+from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.consensus_link import Consensus
@@ -40,7 +41,7 @@ class Turn:
         self.is_role_pending = False  # the shard shows it once an entry of its term is applied
         self.has_waiters = False  # consensus knows that clients wait for what others write
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
-        self._taken: deque[Any] = deque()
+        self._taken: Queue[Any] = Queue()
 
     def connect(self, shard: Any, store: Store) -> None:
         """Take the parts of the `Shard`, some of which need this object to be built."""
@@ -110,12 +111,14 @@ class Turn:
         if not self._may_apply():
             return  # `drain` is called again after the load or apply stall
         index = self._applier.index
-        with self._lock:  # the program's threads see no entry before it is checked
-            self._apply_slice()
-            if self._track.needs_guard:  # before any answer leaves
-                self._guard.turn()
-        if self._guard.halted:
-            return
+        has_entries = self.consensus is not None and not self._confirm_reads(self.consensus)
+        if has_entries or self._track.needs_guard:
+            with self._lock:  # the program's threads see no entry before it is checked
+                self._apply_slice()
+                if self._track.needs_guard:  # before any answer leaves
+                    self._guard.turn()
+            if self._guard.halted:
+                return
         if self.is_role_pending:
             self._roles.show()
         self.settle()
@@ -125,6 +128,27 @@ class Turn:
             self._expiry.applied()
         if self._applier.log_bytes >= self._saving.check_at_bytes:
             self._saving.write_if_due()
+
+    def _confirm_reads(self, consensus: Consensus) -> bool:
+        """Take the answers to reads that come before any entry. Returns whether that was all."""
+        try:
+            taken = self._take(consensus)
+            while taken.size and header(taken.at(0)).kind == KIND_READ:
+                self._applier.record(taken.popleft())
+            if taken.size:
+                return False
+            consensus.release()
+            return consensus.sleep()
+        except Exception as error:
+            self._apply_failed(error)
+            return True
+
+    def _take(self, consensus: Consensus) -> Queue[Any]:
+        """The next records from the ring."""
+        if not self._taken.size:
+            for record in consensus.take(TAKE_BYTES):
+                self._taken.append(record)
+        return self._taken
 
     def _apply_slice(self) -> None:
         until = self._monotonic() + SLICE_SECONDS
@@ -161,14 +185,12 @@ class Turn:
 
     def _drain_some(self, consensus: Consensus) -> bool:
         """Apply one portion of the ring. Returns False if nothing more can be applied."""
-        applier, stall, taken = self._applier, self._stall, self._taken
-        if not taken:
-            taken.extend(consensus.take(TAKE_BYTES))
-        while taken and not self.is_loading:
+        applier, stall, taken = self._applier, self._stall, self._take(consensus)
+        while taken.size and not self.is_loading:
             if self._rows.waits.waiters:
-                self._apply_watched(taken[0], self._rows.waits)
+                self._apply_watched(taken.at(0), self._rows.waits)
             else:
-                self._apply(taken[0])
+                self._apply(taken.at(0))
             taken.popleft()
             applier.give_way()
             if stall.after_entry is not None:
@@ -177,10 +199,12 @@ class Turn:
             if applier.snapshot_wanted is not None:
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._loader.load(path, consensus)
-            elif taken and self._versions.has_migrated:  # such entries are short, but slow to apply
+            elif (
+                taken.size and self._versions.has_migrated
+            ):  # such entries are short, but slow to apply
                 self._versions.has_migrated = False
                 return True
-        if not taken:  # even during a load: the next record may be a long time coming
+        if not taken.size:  # even during a load: the next record may be a long time coming
             consensus.release()
         return not (self.is_loading or consensus.sleep())
 
@@ -201,7 +225,7 @@ class Turn:
 
     def _pass_over(self, record: bytes | memoryview) -> None:
         """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
-        head, error = _entry.header(record), self._stall.error
+        head, error = header(record), self._stall.error
         if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self._applier.index:
             self._applier.index += error.is_applied
             self._stall.end()

@@ -372,7 +372,7 @@ class Versions:
             logger.warning("node %s: %s", nid, error)
             return True
         if program is None:
-            self._on_digest(nid, now)
+            self.on_digest(nid)
             return False
         before = self._received.get(nid)
         self._mute.pop(nid, None)
@@ -386,9 +386,9 @@ class Versions:
             self._follow_up()
         return True
 
-    def _on_digest(self, nid: str, now: float) -> None:
+    def on_digest(self, nid: str) -> None:
         """Treat a node as level 1 if it keeps sending digests but no program."""
-        announced = self._received.get(nid)
+        now, announced = self.loop.time(), self._received.get(nid)
         if announced is not None and now - announced[1] <= LEGACY_SECONDS:
             return
         if now - self._mute.setdefault(nid, now) > LEGACY_SECONDS:

@@ -138,8 +138,8 @@ class MigrationDriver:
     def _complete(self, release: Release, field: str) -> Job:
         serial = self._lineage.entry.serial
         yield from self._fill(release, field)
-        is_news = field in release.with_generated and self._lineage.entry.serial != serial
-        yield from self._submit(MIGRATE, "filled", field, is_news)
+        is_new = field in release.with_generated and self._lineage.entry.serial != serial
+        yield from self._submit(MIGRATE, "filled", field, is_new)
 
     def _fill(self, release: Release, field: str) -> Job:
         schema = self._lineage.entry.schema

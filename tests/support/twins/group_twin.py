@@ -20,9 +20,9 @@ BLANK_RANGES_MAX = 32
 BLANK_RUN = bytes(SECTOR_BYTES // 2 - 1)
 
 
-def check_records(records: Sequence[bytes], last: int, commit: int) -> tuple[int, int]:
+def check_records(records: Sequence[bytes], last: int, commit: int) -> int:
     if not records:
-        return last + 1, 0
+        return last + 1
     first_index = index = header(records[0])["index"]
     rule = "entries ascend by one, and committed ones stay"
     check(min(last, commit) < index <= last + 1, rule, index, last, commit)
@@ -31,7 +31,7 @@ def check_records(records: Sequence[bytes], last: int, commit: int) -> tuple[int
         check(found["index"] == index, rule, found["index"], index)
         check(found["length"] == len(record), "a record is whole", found["length"], len(record))
         index += 1
-    return first_index, header(records[-1])["term"]
+    return first_index
 
 
 def seal_group(
@@ -44,7 +44,7 @@ def seal_group(
     term: int,
     vote: str,
     commit: int,
-) -> tuple[bytes, list[int]]:
+) -> bytes:
     for number in (incarnation, sequence, offset, start, durable_offset, term, commit):
         if not 0 <= number < 2**64:
             raise OverflowError("a number does not fit its field")
@@ -68,12 +68,7 @@ def seal_group(
     state = seal(
         KIND_STATE, commit, term, length, incarnation, sequence, offset, count, payload
     )  # fmt: skip
-    places = []
-    at = offset + length
-    for record in records:
-        places.append(at)
-        at += -(-len(record) // ALIGN_BYTES) * ALIGN_BYTES
-    return state + body, places
+    return state + body
 
 
 def _pack_to_length(values: list[Any], length: int) -> bytes:

@@ -21,6 +21,7 @@ from pyraft_fast._consensus.transport.identity import (
     judge_hello,
 )
 from pyraft_fast._consensus.transport.peers import LinkTarget, PeerLinks
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast.errors import ProtocolError
@@ -86,15 +87,15 @@ class Host:
     def judge(self, hello: Hello) -> Refusal | None:
         return judge_hello(self._identity, hello, self.removed)
 
-    def caller_up(self, caller: Identity) -> None:
+    def caller_up(self, caller: Caller) -> None:
         self.lines.append(f"called by {caller.nid}")
 
-    def peer_frame(self, caller: Identity, frame: Frame) -> None:
+    def peer_frame(self, caller: Caller, frame: Frame) -> None:
         if frame.type == FrameType.REFUSE:
             raise ProtocolError("told to refuse")
         self.frames.append((caller.nid, frame.type, frame.header, bytes(frame.body)))
 
-    def peer_part(self, caller: Identity) -> None:
+    def peer_part(self, caller: Caller) -> None:
         self.parts.append(caller)
 
     def link_up(self, nid: str) -> None:

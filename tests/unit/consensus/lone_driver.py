@@ -11,9 +11,9 @@ from unittest.mock import MagicMock
 
 from pyraft_fast._consensus import disk_space
 from pyraft_fast._consensus.driver import Driver, DriverParts
-from pyraft_fast._consensus.log.writer import WriteJob
+from pyraft_fast._consensus.log.writer import WriteJob, write_job
 from pyraft_fast._consensus.transport.identity import Identity
-from pyraft_fast._consensus.transport.proposals import Proposal
+from pyraft_fast._consensus.transport.proposals import new_proposal
 from pyraft_fast._ipc.system import OS
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._system import now_ms
@@ -48,7 +48,7 @@ class Bench:
             disk_space.TAIL_BYTES_MAX: 1000,
         }  # entries per byte limit
         self.disk = SimpleNamespace(
-            is_idle=False, listen=lambda: None, submit=self._submit,
+            is_idle=lambda: False, listen=lambda: None, submit=self._submit,
             compact=lambda keep_from: None,
         )  # fmt: skip
         serving = SimpleNamespace(role=self._role, resend=self._resend)
@@ -101,7 +101,7 @@ class Bench:
         self.disk.on_reported()
 
     def propose(self, number: int, size: int) -> None:
-        self.driver.propose(Proposal(1, 1, number, 1, b"x" * size))
+        self.driver.propose(new_proposal(1, 1, number, 1, b"x" * size))
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -118,3 +118,9 @@ async def leading(bench: Bench) -> None:
     bench.disk_done()
     await until(lambda: bench.driver.raft.log.commit)
     await until(lambda: bench.resends)
+
+
+def job_of(state, records, first_index, done, may_wait=False):
+    job = write_job(state, records, first_index, done)
+    job.may_wait = may_wait
+    return job

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._limits import KIB
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, packb, seal
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
+from pyraft_fast._native._wire import entry_of as entry_in
 from pyraft_fast._raft.membership import LEARNER, VOTER, Member, Membership
-from pyraft_fast._raft.work import HardState
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
 OLD, NEW = 7, 9
@@ -33,7 +33,7 @@ def entry_of(index: int) -> Entry:
     payload = packb([0, "set", f"key{index}", "value", 0, "incr", "count"])
     origin = (ME, TWO, THREE)[index % 3].incarnation
     record = seal(KIND_COMMANDS, index, 2, index * 1000, origin, 1, index // 3, 2, payload)
-    return Entry.from_record(record)
+    return entry_in(record)
 
 
 def write_log(folder: str, disk: Disk = OS_DISK, last: int = LAST) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
@@ -12,7 +13,8 @@ from pyraft_fast._consensus import disk_space, driver
 from pyraft_fast._consensus.lease_notice import LeaseNotice
 from pyraft_fast._consensus.resend import WAIT_SECONDS
 from pyraft_fast._consensus.transport.frames import FrameType
-from pyraft_fast._consensus.transport.identity import REFUSED_REMOVED, Identity, Refusal
+from pyraft_fast._consensus.transport.identity import REFUSED_REMOVED, Refusal
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._ipc.ring import SOLE_VOTER
 from pyraft_fast._native import _entry
 from pyraft_fast._native._mailbox import NOT_ADDED
@@ -126,7 +128,7 @@ def test_a_batch_refused_by_another_node_is_sent_again_less_and_less_often(tmp_p
     async def main() -> None:
         patient = CONFIG._replace(election_ticks_min=1000, election_ticks_max=2000)
         bench = Bench(tmp_path, voters=3, config=patient)
-        caller = Identity(7, "2", "host2:1", 2)
+        caller = Caller("2", "host2:1", 2)
         refusal = Frame(FrameType.FORWARD_REFUSED, {}, memoryview(b""))
         waits: list[float] = []
         loop = asyncio.get_running_loop()
@@ -193,7 +195,9 @@ def test_entries_that_a_sync_commits_are_published_at_once(tmp_path: Path) -> No
         await until(lambda: bench.writes)
         bench.publisher.pump.reset_mock()
         bench.disk_done()
-        bench.publisher.pump.assert_called_once_with(bench.driver.raft.log.last, bench.driver)
+        bench.publisher.pump.assert_called_once_with(
+            bench.driver.raft.log.last, bench.driver.raft.log
+        )
 
     asyncio.run(main())
 
@@ -288,7 +292,7 @@ def test_a_lease_shows_while_reads_ask_for_it_and_before_anything_is_sent(tmp_pa
     async def main() -> None:
         bench = Bench(tmp_path, voters=1)
         driver_, events = bench.driver, MagicMock()
-        events.attach_mock(driver_.publisher.post, "post")
+        events.attach_mock(driver_.publisher.ring.post, "post")
         events.attach_mock(driver_.publisher.pump, "pump")
         await leading(bench)
         await driver_.changed()
@@ -315,7 +319,7 @@ def test_a_lease_shows_while_reads_ask_for_it_and_before_anything_is_sent(tmp_pa
 def notice_of(raft: Raft) -> tuple[LeaseNotice, list[tuple[int, ...]]]:
     """Return a notice of the lease of `raft`, and the list of what is posted to it."""
     shown: list[tuple[int, ...]] = []
-    return LeaseNotice(raft, lambda *words: shown.append(words)), shown
+    return LeaseNotice(raft, SimpleNamespace(post=lambda *words: shown.append(words))), shown
 
 
 def test_a_lease_shows_for_a_while() -> None:

@@ -115,14 +115,18 @@ def test_every_signal_of_a_wakeup_is_heard_although_it_is_never_reset(loop):
 def test_a_timer_runs_on_time_unless_it_is_cancelled(loop):
     poller, done = loop.poller, loop.create_future()
     due = poller.time() + 0.02
-    poller.call_at(due - 0.01, lambda: done.set_result(0.0)).cancel()
-    poller.call_at(due, lambda: done.set_result(poller.time()))
+    cancelled = poller.timer(lambda: done.set_result(0.0))
+    cancelled.set(due - 0.01)
+    cancelled.cancel()
+    moved = poller.timer(lambda: done.set_result(poller.time()))
+    moved.set(due - 0.01)
+    moved.set(due)
     assert due <= run(loop, done) < due + 10
 
 
 def test_a_timer_of_asyncio_that_a_callback_sets_ends_the_wait(loop):
     done, began = loop.create_future(), loop.time()
-    loop.poller.call_at(began + 0.01, lambda: loop.call_later(0.01, done.set_result, None))
+    loop.poller.timer(lambda: loop.call_later(0.01, done.set_result, None)).set(began + 0.01)
     run(loop, done)
     assert loop.time() - began < 10
 

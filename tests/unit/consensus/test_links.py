@@ -13,7 +13,8 @@ from pyraft_fast._consensus.membership.join import Bootstrap, Join, ProbeReply
 from pyraft_fast._consensus.transport import link, sender
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up
 from pyraft_fast._consensus.transport.frames import FrameType
-from pyraft_fast._consensus.transport.identity import Hello, Identity
+from pyraft_fast._consensus.transport.identity import Hello
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._native._wire import encode_frame
 from pyraft_fast.errors import MembershipError, StartError, TryAgain
 from tests.unit.consensus.hosts import (
@@ -143,7 +144,7 @@ def test_bytes_of_a_long_frame_are_told_before_it_is_whole() -> None:
     one, two = Host("n1"), Host("n2")
     whole: list[int] = []  # how many frames had arrived when each part was told
 
-    def peer_part(caller: Identity) -> None:
+    def peer_part(caller: Caller) -> None:
         two.parts.append(caller)
         whole.append(len(two.frames))
 
@@ -158,7 +159,7 @@ def test_bytes_of_a_long_frame_are_told_before_it_is_whole() -> None:
         assert one.links.send("n2", message(2, bytes(1 << 23)))
         await until(lambda: two.parts)
         assert whole[0] == 1
-        assert two.parts[0] == one.identity
+        assert (two.parts[0].nid, two.parts[0].incarnation) == ("n1", one.identity.incarnation)
         await until(lambda: len(two.frames) == 2)
 
     run_with([one, two], test)

@@ -14,8 +14,9 @@ from typing import ClassVar, cast
 
 import pytest
 
+from pyraft_fast._consensus.event_loop import LoopPoller
 from pyraft_fast._consensus.log import writer
-from pyraft_fast._consensus.log.wal import Piece, Wal
+from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import (
     ALWAYS,
     EVERYSEC,
@@ -28,9 +29,9 @@ from pyraft_fast._consensus.log.writer import (
 from pyraft_fast._consensus.system import OS, ConsensusSystem
 from pyraft_fast._native._entry import KIND_COMMANDS, seal
 from pyraft_fast._native._wal_writer import WalWriter
-from pyraft_fast._raft.work import HardState
-from pyraft_fast._storage.write_groups import HardStateView
+from pyraft_fast._native._wire import HardState
 from pyraft_fast.errors import StorageError
+from tests.unit.consensus.lone_driver import job_of
 
 
 class FakeWal:
@@ -45,10 +46,10 @@ class FakeWal:
         self.gate.set()
         self.broken = False
 
-    def stage(self, state: HardStateView, records: Sequence[bytes], synced: bool) -> Piece | None:
+    def stage(self, state: HardState, records: Sequence[bytes], synced: bool) -> bytes | None:
         return None
 
-    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
+    def append(self, state: HardState, records: Sequence[bytes]) -> None:
         if self.broken:
             raise StorageError("the disk is full")
         self.calls.append(("append", state.term, *records))
@@ -86,7 +87,7 @@ def run(
 
 
 def write(first: int, *records: bytes, term: int = 1, done: Callable[[], None]) -> WriteJob:
-    return WriteJob(HardState(term, "n1", 0), records, first, done)
+    return job_of(HardState(term, "n1", 0), [*records], first, done)
 
 
 async def until(condition: Callable[[], object]) -> None:
@@ -110,7 +111,7 @@ def test_writes_queued_behind_a_sync_become_one_group(no_timers: None) -> None:
             disk.submit(write(index, b"%d" % index, done=lambda i=index: heard.append(i)))
         assert heard == []
         wal.gate.set()
-        await until(lambda: disk.is_idle)
+        await until(lambda: disk.is_idle())
         assert heard == [1, 2, 3, 4]
 
     wal = run(test)
@@ -133,7 +134,7 @@ def test_a_replaced_tail_is_written_apart_and_calls_stand_between(no_timers: Non
         disk.submit(AfterJob(lambda: heard.append("e")))
         disk.submit(write(4, b"4", term=2, done=lambda: heard.append("f")))
         wal.gate.set()
-        await until(lambda: disk.is_idle)
+        await until(lambda: disk.is_idle())
         assert heard == ["a", "b", "c", "d", "e", "f"]
 
     wal = run(test)
@@ -166,7 +167,7 @@ def test_an_idle_log_is_sealed_once(monkeypatch: pytest.MonkeyPatch) -> None:
         for index in (1, 2):
             disk.submit(write(index, b"x", done=lambda: heard.append(0)))
             await until(lambda: ("seal",) in wal.calls)
-            assert disk.is_idle
+            assert disk.is_idle()
             wal.calls.clear()
         disk.submit(CallJob(lambda: None, lambda: heard.append("last")))
         await until(lambda: "last" in heard)
@@ -190,7 +191,8 @@ def test_once_a_second_is_synced_under_load_and_at_rest(monkeypatch: pytest.Monk
         clock.seconds += 1
         await until(lambda: wal.calls[-2:] == [("sync",), ("seal",)])
 
-    run(test, EVERYSEC, ConsensusSystem(monotonic=lambda: clock.seconds))
+    monkeypatch.setattr(LoopPoller, "time", lambda _: clock.seconds)
+    run(test, EVERYSEC)
 
 
 def test_stop_carries_out_what_was_handed_over() -> None:
@@ -250,10 +252,10 @@ def test_groups_over_many_segments_are_found_again(tmp_path: Path, fsync: str) -
             term = 1 + index // 100
             records = [record(index, term, 1 + index * 7 % 2000)]
             done = partial(heard.append, index)
-            disk.submit(WriteJob(HardState(term, "n1", index - 1), records, index, done))
+            disk.submit(job_of(HardState(term, "n1", index - 1), records, index, done))
             if index % 3 == 0:
-                await until(lambda: disk.is_idle)
-        await until(lambda: disk.is_idle)
+                await until(lambda: disk.is_idle())
+        await until(lambda: disk.is_idle())
         assert heard == list(range(1, 301))
         stats = disk.stats()
         assert 0 < stats.fsyncs <= stats.groups <= 300
@@ -277,8 +279,8 @@ def test_the_wal_writer_replaces_a_tail(tmp_path: Path) -> None:
         for first, term in ((1, 1), (2, 1), (2, 2), (3, 2)):
             records = [record(first, term, 10), record(first + 1, term, 10)]
             done = partial(heard.append, (first, term))
-            disk.submit(WriteJob(state._replace(term=term), records, first, done))
-        await until(lambda: disk.is_idle)
+            disk.submit(job_of(HardState(term, state.vote, state.commit), records, first, done))
+        await until(lambda: disk.is_idle())
         assert heard == [(1, 1), (2, 1), (2, 2), (3, 2)]
         assert [entry.term for entry in wal.read(1, 5, 10_000)] == [1, 2, 2, 2]
         assert disk.stop(20)
@@ -333,14 +335,14 @@ def test_the_loop_writes_while_the_disk_is_quick(
         disk = LogWriter(wal, fsync, heard.append, heard.append, system)
         for index, (took_us, may_wait, size, who) in enumerate(steps, start=1):
             monkeypatch.setattr(TimedWalWriter, "took_us", took_us)
-            job = WriteJob(
+            job = job_of(
                 HardState(1, "n1", 0), [record(index, 1, size)], index,
                 partial(heard.append, index), may_wait,
             )  # fmt: skip
             disk.submit(job)
             assert who in ("", TimedWalWriter.made[-1]), index
             assert (heard[-1:] == [index]) == (TimedWalWriter.made[-1] == "loop")
-            await until(lambda: disk.is_idle and disk._group is None)
+            await until(lambda: disk.is_idle() and not disk._is_busy)
         assert heard == list(range(1, len(steps) + 1))
         disk.submit(CallJob(wal.close, lambda: None))
         assert disk.stop(20)
@@ -362,7 +364,7 @@ def test_a_write_that_fails_ends_the_log(tmp_path: Path, by_loop: bool) -> None:
         os.close(wal._files[-1].fd)
         state = HardState(1, "n1", 0)
         for index in (1, 2):
-            disk.submit(WriteJob(state, [record(index, 1, 9)], index, heard.clear, by_loop))
+            disk.submit(job_of(state, [record(index, 1, 9)], index, heard.clear, by_loop))
         await until(lambda: heard)
         assert len(heard) == 1
         assert isinstance(heard[0], StorageError)
@@ -384,17 +386,17 @@ def test_nothing_is_written_behind_a_group_that_was_lost(tmp_path: Path, is_hear
         disk = LogWriter(wal, ALWAYS, heard.append, heard.append)
         state = HardState(1, "n1", 0)
         first = [record(index, 1, 10) for index in range(1, 10)]
-        disk.submit(WriteJob(state, first, 1, lambda: None))
-        await until(lambda: disk.is_idle)
+        disk.submit(job_of(state, first, 1, lambda: None))
+        await until(lambda: disk.is_idle())
 
         def full(*_: object) -> None:
             raise StorageError("the disk is full")
 
         wal._rotate = full  # type: ignore[method-assign]
-        new = state._replace(term=2)
+        new = HardState(2, "n1", 0)
         lost = [record(5, 2, 4000), record(6, 2, 4000)]  # need a new segment
-        disk.submit(WriteJob(new, lost, 5, lambda: heard.append("done")))
-        disk.submit(WriteJob(new, [record(7, 2, 10)], 7, lambda: heard.append("done")))
+        disk.submit(job_of(new, lost, 5, lambda: heard.append("done")))
+        disk.submit(job_of(new, [record(7, 2, 10)], 7, lambda: heard.append("done")))
         if is_heard:
             await until(lambda: heard)
         disk.submit(CallJob(wal.close, lambda: None))
@@ -413,7 +415,7 @@ class FullWal(FakeWal):
     is_alive = True
     is_full = True
 
-    def append(self, state: HardStateView, records: Sequence[bytes]) -> None:
+    def append(self, state: HardState, records: Sequence[bytes]) -> None:
         if self.is_full:
             raise StorageError("there is no room", errno.ENOSPC)
         super().append(state, records)
@@ -439,7 +441,7 @@ def test_a_full_disk_is_waited_for_and_only_old_log_goes_meanwhile() -> None:
         disk.on_full = on_full
         for index in (1, 2, 3):
             disk.submit(write(index, b"%d" % index, term=2, done=partial(heard.append, index)))
-        await until(lambda: disk.is_idle)
+        await until(lambda: disk.is_idle())
         assert len(tries) == 3
         assert disk.stop(20)
 

@@ -25,12 +25,12 @@ from pyraft_fast._consensus.log.writer import (
     AfterJob,
     CallJob,
     LogWriter,
-    WriteJob,
 )
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._native._entry import KIND_COMMANDS, seal
 from pyraft_fast._native._wal_writer import WalWriter
-from pyraft_fast._raft.work import HardState
+from pyraft_fast._native._wire import HardState
+from tests.unit.consensus.lone_driver import job_of
 
 SEEDS = int(os.environ.get("PYRAFT_FAST_LOG_SEEDS", "16"))
 JOBS = 60
@@ -127,8 +127,8 @@ class Run:
         commit = rng.randint(state.commit, after.last if rng.random() < 0.5 else state.commit)
         waits = rng.random() < 0.5
         self.submit(
-            lambda done: WriteJob(state, records, first, done, waits),
-            after._replace(state=state._replace(commit=commit)),
+            lambda done: job_of(state, records, first, done, waits),
+            after._replace(state=HardState(state.term, state.vote, commit)),
         )
 
     def compact(self) -> None:

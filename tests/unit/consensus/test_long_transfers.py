@@ -5,8 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN, Transfers
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._raft.raft import Raft
 from tests.unit.raft.single import lead, obey, raft_of, tick
 
@@ -60,7 +60,7 @@ def test_a_new_link_is_no_sign_of_life() -> None:
 def test_part_of_a_message_is_a_sign_of_life_of_that_very_node() -> None:
     scene = Scene()
     tick(scene.raft)
-    scene.transfers.came(Identity(7, "3", "host3:1", 33))
+    scene.transfers.on_partial(Caller("3", "host3:1", 33))
     assert scene.raft.progress["3"].contact_tick != scene.raft.ticks, "another life of it"
-    scene.transfers.came(Identity(7, "3", "host3:1", 3))
+    scene.transfers.on_partial(Caller("3", "host3:1", 3))
     assert scene.raft.progress["3"].contact_tick == scene.raft.ticks

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast._consensus.publisher import CROWD_MIN, Publisher, SnapshotPlace
 from pyraft_fast._native import _entry
-from pyraft_fast._native._wire import Entry
+from pyraft_fast._native._wire import Entry, entry_of
 from pyraft_fast.errors import InvariantError
 
 OWN = 9  # this node's incarnation
@@ -38,6 +38,8 @@ class FakeRing:
 
 
 class FakeLog:
+    place: SnapshotPlace  # of the log that was made last
+
     def __init__(
         self,
         first: int,
@@ -48,22 +50,16 @@ class FakeLog:
         count: int = 0,
     ) -> None:
         self.first = first
-        self.place = SnapshotPlace("/path", snapshot_index, 1)
+        FakeLog.place = SnapshotPlace("/path", snapshot_index, 1)
         self.entries = {
-            i: Entry.from_record(
+            i: entry_of(
                 _entry.seal(_entry.KIND_COMMANDS, i, 1, 0, incarnation, 0, 0, count, bytes(size))
             )
             for i in range(first, last + 1)
         }
 
-    def first_index(self) -> int:
-        return self.first
-
-    def read_entries(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
+    def read(self, lo: int, hi: int, bytes_max: int) -> Sequence[Entry]:
         return [self.entries[i] for i in range(lo, min(hi, lo + 2))]
-
-    def snapshot_place(self) -> SnapshotPlace:
-        return self.place
 
 
 def shown(ring: FakeRing) -> list[tuple[int, int]]:
@@ -91,14 +87,19 @@ def time_passes() -> None:
 
 
 def make(ring: FakeRing, wakes: list[int], applied: int = 0) -> Publisher:
-    publisher = Publisher(ring, lambda: wakes.append(1), LATER.append)
+    publisher = Publisher(
+        ring,
+        lambda: wakes.append(1),
+        lambda: LATER.append(publisher.wake_late),
+        lambda: FakeLog.place,
+    )
     publisher.begin(applied, OWN)
     return publisher
 
 
 def test_nothing_is_published_before_the_serving_process_is_ready(wakes: list[int]) -> None:
     ring = FakeRing(9)
-    Publisher(ring, lambda: wakes.append(1), LATER.append).pump(3, FakeLog(1, 3))
+    Publisher(ring, lambda: wakes.append(1), None, lambda: FakeLog.place).pump(3, FakeLog(1, 3))
     assert ring.taken == []
 
 
@@ -244,7 +245,7 @@ def test_entries_that_a_read_waits_for_wake_at_once(wakes: list[int]) -> None:
 
 
 def test_every_entry_causes_a_wakeup_at_once_if_delays_are_disabled(wakes: list[int]) -> None:
-    publisher = Publisher(FakeRing(99), lambda: wakes.append(1), None)
+    publisher = Publisher(FakeRing(99), lambda: wakes.append(1), None, lambda: FakeLog.place)
     publisher.begin(0, OWN)
     publisher.pump(3, FakeLog(1, 3, incarnation=OWN + 1))
     assert wakes == [1]
@@ -259,7 +260,7 @@ def test_a_snapshot_is_named_until_it_is_loaded_and_no_other_one_meanwhile(
     publisher.pump(12, FakeLog(11, 12, snapshot_index=10))
     assert publisher.named == "/path"
     newer = FakeLog(31, 32, snapshot_index=30)
-    newer.place = SnapshotPlace("/newer", 30, 1)
+    FakeLog.place = SnapshotPlace("/newer", 30, 1)
     publisher.add_read(77, 32, 123)
     publisher.pump(32, newer)
     assert shown(ring) == [(_entry.KIND_SNAPSHOT, 10), *commands(11, 12)]

@@ -15,9 +15,9 @@ from pyraft_fast._consensus.log import recovery, rescue
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.node import make_raft
 from pyraft_fast._native._entry import KIND_CONFIG, header
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import LEARNER, VOTER, Member, Membership
-from pyraft_fast._raft.work import HardState
 from pyraft_fast._server.process.startup import clean_folder
 from pyraft_fast._storage.disk import OS_DISK, Disk
 from pyraft_fast._storage.lock import lock_folder

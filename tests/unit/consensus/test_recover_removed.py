@@ -8,12 +8,12 @@ from pathlib import Path
 from pyraft_fast._consensus.log import rescue
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import KIND_CONFIG
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState, RaftConfig
+from pyraft_fast._raft.work import RaftConfig
 from pyraft_fast._storage.snapshot import Meta, newest_valid, snapshot_path, write_snapshot
 from tests.unit.consensus.survivor import HISTORY, LAST, ME, NEW, NID, OLD, SEGMENT, write_log
 from tests.unit.raft.single import Shelf

@@ -12,10 +12,9 @@ from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.node import make_raft
 from pyraft_fast._limits import KIB
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState
 from pyraft_fast._storage.disk import OS_DISK, SECTOR_BYTES
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
 from pyraft_fast.errors import DamagedFile, StorageError

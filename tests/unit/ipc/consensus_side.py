@@ -25,7 +25,8 @@ from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.serving_side import BatchIntake
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import Identity
-from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward
+from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, new_proposal
+from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotOffer
 from pyraft_fast._ipc.ring import clear, make_wakeup, wake
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
@@ -34,7 +35,7 @@ from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import FrameReader
 from pyraft_fast._raft.loans import Borrower
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._raft.work import RaftWork, ReadState, SoftState
+from pyraft_fast._raft.work import RaftWork, SoftState, no_work, read_state
 from tests.sim.loop import HandLoop
 from tests.unit.ipc.played import OWN, RING_SIZES, SLOT_SIZES, Cluster, Committed, Files, idle
 
@@ -84,7 +85,7 @@ class Rules:
         self.proposed: list[Proposal] = []  # proposed by this node as leader, not yet committed
         self.reads: list[int] = []
         self.answered: set[int] = set()
-        self.work = RaftWork(0)
+        self.work = no_work(0)
         self.unreachable = idle
         self.borrower = Borrower(1)  # it never gets a loan
 
@@ -93,7 +94,7 @@ class Rules:
         return self.leader == ME
 
     def take(self) -> RaftWork:
-        work, self.work = self.work, RaftWork(0)
+        work, self.work = self.work, no_work(0)
         work.commit = self.log.commit
         return work
 
@@ -108,7 +109,7 @@ class Rules:
     ) -> bool:
         if not (self.is_leader and self.accepts):
             return False
-        self.proposed.append(Proposal(origin, start, batch, count, payload))
+        self.proposed.append(new_proposal(origin, start, batch, count, payload))
         return True
 
     def read(self, context: int, by_lease: bool) -> None:
@@ -180,7 +181,7 @@ class Chief(Driver):
         self._links = links
         self.snapshot, self._damaged = snapshot, ""
         self.log_export = LogExport(rules.log, loop.time)
-        self.last_contact = {}
+        self._mailbox = process.mailbox_taken
         self.readiness = PeerReadiness({})
         self.intake = BatchIntake(process.mailbox_taken, self._me.incarnation, self.propose)
         self._turn_due = self._is_refused = self._is_removal_unreported = False
@@ -256,7 +257,7 @@ class Chief(Driver):
         for _ in range(min(count, len(self.peer.sent))):
             if may_refuse and self.rng.random() < 0.1:
                 self.peer.sent.popleft()
-                caller = Identity(7, PEER, "", 2)
+                caller = Caller(PEER, "", 2)
                 refusal: Any = SimpleNamespace(type=FrameType.FORWARD_REFUSED)
                 self.peer_frame(caller, refusal)
             else:
@@ -278,7 +279,7 @@ class Chief(Driver):
             if may_fail and self.rng.random() < 0.2:
                 rules.work.failed_reads = [*rules.work.failed_reads, context]
             else:
-                state = ReadState(context, rules.log.cluster.last, 0)
+                state = read_state(context, rules.log.cluster.last, 0)
                 rules.work.reads = [*rules.work.reads, state]
         self.wake()
 
@@ -343,8 +344,13 @@ class Process:
         transport: Any = SimpleNamespace(write=self._write, get_write_buffer_size=self._unsent)
         self.parent = Pipe(lambda _: self.node, idle, str, self.own_ring.add_received)
         self.parent.connection_made(transport)
-        later = partial(self.loop.call_later, LAZY_SECONDS) if rng.random() < 0.8 else None
-        self.publisher = Publisher(self.own_ring, lambda: wake(self.to_serving), later)
+        later = partial(self.loop.call_later, LAZY_SECONDS, lambda: self.publisher.wake_late())
+        self.publisher = Publisher(
+            self.own_ring,
+            lambda: wake(self.to_serving),
+            later if rng.random() < 0.8 else None,
+            lambda: self.node._snapshot_place(),
+        )
         self.node = Half(self.parent, self.publisher)
         self.chief: Chief | None = None
         self.is_joining = start == 1 and rng.random() < 0.5

@@ -63,10 +63,10 @@ def test_a_nearly_blank_sector_is_sealed_as_by_the_twin() -> None:
             assert seal_group(*args) == group_twin.seal_group(*args)
 
 
-def test_the_check_returns_the_first_index_and_last_term_of_a_group() -> None:
-    assert check_records([], 9, 4) == (10, 0)
-    assert check_records([record(10), record(11, term=6)], 9, 4) == (10, 6)
-    assert check_records((record(5),), 9, 4) == (5, 4)
+def test_the_check_returns_the_first_index_of_a_group() -> None:
+    assert check_records([], 9, 4) == 10
+    assert check_records([record(10), record(11, term=6)], 9, 4) == 10
+    assert check_records([record(5)], 9, 4) == 5
 
 
 @pytest.mark.parametrize(
@@ -107,4 +107,4 @@ def test_numbers_and_votes_that_do_not_fit_are_refused() -> None:
         seal_group([], 7, 3, 0, 5, 0, 4, "\ud800", 0)
     with pytest.raises(InvariantError, match="room for the list of blank sectors"):
         seal_group([record(1, bytes(600))], 7, 3, 0, 5, 0, 4, "v" * 700, 0)
-    assert len(seal_group([record(1)], 7, 3, 0, 5, 0, 4, "v" * 2000, 0)[0]) > 2000
+    assert len(seal_group([record(1)], 7, 3, 0, 5, 0, 4, "v" * 2000, 0)) > 2000

@@ -32,6 +32,11 @@ def ends() -> Iterator[tuple[Mailbox, Mailbox]]:
     taker.close()
 
 
+def batch_in(mailbox: Mailbox) -> tuple[int, int, int, bytes] | None:
+    payload = mailbox.take()
+    return None if payload is None else (mailbox.start, mailbox.number, mailbox.count, payload)
+
+
 def write_word(mailbox: Mailbox, at: int, value: int, size: int = 8) -> None:
     assert os.pwrite(mailbox.fd, value.to_bytes(size, "little"), at) == size
 
@@ -41,11 +46,11 @@ def test_the_reader_takes_all_that_was_added(ends: tuple[Mailbox, Mailbox]) -> N
     assert giver.put(3, 7, 1, b"one ") == ADDED_WAKE  # the taker has not looked yet
     assert giver.add(2, b"two three ") == ADDED
     assert giver.add(0, b"") == ADDED
-    assert taker.take() == (3, 7, 3, b"one two three ")
+    assert batch_in(taker) == (3, 7, 3, b"one two three ")
     assert giver.add(1, b"late") == NOT_ADDED
     assert taker.take() is None
     assert giver.put(3, 8, 1, bytearray(b"late")) == ADDED_WAKE
-    assert taker.take() == (3, 8, 1, b"late")
+    assert batch_in(taker) == (3, 8, 1, b"late")
 
 
 def test_a_reader_that_has_not_found_the_mailbox_empty_needs_no_wakeup(
@@ -61,11 +66,23 @@ def test_a_reader_that_has_not_found_the_mailbox_empty_needs_no_wakeup(
     assert giver.add(1, b"d") == ADDED
 
 
+def test_one_request_for_a_read_waits_beside_the_batch(ends: tuple[Mailbox, Mailbox]) -> None:
+    giver, taker = ends
+    assert taker.take_read() == 0
+    giver.put(1, 1, 1, b"a")
+    assert giver.put_read(2**63)
+    assert not giver.put_read(5)
+    assert (taker.take_read(), taker.take_read()) == (2**63, 0)
+    assert giver.put_read(5)
+    assert batch_in(taker) == (1, 1, 1, b"a")
+    assert taker.take_read() == 5
+
+
 def test_nothing_is_put_over_what_lies_there(ends: tuple[Mailbox, Mailbox]) -> None:
     giver, taker = ends
     giver.put(1, 1, 1, b"first")
     assert giver.put(1, 2, 1, b"second") == NOT_ADDED
-    assert taker.take() == (1, 1, 1, b"first")
+    assert batch_in(taker) == (1, 1, 1, b"first")
 
 
 def test_an_oversized_batch_is_refused(ends: tuple[Mailbox, Mailbox]) -> None:
@@ -74,7 +91,7 @@ def test_an_oversized_batch_is_refused(ends: tuple[Mailbox, Mailbox]) -> None:
     assert giver.put(1, 1, 1, bytes(SIZE - 1)) == ADDED_WAKE
     assert giver.add(1, b"ab") == NOT_ADDED
     assert giver.add(1, b"a") == ADDED
-    assert taker.take() == (1, 1, 2, bytes(SIZE - 1) + b"a")
+    assert batch_in(taker) == (1, 1, 2, bytes(SIZE - 1) + b"a")
     giver.put(1, 2, BATCH_COMMANDS_MAX, b"x")
     assert giver.add(1, b"y") == NOT_ADDED
 
@@ -88,7 +105,7 @@ def test_a_reader_that_arrives_during_an_addition_needs_a_wakeup(
     assert taker.take() is None
     write_word(giver, STATE_AT, FULL, 4)
     assert giver.add(1, b"b") == ADDED_WAKE
-    assert taker.take() == (1, 1, 2, b"ab")
+    assert batch_in(taker) == (1, 1, 2, b"ab")
 
 
 @pytest.mark.parametrize(
@@ -179,7 +196,7 @@ def test_two_processes_lose_nothing_and_nobody_sleeps_beside_a_batch() -> None:
     try:
         following = batches = largest = 0
         while following < commands:
-            taken = taker.take()
+            taken = batch_in(taker)
             if taken is None:
                 assert select.select([told], [], [], SECONDS_MAX)[0], "not told of a batch"
                 os.read(told, 1)

@@ -9,11 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyraft_fast._limits import MEMBERS_MAX
-from pyraft_fast._native._quorum import commit_index, vote_result
+from pyraft_fast._native import _quorum
+from pyraft_fast._native._queues import Numbers
+from pyraft_fast._native._quorum import vote_result
 from pyraft_fast.errors import InvariantError
+from tests.fuzz.fuzz_quorum import commit_index
 from tests.support.twins import quorum_twin
 
-INDEXES = st.integers(min_value=0, max_value=2**64 - 1)
+INDEXES = st.integers(min_value=0, max_value=2**63 - 1)
 
 
 def test_commit_index_is_right_for_all_small_clusters() -> None:
@@ -27,17 +30,18 @@ def test_commit_index_agrees_with_the_twin(matches: list[int]) -> None:
     assert commit_index(matches) == quorum_twin.commit_index(matches)
 
 
-def test_commit_index_takes_any_iterable() -> None:
-    assert commit_index({1: 7, 2: 9, 3: 8}.values()) == 8
-    assert commit_index(iter([2**64 - 1])) == 2**64 - 1
+def test_commit_index_empties_the_tally() -> None:
+    tally = Numbers()
+    tally.append(7)
+    assert (_quorum.commit_index(tally), tally.size) == (7, 0)
 
 
 def test_commit_index_refuses_what_is_no_cluster() -> None:
-    with pytest.raises(InvariantError, match="needs a voter"):
+    with pytest.raises(InvariantError, match="1 to"):
         commit_index([])
     with pytest.raises(InvariantError, match=str(MEMBERS_MAX)):
         commit_index([1] * (MEMBERS_MAX + 1))
-    for index in (-1, 2**64):
+    for index in (-(2**64), 2**63):
         with pytest.raises(OverflowError):
             commit_index([1, index, 1])
     with pytest.raises(TypeError):

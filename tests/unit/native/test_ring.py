@@ -198,7 +198,7 @@ def test_one_clear_takes_all_signals_of_a_wakeup() -> None:
 
 def test_views_are_read_only_and_outlive_close(product: tuple[Ring, Ring]) -> None:
     writer, reader = product
-    writer.publish(b"still here")
+    writer.publish(b"still here" * 50)
     view = reader.take(100)[0]
     assert isinstance(view, memoryview)
     assert view.readonly
@@ -207,7 +207,7 @@ def test_views_are_read_only_and_outlive_close(product: tuple[Ring, Ring]) -> No
     writer.close()
     reader.close()
     gc.collect()
-    assert view == b"still here"
+    assert view == b"still here" * 50
     with pytest.raises(TypeError):
         view.obj[0] = 1  # type: ignore[index]
 
@@ -220,7 +220,7 @@ def mappings() -> int:
 def test_the_memory_goes_with_the_last_view() -> None:
     before, fds = mappings(), len(os.listdir("/proc/self/fd"))
     ring = Ring.create(SIZE)
-    ring.publish(b"x")
+    ring.publish(bytes(500))
     view = ring.take(1)[0]
     ring.close()
     ring.close()

@@ -13,12 +13,12 @@ from random import Random
 
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG
-from pyraft_fast._native._wire import FrameReader, decode_message, encode_message
+from pyraft_fast._native._wire import FrameReader, HardState, decode_message, encode_message
 from pyraft_fast._raft.membership import Member, Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.reads import NO_LEASE
-from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SnapshotState
+from pyraft_fast._raft.work import RaftConfig, RaftWork, Role, SnapshotState
 from tests.unit.raft.disk import Job, MemoryDisk, founding_entry
 from tests.unit.raft.invariants import Invariants, require
 from tests.unit.raft.single import settings_like

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from random import Random
 
 from pyraft_fast._native._entry import KIND_CONFIG
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message
-from pyraft_fast._raft.work import HardState, RaftWork, SnapshotState
+from pyraft_fast._raft.work import RaftWork, SnapshotState
 from tests.unit.raft.invariants import Invariants
 
 

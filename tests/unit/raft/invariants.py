@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pyraft_fast._native._entry import KIND_CONFIG
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft

@@ -7,12 +7,12 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.membership import LEARNER, VOTER, Member, Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState, PeerSettings, RaftConfig, RaftWork
+from pyraft_fast._raft.work import PeerSettings, RaftConfig, RaftWork
 
 CONFIG = RaftConfig("1", 1, 2, 10, 20, 1000, 4, 2000, commit_at_once=True)
 COMMANDS = 2

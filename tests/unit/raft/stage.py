@@ -13,11 +13,11 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, KIND_NOOP
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.work import HardState, RaftConfig, RaftWork, Role, SnapshotState
+from pyraft_fast._raft.work import RaftConfig, RaftWork, Role, SnapshotState
 from tests.unit.raft.cluster import over_the_wire
 from tests.unit.raft.disk import Job, MemoryDisk, founding_entry
 from tests.unit.raft.invariants import Invariants
@@ -241,8 +241,8 @@ class Actor:
         words = []
         if work.snapshot is not None:
             words.append(f"log begins behind {work.snapshot.index}@{work.snapshot.term}")
-        if work.state is not None and work.state[:2] != self.saved:
-            self.saved = work.state[:2]
+        if work.state is not None and (*work.state,)[:2] != self.saved:
+            self.saved = work.state.term, work.state.vote
             vote = f" vote {work.state.vote}" if work.state.vote else ""
             words.append(f"term {work.state.term}{vote}")
         if work.entries:

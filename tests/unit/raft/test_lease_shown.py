@@ -39,7 +39,9 @@ def test_the_lease_of_a_sole_voter_ends_soon_after_the_next_tick_is_due() -> Non
     tick(raft, now_ms=7000)
     raft.steady_ms += 500
     until_ms = SENT_MS + raft.config.tick_ms + TICK_LATE_MS
-    assert raft.reads.by_lease_now(raft) == (raft.log.commit, 7000, until_ms, True, 0)
+    lease = raft.reads.by_lease_now(raft)
+    assert (lease.commit, lease.clock_ms, lease.until_ms) == (raft.log.commit, 7000, until_ms)
+    assert (lease.is_sole, lease.horizon_ms) == (True, 0)
 
 
 def test_a_voter_is_sole_until_it_appends_a_promotion() -> None:

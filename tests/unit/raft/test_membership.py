@@ -6,7 +6,7 @@ import pytest
 
 from pyraft_fast._limits import MEMBERS_MAX, TOMBSTONES_MAX
 from pyraft_fast._native._entry import packb
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry
 from pyraft_fast._raft.membership import LEARNER, OBSERVER, Member, Membership
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.work import Role

@@ -6,8 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from pyraft_fast._native._wire import Frame, FrameReader, decode_message, encode_message
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import Entry, Frame, FrameReader, decode_message, encode_message
 from pyraft_fast._raft.messages import Message, MessageKind, merge_acks
 from pyraft_fast.errors import ProtocolError
 from tests.unit.raft.single import entries_of, entry, message

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.progress import PROBE, REPLICATE
 from pyraft_fast._raft.raft import Raft
@@ -374,7 +375,7 @@ def test_a_peer_that_lost_what_its_disk_had_promised_is_repaired() -> None:
     node = cluster.nodes["3"]
     node.crash()
     del node.disk.entries[5:]
-    node.disk.hard = node.disk.hard._replace(commit=3)
+    node.disk.hard = HardState(node.disk.hard.term, node.disk.hard.vote, 3)
     node.start()
     cluster.run_until(lambda: node.applied == leader.applied, 100)
 

@@ -16,9 +16,8 @@ from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
 from pyraft_fast._native._entry import KIND_COMMANDS, Batch, seal
-from pyraft_fast._raft.entry import Entry
+from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
-from pyraft_fast._storage.segments import StoredHardState
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._tools.data import archiver
 from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
@@ -112,8 +111,8 @@ def test_an_older_snapshot_stands_in_for_a_damaged_one(tmp_path: Path) -> None:
 
 def test_only_committed_entries_of_a_node_count(tmp_path: Path) -> None:
     wal, _ = Wal.open(str(tmp_path), "1", cluster=7, incarnation=1, segment_bytes=65536)
-    wal.append(StoredHardState(1, "", 0), [entry(index) for index in range(1, 11)])
-    wal.append(StoredHardState(1, "", 8), [])
+    wal.append(HardState(1, "", 0), [entry(index) for index in range(1, 11)])
+    wal.append(HardState(1, "", 8), [])
     wal.sync()
     wal.close()
     assert moment(tmp_path) == (0, 8)
@@ -187,7 +186,7 @@ class FakeCluster:
 
     def grow(self, count: int, term: int = 1) -> None:
         for _ in range(count):
-            self.log.append(Entry.from_record(entry(self.log.last + 1, term=term)))
+            self.log.append(entry_of(entry(self.log.last + 1, term=term)))
         self.log.commit = self.log.stable = self.log.last
 
     def command(self, name: str, *words: Any) -> Any:
@@ -239,7 +238,7 @@ def test_an_archiver_outlasts_an_outage_a_restart_and_a_gap(cluster: Any, tmp_pa
 def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Path) -> None:
     follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
     for command_ in ((0, ["set", "k", "v"]), (0, ["set", REPAIR, "v"]), (SYSTEM_OFFSET, [REPAIR])):
-        cluster.log.append(Entry.from_record(entry(cluster.log.last + 1, command_)))
+        cluster.log.append(entry_of(entry(cluster.log.last + 1, command_)))
         cluster.grow(0)
         follower.step()
     assert [backup.last for backup in Archive(str(tmp_path)).backups] == [11, 13]

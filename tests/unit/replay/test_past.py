@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import header
-from pyraft_fast._storage.segments import StoredHardState
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.snapshot import Meta, snapshot_path, write_snapshot
 from pyraft_fast._tools.replay.history import NodeHistory
 from pyraft_fast.errors import ConfigError
@@ -24,7 +24,7 @@ def log_in(folder: Path) -> Wal:
 
 def append(wal: Wal, first: int, last: int, term: int = 1, commit: int = 0) -> None:
     for index in range(first, last + 1):
-        wal.append(StoredHardState(term, "", commit), [record(index, term, b"x" * 100)])
+        wal.append(HardState(term, "", commit), [record(index, term, b"x" * 100)])
     wal.sync()
 
 
@@ -68,7 +68,7 @@ def test_entries_from_before_a_reset_of_the_log_are_ignored(tmp_path: Path) -> N
     wal = log_in(tmp_path)
     append(wal, 1, 30, commit=10)
     kept = {path: path.read_bytes() for path in tmp_path.glob("*.log")}
-    wal.reset(500, 2, StoredHardState(2, "", 500))
+    wal.reset(500, 2, HardState(2, "", 500))
     append(wal, 501, 510, term=2, commit=505)
     wal.close()
     for path, data in kept.items():  # a crash came before these were deleted

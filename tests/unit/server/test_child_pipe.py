@@ -45,7 +45,7 @@ class Ends:
             remove_writer=lambda _: self.writers.clear(),
         )
         settings: Any = SimpleNamespace(ring_bytes=RING_BYTES, for_consensus=dict)
-        events: Any = None
+        events: Any = SimpleNamespace(records=None)
         self.serving = ConsensusChild(settings, 0, 0, loop, events, system)
 
     def is_woken(self) -> bool:
@@ -82,7 +82,7 @@ def test_the_pipe_is_behind_until_sent_messages_are_read(ends: Ends) -> None:
     for _ in range(3):
         assert ends.read()
         assert not ends.serving.is_behind()
-        ends.serving.read(1, False)
+        ends.serving.applied(1)
         assert ends.serving.is_behind()
 
 
@@ -104,18 +104,30 @@ def test_a_batch_in_the_mailbox_causes_one_notification(ends: Ends) -> None:
     assert ends.serving.propose(1, 1, 1, b"one")
     assert ends.is_woken()
     assert ends.serving.add(1, b"two")
-    assert ends.mailbox.take() == (1, 1, 2, b"onetwo")
+    assert (ends.mailbox.take(), ends.mailbox.count) == (b"onetwo", 2)
     assert not ends.serving.add(1, b"three")
     assert ends.serving.propose(1, 2, 1, b"three")
     assert not ends.is_woken()  # the reader has not yet found the mailbox empty
     assert ends.read() == 0
 
 
+def test_a_read_takes_the_mailbox_unless_it_is_taken_or_a_message_is_unread(ends: Ends) -> None:
+    ends.serving.read(1, False)  # behind the settings
+    assert (ends.mailbox.take_read(), ends.is_woken()) == (0, False)
+    ends.read()
+    ends.serving.read(2, True)
+    assert ends.is_woken()
+    assert not ends.serving.is_behind()
+    ends.serving.read(3, False)
+    assert ends.serving.is_behind()
+    assert ends.mailbox.take_read() == 2 * 2 + 1
+
+
 def test_no_batch_passes_by_a_larger_one_in_the_pipe(ends: Ends) -> None:
     ends.read()
     assert ends.serving.propose(1, 1, 1, b"one")
     assert not ends.serving.propose(1, 2, 1, b"two")  # the mailbox is full
-    assert ends.mailbox.take() == (1, 1, 1, b"one")
+    assert ends.mailbox.take() == b"one"
     assert not ends.serving.propose(1, 3, 1, b"three")  # two is in the pipe
     assert ends.read() > 0
     assert ends.mailbox.take() is None

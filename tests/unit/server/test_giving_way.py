@@ -42,7 +42,7 @@ def applier_of(
     mode: str = SAMPLED,
     answered: bool = False,
 ) -> Applier:
-    host: Any = SimpleNamespace(store=Store())
+    host: Any = SimpleNamespace(store=Store(), data_lock=None)
     waiting: Any = SimpleNamespace(idle=proposer)
     reading: Any = SimpleNamespace(idle=gate)
     rows: Any = SimpleNamespace(stopwatch=Stopwatch(), computer=None)

@@ -10,7 +10,7 @@ from pyraft_fast import _limits
 from pyraft_fast._server.replica import propose
 from pyraft_fast._server.replica.origin import Origin
 from pyraft_fast._server.replica.propose import Proposer
-from pyraft_fast._server.replica.rounds import ReadGroup
+from pyraft_fast._server.replica.rounds import read_group
 from pyraft_fast._server.replica.row import Row
 from tests.sim.loop import HandLoop
 
@@ -211,7 +211,7 @@ def test_a_read_before_a_write_is_answered_as_soon_as_without_it() -> None:
     bench = Bench()
     proposer, reader = bench.proposer, Told()
     proposer.set_serving(False)
-    group = ReadGroup("linearizable")
+    group = read_group("linearizable")
     group.deadline = bench.loop.now + 0.5  # it has already waited a long time
     reader.queue_read(group, Row("get", print, 2, 2, {}), ["get", "k"])
     proposer.write(reader, ["set", "k", "v"], 0)
@@ -273,7 +273,7 @@ def test_a_write_that_has_waited_joins_no_batch_with_a_later_deadline() -> None:
 
 def waiting(bench: Bench, origin: Origin, rows: str, waited: float) -> None:
     """Queue reads ("r") and presumably idle writes ("w") that have waited `waited` seconds."""
-    group = ReadGroup("linearizable", confirmed=True)
+    group = read_group("linearizable", confirmed=True)
     group.deadline = bench.loop.now - waited + propose.ANSWER_SECONDS
     for kind in rows:
         row = Row("name", print, 2, 2, {})

@@ -7,7 +7,8 @@ from random import Random
 
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, seal
-from pyraft_fast._storage.segments import RecoveredLog, StoredHardState
+from pyraft_fast._native._wire import HardState
+from pyraft_fast._storage.segments import RecoveredLog
 from pyraft_fast._storage.snapshot import Meta
 from tests.sim.disk import FakeDisk
 
@@ -15,7 +16,7 @@ FOLDER = "/d"
 NID = "n_1"
 CLUSTER = 77
 INCARNATION = 1234
-NEW = StoredHardState(0, "", 0)
+NEW = HardState(0, "", 0)
 SEGMENT_BYTES = 8192
 
 
@@ -31,12 +32,12 @@ def config(index: int, term: int) -> bytes:
 class Log:
     """One state of the log; `entries` keeps what was compacted too."""
 
-    state: StoredHardState = NEW
+    state: HardState = NEW
     entries: dict[int, bytes] = field(default_factory=dict)
     last: int = 0
     reset: tuple[int, int] | None = None
 
-    def appended(self, state: StoredHardState, records: list[bytes], first: int) -> Log:
+    def appended(self, state: HardState, records: list[bytes], first: int) -> Log:
         entries = dict(self.entries)
         last = self.last
         if records:
@@ -47,7 +48,7 @@ class Log:
             last = first + len(records) - 1
         return replace(self, state=state, entries=entries, last=last)
 
-    def restarted(self, index: int, term: int, state: StoredHardState) -> Log:
+    def restarted(self, index: int, term: int, state: HardState) -> Log:
         return Log(state, {}, index, (index, term))
 
 
@@ -95,7 +96,7 @@ class Driver:
         # A log that was deleted up to its reset no longer records the reset.
         return found.state == log.state and found.last == log.last and shown == kept
 
-    def append(self, state: StoredHardState, records: list[bytes], first: int = 0) -> None:
+    def append(self, state: HardState, records: list[bytes], first: int = 0) -> None:
         assert self.wal is not None
         self.history.append(self.log.appended(state, records, first))
         self.wal.append(state, records)
@@ -105,7 +106,7 @@ class Driver:
         self.wal.sync()
         self.synced = len(self.history) - 1
 
-    def reset(self, index: int, term: int, state: StoredHardState) -> None:
+    def reset(self, index: int, term: int, state: HardState) -> None:
         assert self.wal is not None
         self.history.append(self.log.restarted(index, term, state))
         self.wal.reset(index, term, state)
@@ -138,7 +139,7 @@ def fill(driver: Driver, count: int, term: int = 1, size: int = 100) -> None:
     for _ in range(count):
         index = driver.log.last + 1
         data = bytes([index % 255 + 1]) * size
-        driver.append(StoredHardState(term, NID, 0), [record(index, term, data)], index)
+        driver.append(HardState(term, NID, 0), [record(index, term, data)], index)
     driver.sync()
 
 

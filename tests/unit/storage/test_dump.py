@@ -6,9 +6,10 @@ import pytest
 
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import KIND_NOOP, Batch, seal
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.membership import Member, Membership
 from pyraft_fast._storage import dump, snapshot
-from pyraft_fast._storage.segments import StoredHardState, find_segments
+from pyraft_fast._storage.segments import find_segments
 from pyraft_fast.errors import StorageError
 from tests.sim.disk import FakeDisk
 
@@ -27,9 +28,9 @@ def commands(index: int, *rows: list[object]) -> bytes:
 def log():
     disk = FakeDisk()
     wal, _ = Wal.open(FOLDER, NID, cluster=CLUSTER, incarnation=INCARNATION, disk=disk)
-    wal.append(StoredHardState(1, NID, 0), [seal(KIND_NOOP, 1, 1, 5, 0, 0, 0, 0, b"")])
+    wal.append(HardState(1, NID, 0), [seal(KIND_NOOP, 1, 1, 5, 0, 0, 0, 0, b"")])
     wal.append(
-        StoredHardState(1, NID, 1),
+        HardState(1, NID, 1),
         [
             commands(2, ["SET", "key", "two words"], ["DEL", "a\nb", "x" * 500]),
             config(3, 1),
@@ -119,7 +120,7 @@ def test_other_files_are_refused(tmp_path):
 
 def test_a_log_on_the_real_disk_is_shown(tmp_path):
     wal, _ = Wal.open(str(tmp_path), NID, cluster=1, incarnation=2, segment_bytes=4096)
-    wal.append(StoredHardState(1, "", 0), [commands(1, ["SET", "a", "b"])])
+    wal.append(HardState(1, "", 0), [commands(1, ["SET", "a", "b"])])
     wal.close()
     (path,) = tmp_path.iterdir()
     assert any("SET a b" in line for line in dump.lines(str(path)))

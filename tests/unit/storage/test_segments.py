@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage import names
 from pyraft_fast._storage import write_groups as groups_module
 from pyraft_fast._storage.segments import Positions, find_segments, read_log, read_segment
@@ -16,7 +17,6 @@ from pyraft_fast._storage.write_groups import (
     BrokenGroup,
     Head,
     LogIdentity,
-    StoredHardState,
     WriteGroup,
     claims_beyond,
     decode_head,
@@ -31,14 +31,12 @@ from tests.support.samples import IS_LONG, examples
 from .model import CLUSTER, FOLDER, INCARNATION, NID, record
 
 HEAD = Head(LogIdentity(CLUSTER, NID, INCARNATION), 3, 10, 2, 1 << 16)
-STATE = StoredHardState(4, NID, 12)
+STATE = HardState(4, NID, 12)
 
 
 def placed(records: list[bytes], offset: int, durable: int = 0) -> tuple[bytes, int]:
     """A segment's bytes with one group at `offset`, and where it ends."""
-    group, places = encode_group(HEAD, offset, STATE, 5, durable, records)
-    found = zip(places, records, strict=True)
-    assert [group[at - offset :][: len(record)] for at, record in found] == records
+    group = encode_group(HEAD, offset, STATE, 5, durable, records)
     return bytes(offset) + group + bytes(HEAD.size_bytes - offset - len(group)), offset + len(group)
 
 
@@ -116,7 +114,7 @@ def test_many_blank_sectors_are_listed_in_bounded_room():
 
 
 def test_a_group_copied_elsewhere_proves_nothing():
-    group, _ = encode_group(HEAD, 800, STATE, 5, 700, [])
+    group = encode_group(HEAD, 800, STATE, 5, 700, [])
     data = bytes(256) + group + bytes(4096)
     assert isinstance(parse_group(data, HEAD, 256), BrokenGroup)
     assert claims_beyond(data, HEAD, 0) is None
@@ -158,7 +156,7 @@ def make_log(close: bool) -> FakeDisk:
         b"\1" + bytes(511),
     ]:
         for _ in range(2):
-            wal.append(StoredHardState(1, NID, index - 1), [record(index, 1, data)])
+            wal.append(HardState(1, NID, index - 1), [record(index, 1, data)])
             wal.sync()
             index += 1
     if close:
@@ -275,7 +273,7 @@ def test_positions_know_where_the_living_entries_are(steps):
     for back, step in steps:
         index = max(positions.last + 1 - back, positions.first, 1)
         sequence, offset = (sequence + 1, 0) if step == 3 else (sequence, offset + 8)
-        positions.put(index, sequence, [offset])
+        positions.put(index, sequence, offset)
         model = {i: place for i, place in model.items() if i < index} | {index: (sequence, offset)}
         assert positions.last == max(model)
     assert {i: positions.locate(i) for i in model} == model
@@ -285,31 +283,17 @@ def test_positions_know_where_the_living_entries_are(steps):
 
 
 def test_positions_are_kept_however_many_there_are():
-    positions, count = Positions(1), 5_000_000
-    positions.put(1, 1, range(0, 8 * count, 8))
-    positions.put(count + 1, 2, [0])
+    positions, count = Positions(1), 5_000_000 if IS_LONG else 200_000
+    for index in range(count):
+        positions.put(index + 1, 1, 8 * index)
+    positions.put(count + 1, 2, 0)
     assert (positions.first, positions.last) == (1, count + 1)
     assert positions.locate(1) == (1, 0)
 
 
-@given(st.lists(st.tuples(st.integers(0, 20), st.integers(0, 40)), max_size=12))
-def test_positions_taken_together_are_those_taken_one_by_one(steps):
-    one, all_at_once = Positions(1), Positions(1)
-    for sequence, (back, count) in enumerate(steps, 1):
-        index = max(one.last + 1 - back, one.first)
-        offsets = [8 * number for number in range(count)]
-        for number, offset in enumerate(offsets):
-            one.put(index + number, sequence, [offset])
-        all_at_once.put(index, sequence, offsets)
-        assert (one.first, one.last) == (all_at_once.first, all_at_once.last)
-        assert [one.locate(i) for i in range(one.first, one.last + 1)] == [
-            all_at_once.locate(i) for i in range(one.first, one.last + 1)
-        ]
-
-
 def test_positions_refuse_a_gap():
     with pytest.raises(InvariantError):
-        Positions(5).put(6, 1, [0])
+        Positions(5).put(6, 1, 0)
 
 
 # Names

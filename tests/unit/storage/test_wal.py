@@ -13,9 +13,9 @@ import pytest
 from pyraft_fast import _limits
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_NOOP
+from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage import names, reader
 from pyraft_fast._storage.disk import OS_DISK
-from pyraft_fast._storage.segments import StoredHardState
 from pyraft_fast._storage.spares import CACHED_STEP_BYTES, STEP_BYTES, Spare, Spares
 from pyraft_fast.errors import InvariantError, StorageError
 from tests.sim.disk import FakeDisk
@@ -84,10 +84,10 @@ def test_a_staged_group_is_written_by_the_caller():
     driver = opened(FakeDisk())
     disk, wal = driver.disk, driver.wal
     for index in range(1, 6):
-        piece = wal.stage(StoredHardState(1, NID, 0), [record(index, 1)], True)
+        piece = wal.stage(HardState(1, NID, 0), [record(index, 1)], True)
         assert piece is not None
-        disk.pwrite(piece.fd, piece.data, piece.offset)
-        disk.fdatasync(piece.fd)
+        disk.pwrite(wal.fd, piece, wal.end - len(piece))
+        disk.fdatasync(wal.fd)
         wal.landed(True)
     assert [entry.index for entry in wal.read(1, 6, 10_000)] == [1, 2, 3, 4, 5]
     disk.lose_power()
@@ -97,7 +97,7 @@ def test_a_staged_group_is_written_by_the_caller():
 def test_a_group_that_needs_more_than_one_synced_write_is_not_staged():
     driver = opened(FakeDisk())
     wal = driver.wal
-    state = StoredHardState(1, NID, 0)
+    state = HardState(1, NID, 0)
     wal.append(state, [record(1, 1)])
     assert wal.stage(state, [record(2, 1)], True) is None  # entry 1 is not durable
     assert wal.stage(state, [record(2, 1, b"x" * SEGMENT_BYTES)], False) is None  # no room
@@ -108,16 +108,16 @@ def test_a_group_that_needs_more_than_one_synced_write_is_not_staged():
 
 def test_a_staged_group_that_is_lost_ends_the_log():
     wal = opened(FakeDisk()).wal
-    assert wal.stage(StoredHardState(1, NID, 0), [record(1, 1)], True) is not None
+    assert wal.stage(HardState(1, NID, 0), [record(1, 1)], True) is not None
     assert "cannot append to" in str(wal.lost(OSError(5, "Input/output error")))
     with pytest.raises(StorageError, match="Input/output error"):
-        wal.stage(StoredHardState(1, NID, 0), [record(2, 1)], True)
+        wal.stage(HardState(1, NID, 0), [record(2, 1)], True)
 
 
 def test_entries_written_again_replace_their_tail():
     driver = opened(FakeDisk())
     fill(driver, 100)
-    driver.append(StoredHardState(2, "", 0), [record(50, 2), record(51, 2)], 50)
+    driver.append(HardState(2, "", 0), [record(50, 2), record(51, 2)], 50)
     driver.sync()
     assert [entry.term for entry in driver.wal.read(49, 60, 1 << 20)] == [1, 2, 2]
     driver.close()
@@ -129,7 +129,7 @@ def test_segments_with_the_same_first_index_get_different_names():
     driver = opened(FakeDisk())
     for term in range(1, 8):
         data = record(1, term, bytes([term]) * 6000)
-        driver.append(StoredHardState(term, "", 0), [data], 1)
+        driver.append(HardState(term, "", 0), [data], 1)
     driver.sync()
     listed = names.segments(driver.disk.listdir(FOLDER), NID)
     assert len(listed) == 7
@@ -169,7 +169,7 @@ def test_a_record_longer_than_a_segment_gets_one_of_its_size():
     driver = opened(FakeDisk())
     fill(driver, 3)
     big = record(4, 1, bytes(range(256)) * 400)
-    driver.append(StoredHardState(1, NID, 0), [big], 4)
+    driver.append(HardState(1, NID, 0), [big], 4)
     fill(driver, 3)
     driver.close()
     found = driver.open()
@@ -180,13 +180,13 @@ def test_a_record_longer_than_a_segment_gets_one_of_its_size():
 def test_reset_forgets_everything_and_goes_on_behind_the_snapshot():
     driver = opened(FakeDisk())
     fill(driver, 100)
-    driver.reset(500, 9, StoredHardState(9, "", 500))
+    driver.reset(500, 9, HardState(9, "", 500))
     assert len(names.segments(driver.disk.listdir(FOLDER), NID)) == 1
     assert (driver.wal.first, driver.wal.last) == (501, 500)
     driver.close()
     found = driver.open()
     assert (found.reset, found.first, found.last, found.last_term) == ((500, 9), 501, 500, 9)
-    driver.append(StoredHardState(9, "", 500), [record(501, 9)], 501)
+    driver.append(HardState(9, "", 500), [record(501, 9)], 501)
     driver.close()
     assert driver.open().last == 501
 
@@ -216,7 +216,7 @@ def test_compact_keeps_what_only_unsynced_entries_replace(seed):
     disk = FakeDisk(seed)
     driver = opened(disk, 4096)
     fill(driver, 4)
-    driver.append(StoredHardState(2, "", 0), [record(1, 2, b"z" * 5000)], 1)  # in a new segment
+    driver.append(HardState(2, "", 0), [record(1, 2, b"z" * 5000)], 1)  # in a new segment
     driver.compact(1)
     disk.lose_power()
     driver.open()
@@ -224,10 +224,10 @@ def test_compact_keeps_what_only_unsynced_entries_replace(seed):
 
 def test_configs_are_found_unless_they_were_replaced():
     driver = opened(FakeDisk())
-    driver.append(StoredHardState(1, "", 0), [config(1, 1), record(2, 1), config(3, 1)], 1)
+    driver.append(HardState(1, "", 0), [config(1, 1), record(2, 1), config(3, 1)], 1)
     driver.close()
     assert [entry.index for entry in driver.open().configs] == [1, 3]
-    driver.append(StoredHardState(2, "", 0), [record(3, 2)], 3)
+    driver.append(HardState(2, "", 0), [record(3, 2)], 3)
     driver.close()
     assert [entry.index for entry in driver.open().configs] == [1]
 
@@ -259,16 +259,16 @@ def test_read_keeps_to_its_bounds():
 def test_append_refuses_what_replay_would_refuse(records, first):
     driver = opened(FakeDisk())
     fill(driver, 10)
-    driver.append(StoredHardState(2, "", 6), [])
+    driver.append(HardState(2, "", 6), [])
     with pytest.raises(InvariantError):
-        driver.wal.append(StoredHardState(2, "", 6), records)
+        driver.wal.append(HardState(2, "", 6), records)
 
 
 def test_append_refuses_an_older_term():
     driver = opened(FakeDisk())
-    driver.append(StoredHardState(5, "", 0), [])
+    driver.append(HardState(5, "", 0), [])
     with pytest.raises(InvariantError):
-        driver.wal.append(StoredHardState(4, "", 0), [])
+        driver.wal.append(HardState(4, "", 0), [])
 
 
 def test_readers_may_run_beside_the_writer_and_the_segment_maker():
@@ -337,7 +337,7 @@ def test_a_prepared_segment_is_used_and_leftovers_are_removed():
 def test_the_first_segment_of_a_log_is_short_and_the_next_is_not():
     disk = FakeDisk()
     driver = opened(disk, _limits.SEGMENT_BYTES)
-    state = StoredHardState(1, NID, 0)
+    state = HardState(1, NID, 0)
     for index in range(1, 5):
         driver.append(state, [record(index, 1, b"x" * (_limits.FIRST_SEGMENT_BYTES // 3))], index)
     driver.sync()
@@ -518,10 +518,10 @@ def test_a_full_disk_takes_no_commands_and_lets_the_node_start_and_be_elected() 
     for term in range(2, 12):
         driver.open()
         index = driver.log.last + 1
-        driver.append(StoredHardState(term, NID, 0), [noop(index, term)], index)
+        driver.append(HardState(term, NID, 0), [noop(index, term)], index)
         driver.sync()
         with pytest.raises(StorageError):
-            driver.wal.append(StoredHardState(term, NID, 0), [record(index + 1, term, b"x")])
+            driver.wal.append(HardState(term, NID, 0), [record(index + 1, term, b"x")])
     disk.capacity = None
     fill(driver, 50, term=12, size=500)
     driver.open()

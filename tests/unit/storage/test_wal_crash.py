@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from pyraft_fast._storage.segments import StoredHardState
+from pyraft_fast._native._wire import HardState
 from pyraft_fast.errors import StorageError
 from tests.sim.disk import FakeDisk
 from tests.sim.loop import PowerLoss
@@ -28,7 +28,7 @@ def test_a_failed_write_is_taken_back_and_may_be_repeated():
         index = driver.log.last + 1
         disk.fail("write", error=errno.ENOSPC)
         with pytest.raises(StorageError) as raised:
-            driver.wal.append(StoredHardState(1, NID, 0), [record(index, 1, b"never" * 300)])
+            driver.wal.append(HardState(1, NID, 0), [record(index, 1, b"never" * 300)])
         assert raised.value.errno == errno.ENOSPC
         fill(driver, 1)
         disk.lose_power()
@@ -42,8 +42,8 @@ def test_nothing_of_a_failed_write_mixes_with_the_next(seed):
     fill(driver, 5)
     disk.fail("write", error=errno.ENOSPC)
     with pytest.raises(StorageError):
-        driver.wal.append(StoredHardState(1, NID, 0), [record(6, 1, b"never" * 400)])
-    driver.append(StoredHardState(1, NID, 0), [record(6, 1, b"other" * 200)], 6)
+        driver.wal.append(HardState(1, NID, 0), [record(6, 1, b"never" * 400)])
+    driver.append(HardState(1, NID, 0), [record(6, 1, b"other" * 200)], 6)
     disk.lose_power()
     driver.open()
 
@@ -56,7 +56,7 @@ def test_a_segment_whose_name_was_not_durable_is_after_the_next_start(seed):
     fill(driver, 5)
     disk.fail("sync folder")
     with pytest.raises(StorageError):
-        driver.append(StoredHardState(1, NID, 0), [record(6, 1, b"z" * 9000)], 6)
+        driver.append(HardState(1, NID, 0), [record(6, 1, b"z" * 9000)], 6)
     driver.open()
     fill(driver, 5)
     disk.lose_power()
@@ -74,7 +74,7 @@ def test_the_log_survives_a_power_loss_during_recovery(seed):
         driver = opened(disk)
         fill(driver, 3)
         for index in range(4, 8):
-            driver.append(StoredHardState(1, "", 0), [record(index, 1, b"q" * 700)], index)
+            driver.append(HardState(1, "", 0), [record(index, 1, b"q" * 700)], index)
         disk.crash_at = disk.steps + at
         try:
             driver.open()
@@ -91,9 +91,9 @@ def test_a_write_that_cannot_be_taken_back_ends_the_log():
     fill(driver, 5)
     disk.fail("write", times=2)
     with pytest.raises(StorageError):
-        driver.wal.append(StoredHardState(1, NID, 0), [record(6, 1)])
+        driver.wal.append(HardState(1, NID, 0), [record(6, 1)])
     with pytest.raises(StorageError, match="taken back"):
-        driver.wal.append(StoredHardState(1, NID, 0), [record(6, 1)])
+        driver.wal.append(HardState(1, NID, 0), [record(6, 1)])
     driver.wal.close()
     driver.open()
 
@@ -102,7 +102,7 @@ def test_a_failed_sync_is_never_tried_again():
     disk = FakeDisk(5)
     driver = opened(disk)
     fill(driver, 5)
-    driver.append(StoredHardState(1, NID, 0), [record(6, 1)], 6)
+    driver.append(HardState(1, NID, 0), [record(6, 1)], 6)
     disk.fail("sync")
     with pytest.raises(StorageError):
         driver.wal.sync()
@@ -111,7 +111,7 @@ def test_a_failed_sync_is_never_tried_again():
         with pytest.raises(StorageError, match="cannot be written"):
             driver.wal.sync()
         with pytest.raises(StorageError, match="cannot be written"):
-            driver.wal.append(StoredHardState(1, NID, 0), [record(7, 1)])
+            driver.wal.append(HardState(1, NID, 0), [record(7, 1)])
     driver.wal.close()
     assert disk.steps == before
 
@@ -122,7 +122,7 @@ def test_entries_left_in_the_page_cache_by_a_failed_sync_are_written_again(seed)
     disk = FakeDisk(seed)
     driver = opened(disk)
     fill(driver, 5)
-    driver.append(StoredHardState(2, "b", 0), [record(6, 2, b"z" * 700)], 6)
+    driver.append(HardState(2, "b", 0), [record(6, 2, b"z" * 700)], 6)
     disk.fail("sync")
     with pytest.raises(StorageError):
         driver.wal.sync()
@@ -138,9 +138,9 @@ def test_a_full_disk_refuses_the_next_segment_and_recovers_when_there_is_room():
     with pytest.raises(StorageError) as raised:
         for _ in range(1000):
             index = driver.log.last + 1
-            driver.wal.append(StoredHardState(1, NID, 0), [record(index, 1)])
+            driver.wal.append(HardState(1, NID, 0), [record(index, 1)])
             driver.history.append(
-                driver.log.appended(StoredHardState(1, NID, 0), [record(index, 1)], index)
+                driver.log.appended(HardState(1, NID, 0), [record(index, 1)], index)
             )
     assert raised.value.errno == errno.ENOSPC
     assert not [name for name in disk.listdir(FOLDER) if name.endswith(".tmp")]
@@ -171,26 +171,26 @@ def scenario(driver: Driver, seed: int) -> None:
     random = Random(seed)
     for _ in range(40):
         log = driver.log
-        state = StoredHardState(log.state.term, log.state.vote, log.state.commit)
+        state = HardState(log.state.term, log.state.vote, log.state.commit)
         choice = random.random()
         if choice < 0.6:
             count = random.choice([0, 1, 1, 2, 5])
             first = log.last + 1
             if random.random() < 0.2 and log.last > state.commit:
                 first = random.randrange(max(state.commit, driver.wal.first - 1) + 1, log.last + 2)
-                state = state._replace(term=state.term + 1, vote=random.choice(["", "b"]))
+                state = HardState(state.term + 1, random.choice(["", "b"]), state.commit)
             payloads = [content(random) for _ in range(count)]
             records = [record(first + i, state.term, p) for i, p in enumerate(payloads)]
             last = first + count - 1 if count else log.last
             if random.random() < 0.4 and last > state.commit:
-                state = state._replace(commit=random.randint(state.commit, last))
+                state = HardState(state.term, state.vote, random.randint(state.commit, last))
             driver.append(state, records, first)
         elif choice < 0.8:
             driver.sync()
         elif choice < 0.85:
             index = log.last + random.randrange(1, 50)
             term = state.term + 1
-            driver.reset(index, term, StoredHardState(term, "", index))
+            driver.reset(index, term, HardState(term, "", index))
         elif choice < 0.92:
             driver.compact(random.randint(1, log.state.commit + 1))
         elif choice < 0.96:
@@ -254,7 +254,7 @@ def begun_to_replace(seed: int) -> Driver:
         fill(driver, 9)
         disk.fail("write", calls, errno.ENOSPC)
         with pytest.raises(StorageError):
-            driver.wal.append(StoredHardState(2, "", 7), [record(8, 2, b"q" * 3500)])
+            driver.wal.append(HardState(2, "", 7), [record(8, 2, b"q" * 3500)])
         if len(driver.wal._files) == 2:
             break
     assert driver.wal._files[-1].head.first_index == 8
@@ -270,7 +270,7 @@ def test_older_segments_may_go_after_a_replacement_was_lost(seed: int, count: in
     """Later entries follow the surviving ones, in a segment whose header says otherwise."""
     driver = begun_to_replace(seed)
     disk = driver.disk
-    state = StoredHardState(2, "", 9)
+    state = HardState(2, "", 9)
     for _ in range(count):
         following = driver.log.last + 1
         driver.append(state, [record(following, 2), record(following + 1, 2)], following)
