@@ -74,10 +74,6 @@ cdef class Queue:
     def __cinit__(self):
         self.slots = [None] * 4  # a ring whose length is a power of two
 
-    @classmethod
-    def __class_getitem__(cls, item):
-        return cls
-
     def __len__(self):
         return self.size
 

@@ -147,6 +147,9 @@ class PlayedQueue(ReadQueue):
     def __init__(self) -> None:
         """The world sets the fields that are used."""
 
+    def take_turn(self) -> bool:
+        return False
+
 
 class Caller(Origin):
     """The origin of in-process calls."""

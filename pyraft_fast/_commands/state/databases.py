@@ -218,8 +218,9 @@ class Databases:
     def take_touched(self) -> list[Any]:
         """The combined result of `KeyTracker.take` for all stores."""
         log = self._main.tracker.take()
-        for number in sorted(self._others, key=_order):
-            log += self._others[number].tracker.take()
+        others = {at: some for at, one in self._others.items() if (some := one.tracker.take())}
+        for number in sorted(others, key=_order):
+            log += others[number]
         return log
 
     # Time

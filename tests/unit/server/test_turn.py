@@ -178,6 +178,17 @@ def test_reads_of_a_pipeline_all_count_in_their_group() -> None:
     assert (line.waiting, line.answered, len(line.reads)) == (3, 3, 3)
 
 
+@pytest.mark.parametrize(("second", "is_sent"), [(0, True), (1, False)])
+def test_a_batch_waits_for_the_end_of_the_turn_only_if_clients_alternate(second, is_sent):
+    world = World()
+    world.turn_ends()
+    world.slots[0].dispatcher.data_received(encode_command(["ping"]))
+    world.slots[second].dispatcher.data_received(encode_command(["set", "ok"]))
+    assert bool(world.given) == is_sent
+    world.turn_ends()
+    assert len(world.given) == 1
+
+
 def test_reads_are_taken_while_there_is_no_room_for_writes() -> None:
     world = World()
     world.proposer.full = True
