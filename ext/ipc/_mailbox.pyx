@@ -3,8 +3,8 @@
 
 A batch sent through a pipe is final, however long the receiver stays busy. A batch in the mailbox
 keeps absorbing new commands, so the consumer gets everything at once and no command waits for the
-next batch. A consumer that finds the mailbox empty is woken when it fills. Beside the batch there is
-room for one request for a read index.
+next batch. A consumer that finds the mailbox empty is woken when it fills. Beside the batch there
+is room for one request for a read index.
 
 The mailbox manages ownership and wake-ups. It treats the bytes as opaque and never blocks. Shared
 values are read once and checked, so a faulty process causes an InvariantError rather than a wild

@@ -139,6 +139,7 @@ class ReadState:
 
 
 def read_state(context: int, index: int, clock_ms: int) -> ReadState:
+    """Make a ReadState. A constructor would take the numbers as objects."""
     read = ReadState.__new__(ReadState)
     read.context, read.index, read.clock_ms = context, index, clock_ms
     return read

@@ -25,7 +25,7 @@ from pyraft_fast._server.snapshots import snapshot as serving_snapshot
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
 from pyraft_fast.errors import ClusterDown
-from tests import SHIPPED_SIZES
+from tests import COMPILED, SHIPPED_SIZES
 from tests.sim import checks
 from tests.sim.loop import Process
 from tests.sim.shape import Shape
@@ -82,7 +82,11 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
         (reader, "READ_AHEAD_BYTES", shape.read_ahead),
         (pipe, "READ_BYTES", shape.read_bytes),
         (propose, "PENDING_BATCHES_MAX", shape.pending_batches),
-        *(() if os.environ.get(SHIPPED_SIZES) else compiled_sizes(shape)),
+        *(
+            ()
+            if os.environ.get(SHIPPED_SIZES) or os.environ.get(COMPILED)
+            else compiled_sizes(shape)
+        ),
     )
 
 

@@ -72,6 +72,7 @@ class WriteJob:
 def write_job(
     state: HardState, records: list[bytes], first_index: int, done: Callable[[], None]
 ) -> WriteJob:
+    """A write that may not block the loop, and is reported at once."""
     job = WriteJob.__new__(WriteJob)
     job.state, job.records, job.first_index, job.done = state, records, first_index, done
     job.may_wait = job.is_quiet = False

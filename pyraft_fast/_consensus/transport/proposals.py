@@ -22,6 +22,7 @@ class Proposal:
 
 
 def new_proposal(incarnation: int, start: int, batch: int, count: int, payload: bytes) -> Proposal:
+    """A proposal that goes straight into the log, with the current time."""
     made = Proposal.__new__(Proposal)
     made.incarnation, made.start, made.batch = incarnation, start, batch
     made.count, made.payload, made.code, made.time_ms = count, payload, 0, 0

@@ -72,6 +72,7 @@ class SentBatch:
 
 
 def sent_batch(number: int, deadline: float, count: int, payload: bytes, ops: Ops) -> SentBatch:
+    """A batch as it is first sent. It takes over `ops`."""
     sent = SentBatch.__new__(SentBatch)
     sent.number, sent.deadline, sent.count, sent.code = number, deadline, count, 0
     sent.nbytes, sent.parts, sent.ops = len(payload), [payload], ops

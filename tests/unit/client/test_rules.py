@@ -45,7 +45,7 @@ def words(frame: bytes) -> list[str]:
 
 def test_the_rules_know_no_io_and_no_clock() -> None:
     for module in ("rules", "failures", "typed"):
-        path = Path(rules.__file__).with_name(f"{module}.py")
+        path = Path(rules.__file__).with_name(f"_{module}.py")
         found = {name.partition(".")[0] for name, _ in imports(path)}
         assert found.isdisjoint({"asyncio", "os", "select", "socket", "threading", "time"})
 
