@@ -32,7 +32,11 @@ TYPED: Final = sorted(  # one per Cython module
     path for path in (ROOT / "pyraft_fast").rglob("*.pxd") if path.parent.name != "_native"
 )
 REPLACED: Final = {  # tests that lower limits or replace parts, by the start of their names
-    "tests/unit/raft/test_uncommitted.py": ["test_the_number_of_entries_is_bounded_too"],
+    "tests/unit/raft/test_uncommitted.py": [
+        "test_the_number_of_entries_is_bounded_too",
+        "test_uncommitted_entries_stay_in_memory",
+    ],
+    "tests/unit/storage/test_wal_crash.py": ["test_no_sync_can_be_removed"],
     "tests/sim/scenarios/test_laggards.py": [
         "test_a_damaged_snapshot_is_replaced_before_a_node_gets_it",
         "test_a_dead_node_catches_up_from_the_tail",

@@ -60,6 +60,7 @@ MESSAGES: Final[list[Bug]] = [
             "(lambda _: front.loop.call_soon(_begin, connection, words, None))(",
         ),
         seeds=40,
+        kinds=("messages",),
     ),
 ]
 

@@ -273,6 +273,8 @@ class Simulation:
         world = self.world
         deadline = world.now + HEAL_SECONDS
         self.log_event("", "healed")
+        if not world.run(world.now + HEAL_SECONDS / 3, self.operator.is_settled):
+            self.kinds.rest()  # they may outrun a snapshot of tiny chunks, and the log's short tail
         require(
             world.run(deadline, self.operator.is_settled),
             "a leader and all members back in time after healing", self.operator.why(),

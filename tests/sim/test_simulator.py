@@ -24,6 +24,7 @@ from tests.sim.shape import Shape
 from tests.sim.system import SimWalWriter
 from tests.sim.watchers import Watchers
 from tests.support.samples import IS_LONG
+from tests.unit.raft.invariants import Broken
 
 SEEDS = 200 if IS_LONG else 15
 CRASHES = {
@@ -162,8 +163,9 @@ def test_a_node_that_does_not_come_up_needs_a_reason(
 def test_a_fault_excuses_no_other_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     """A failed sync may stop a node, but here the node gives a different reason."""
     monkeypatch.setattr(checks.CheckedWal, "lost", lambda *_: InvariantError("it is odd"))
-    text = violation_in(20)
-    assert checks.STOPPED in text and "it is odd" in text
+    with pytest.raises(Broken, match=f"{checks.STOPPED}.*it is odd"):
+        for seed in range(1, 6):
+            Simulation(seed, Options(), Shape(weights={"failed sync": 1}, levels=("lease",))).run()
 
 
 def test_a_seed_can_be_replayed() -> None:
