@@ -120,6 +120,8 @@ class Pods:
         pod = self.pods.pop(ordinal)
         pod.cleanup()
         namespace = pod.launcher[-1]
+        # The kernel removes a namespace's links later, and the next pod may need the name at once.
+        ip("link", "del", self._link_name(pod.host))
         ip("netns", "del", namespace)
         shutil.rmtree(f"/etc/netns/{namespace}")
         self._publish()
@@ -137,8 +139,11 @@ class Pods:
         if self.pods:
             self.names.known[service] = [pod.host for pod in self.pods.values()]
 
+    def _link_name(self, host: str) -> str:
+        return f"{self._bridge}-{host.rpartition('.')[2]}"
+
     def _make_namespace(self, name: str, host: str) -> None:
-        namespace, outer = f"{self._bridge}-{name}", f"{self._bridge}-{host.rpartition('.')[2]}"
+        namespace, outer = f"{self._bridge}-{name}", self._link_name(host)
         ip("netns", "add", namespace)
         ip("link", "add", outer, "type", "veth", "peer", "name", "eth0", "netns", namespace)
         ip("-n", namespace, "addr", "add", f"{host}/24", "dev", "eth0")

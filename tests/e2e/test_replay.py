@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._storage.disk import SECTOR_BYTES
 from pyraft_fast.cli import main
 from tests.e2e.cluster import LOOPBACK, Node, eventually
 from tests.e2e.replayed_shop import FLAGS, PROGRAM, Shop, replay
@@ -139,9 +140,10 @@ def test_replay_reports_files_that_it_cannot_compare(shop: Shop, tmp_path: Path)
     shutil.copytree(shop.folder, copy)
     (log,) = copy.glob("*.log")
     data = bytearray(log.read_bytes())
-    at = data.rindex(b"late")
-    data[at:] = bytes(len(data) - at)
-    log.write_bytes(data)  # as if power had failed while the last command was written
+    # As if power had failed during one more write, of which only a later sector reached the disk.
+    at = (len(data.rstrip(b"\0")) // SECTOR_BYTES + 2) * SECTOR_BYTES
+    data[at : at + SECTOR_BYTES] = b"x" * SECTOR_BYTES
+    log.write_bytes(data)
     both = ["--program", shop.program(), "--before", shop.program()]
     done = replay(str(copy), *both)
     assert done.returncode == 0, done.stderr
