@@ -18,6 +18,7 @@ from random import Random
 from unittest.mock import patch
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.transport.large_messages import LONG_BYTES_MIN
 from pyraft_fast._native._routing import slot_of
 from pyraft_fast._server.sharding import agent, chunks, edits, links, mover
 from pyraft_fast._server.sharding.slots import ALL
@@ -62,6 +63,8 @@ class Group(run.Simulation):
         # Moves take a dozen entries, so they need calmer spells than single commands do.
         self.shape.pace *= 6
         self.shape.speed, self.shape.loss = 0.0, min(self.shape.loss, 0.01)
+        # Fast paths drop messages in a cut, which a short limit would take for progress.
+        self.shape.long_bytes = LONG_BYTES_MIN
         self.shape.disk_delay = min(self.shape.disk_delay, (0.001, 0.01), key=max)
         self.shape.log_max = max(self.shape.log_max, 20)
 
@@ -175,8 +178,10 @@ class Pair:
             return [["multi"], words, ["ping"], ["exec"]]
         if form == "script":
             return [["eval", "return redis.call(unpack(ARGV))", 1, words[1], *words]]
-        if form == "once" and node.service is not None:
-            return [["raft.once", *session, node.host.store.now_ms + 600_000, *words]]
+        if form == "once":
+            # The node's own time may still be 0 after a restart, which would make the write late.
+            now_ms = max(one.host.store.now_ms for one in self.machines() if one.service)
+            return [["raft.once", *session, now_ms + 600_000, *words]]
         return [words]
 
     async def call(self, words, form="plain", session=()):
