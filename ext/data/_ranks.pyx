@@ -24,6 +24,7 @@ from cpython.unicode cimport (
 from libc.string cimport memcmp, memcpy, memmove
 
 cdef extern from "Python.h":
+    int PyList_SetSlice(list items, Py_ssize_t start, Py_ssize_t stop, PyObject* others) except -1
     # borrowed references: only for reading, and never across a call that may run other code
     PyObject* PyList_GET_ITEM(PyObject* items, Py_ssize_t at) nogil
     Py_ssize_t PyUnicode_GET_LENGTH(PyObject* text) nogil

@@ -134,7 +134,7 @@ cdef int cut(Ranks ranks, Spot spot, Py_ssize_t count) except -1:
         close_runs(ranks, spot.run, spot.run + 1)
     else:
         keys = <list>ranks.keys[spot.run]
-        del keys[spot.at:spot.at + count]
+        PyList_SetSlice(keys, spot.at, spot.at + count, NULL)  # `del` would allocate a slice
         erase(run, spot.at, count)
         tidy(ranks, spot.run)
     ranks.size -= count
