@@ -115,6 +115,12 @@ def file_of(module: str) -> str:
     return str(getattr(home, "__file__", None) or getattr(loader, "path", ""))
 
 
+def parse_source(source: str | bytes) -> ast.Module:
+    """Like `ast.parse`, which in recent Pythons drops docstrings under `python -OO`."""
+    tree: ast.Module = compile(source, "<source>", "exec", ast.PyCF_ONLY_AST, True, optimize=0)
+    return tree
+
+
 @lru_cache(maxsize=256)
 def module_tree(module: str) -> ast.Module | None:
     """Parse a module's source. It is read only once, because a deployment may replace the file."""
@@ -123,8 +129,8 @@ def module_tree(module: str) -> ast.Module | None:
         if home is None:
             return None
         if hasattr(home, "__file__") or not file_of(module).endswith(".py"):
-            return ast.parse(inspect.getsource(home))
-        return ast.parse(Path(file_of(module)).read_bytes())
+            return parse_source(inspect.getsource(home))
+        return parse_source(Path(file_of(module)).read_bytes())
     except (OSError, TypeError, SyntaxError, ValueError):
         return None
 

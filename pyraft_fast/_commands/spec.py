@@ -25,6 +25,7 @@ from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 from weakref import WeakKeyDictionary
 
+from pyraft_fast._commands.fingerprint import parse_source
 from pyraft_fast._commands.syntax import ANY, NO_KEYS, Keys, keys_of, limits_of
 from pyraft_fast._commands.words import Handler, Words, arity_error, option, subcommand_error
 from pyraft_fast._native import _keyspace
@@ -342,7 +343,7 @@ def _docstring(name: str, function: Callable[..., object]) -> str:
     if text or sys.flags.optimize < 2:
         return str(text or "")
     try:
-        source: Any = ast.parse(textwrap.dedent(inspect.getsource(function))).body[0]
+        source: Any = parse_source(textwrap.dedent(inspect.getsource(function))).body[0]
         return ast.get_docstring(source) or ""
     except TypeError:  # a lambda, or another callable that has none
         return ""

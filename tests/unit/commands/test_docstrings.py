@@ -28,4 +28,5 @@ def test_docstring_is_read_from_the_source(tmp_path: Path) -> None:
 
 
 def test_missing_source_is_reported() -> None:
-    assert "the keys of handler 'cas' are unknown" in optimized("-c", PROGRAM).stderr
+    done = optimized("-c", f"exec(compile({PROGRAM!r}, 'nowhere', 'exec'))")
+    assert "the keys of handler 'cas' are unknown" in done.stderr
