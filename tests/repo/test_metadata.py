@@ -14,12 +14,13 @@ from tests import ROOT
 # setuptools cannot be fooled, so a stand-in prints the description.
 SCRIPT = """
 import os, sys, sysconfig, concurrent.futures, multiprocessing, setuptools.command.build_ext
-import importlib.metadata, runpy, zipfile
+import importlib.metadata, runpy, shutil, zipfile
 setuptools.setup = lambda **given: print(given["long_description"])
 del os.sched_getaffinity
 sys.platform = sys.argv[1]
 if sys.platform == "win32":
     sysconfig.get_config_vars().pop("CC")
+    shutil.which = lambda name: None  # the real one would call into Windows
 runpy.run_path("setup.py")
 """
 README = "[a](docs/a.md#b) ![c](d.png) `node[Orders](x)` [e](https://example.org/f)"

@@ -443,8 +443,13 @@ class HandLoop(ProcessLoop):
 
     # Connections get asyncio's own transport, which calls these private names.
 
-    _add_reader, _remove_reader = ProcessLoop.add_reader, ProcessLoop.remove_reader
-    _add_writer, _remove_writer = add_writer, remove_writer
+    def _add_reader(self, fd: int, callback: Callable[..., Any], context: Any = None) -> None:
+        self.add_reader(fd, callback)
+
+    def _add_writer(self, fd: int, callback: Callable[..., Any], context: Any = None) -> None:
+        self.add_writer(fd, callback)
+
+    _remove_reader, _remove_writer = ProcessLoop.remove_reader, remove_writer
 
     async def connect_accepted_socket(self, factory: Any, sock: Any, **_: Any) -> Any:
         sock.setblocking(False)

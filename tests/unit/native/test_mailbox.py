@@ -181,6 +181,7 @@ def give(mailbox: Mailbox, pipe: int, commands: int) -> None:
             os.write(pipe, b"!")
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_two_processes_lose_nothing_and_nobody_sleeps_beside_a_batch() -> None:
     giver = Mailbox.create(400)
     taker = Mailbox.attach(giver.fd)

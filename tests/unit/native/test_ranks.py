@@ -156,11 +156,13 @@ def test_memory_goes_back_with_the_entries(way: str) -> None:
 
 
 def test_a_run_gives_back_what_it_no_longer_needs() -> None:
-    ranks = Ranks(many(192))
+    ranks, plain = Ranks(many(192)), [None] * 192
     for _ in range(189):
         ranks.pop_at(-1)
+        del plain[-1]
     assert ranks.members(0, 9) == [member for member, _ in many(3)]
-    assert sys.getsizeof(ranks) < sys.getsizeof(Ranks(many(3))) + 150
+    spare = sys.getsizeof(plain) - sys.getsizeof([None] * 3)  # what any list of this Python keeps
+    assert sys.getsizeof(ranks) - spare < sys.getsizeof(Ranks(many(3))) + 110
 
 
 def test_a_short_last_run_joins_a_small_neighbour() -> None:

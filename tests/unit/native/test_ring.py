@@ -264,6 +264,7 @@ def refusals_after_fork(ring: Ring) -> int:
     return refused
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_process_cannot_use_the_ring(product: tuple[Ring, Ring]) -> None:
     writer, reader = product
     pid = os.fork()
