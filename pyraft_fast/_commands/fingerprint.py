@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from pathlib import Path
 from types import CellType, FunctionType, ModuleType
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from pyraft_fast.errors import program_frames
 
@@ -117,8 +117,8 @@ def file_of(module: str) -> str:
 
 def parse_source(source: str | bytes) -> ast.Module:
     """Like `ast.parse`, which in recent Pythons drops docstrings under `python -OO`."""
-    tree: ast.Module = compile(source, "<source>", "exec", ast.PyCF_ONLY_AST, True, optimize=0)
-    return tree
+    tree = compile(source, "<source>", "exec", ast.PyCF_ONLY_AST, dont_inherit=True, optimize=0)
+    return cast(ast.Module, tree)
 
 
 @lru_cache(maxsize=256)
