@@ -131,7 +131,7 @@ class Raft(RaftState):
             return
         if message.clock_ms > self.clock_ms:
             self.clock_ms = message.clock_ms
-        number = kind
+        number = kind  # a C integer when compiled, which indexes the table faster than an enum
         if kind is REMOVED:
             removal.on_removed(self, message)
         elif term == self.term:

@@ -74,8 +74,8 @@ def do_part(context: Context, words: Words) -> None:
         parts.data[str(number)] = piece
 
 
-# What a call has come to on the node that ran it: the bytes for the log, the changes for the calls
-# behind it, how many items it changes, and its answer or error as that node has made it.
+# The node that runs a call produces the bytes for the log, the changes that later calls must see,
+# the number of items changed, and the answer or error.
 Result: TypeAlias = tuple[bytes, list[Any], int, Any]
 
 
