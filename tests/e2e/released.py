@@ -19,7 +19,7 @@ import pytest
 from tests.e2e.cluster import ROOT
 
 RELEASED: Final = "02851c3"  # agreement level 1
-PREVIOUS: Final = {2: "147e794", 3: "ea84eec", 4: "48f8801"}  # by level
+PREVIOUS: Final = {2: "147e794", 3: "ea84eec", 4: "48f8801", 5: "24f33f1"}  # by level
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """
 import glob, os

@@ -141,7 +141,7 @@ def test_values_from_before_the_start_found_a_new_cluster_only(
     first.data["jobs"], second.data["jobs"] = ["first"], ["second"]
     with first, second:
         assert second.propose(["rpush", "jobs", "more"]) == 2
-        second.del_node("2")
+        eventually(lambda: first.del_node("2"))  # refused while it is being promoted
     again = RaftNode("1", first.addr, folder=tmp_path)
     again.data["jobs"] = []
     with again:

@@ -25,7 +25,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
-LEVEL: Final = 5  # the highest level that this release supports
+LEVEL: Final = 6  # the highest level that this release supports
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1

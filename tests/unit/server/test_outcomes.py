@@ -208,7 +208,8 @@ def test_a_single_node_stops_if_a_script_replays_differently(tmp_path: Path) -> 
     log = FakeLog()
     with started(tmp_path, log) as node, node.client() as client:
         fields = " ".join(f"{number} 0" for number in range(LARGE))
-        assert client.ask("RAFT.UPGRADE", f"HSET h f 0 {fields}", SCRIPT) == [LEVEL, LARGE + 1, 0]
+        eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+        assert client.ask(f"HSET h f 0 {fields}", SCRIPT) == [LARGE + 1, 0]
     OUTSIDE["fee"] = 20
     assert f"'script {scripts.sha_of(SCRIPT.split(chr(34))[1])}' has" in replay(tmp_path, log)[0]
 
@@ -235,7 +236,8 @@ def test_answers_and_steps_on_the_way_are_no_outcome(tmp_path: Path) -> None:
 
 def test_recursion_ends_at_the_same_depth_whatever_the_node_is_doing(tmp_path: Path) -> None:
     with started(tmp_path, FakeLog()) as node, node.client() as client:
-        assert client.ask("RAFT.UPGRADE", "recurse") == [LEVEL, None]
+        eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
+        assert client.ask("recurse") is None
         alone = node.data["depth"]
         with node.client() as blocked:
             blocked.send("BLPOP nothing 0")  # entries are now applied through one more frame

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data.scripts import sha_of
-from pyraft_fast._commands.state import repairs
+from pyraft_fast._commands.state import repairs, rules
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._commands.state.repairs import REPAIR, Declaration
 from pyraft_fast._native import _entry
@@ -132,7 +132,7 @@ def test_a_repair_raises_the_level_that_it_needs(tmp_path: Path) -> None:
         assert node.store.level == 4
         all_differ(node, script(OURS))
         eventually(lambda: info(node)["repairs_uncleared"])
-        assert node.store.level == LEVEL and not node.failures
+        assert node.store.level == rules.REPAIRS and not node.failures
 
 
 def test_the_setting_makes_a_node_stop_instead(tmp_path: Path) -> None:

@@ -355,5 +355,5 @@ async def test_what_an_older_node_would_run_differently_waits_for_the_level(worl
     await admin.call(zk.auth("super:any"))
     requests = zk.create_ttl("/a", 1), zk.delete("/a"), zk.get("/lost")
     assert await admin.call(*requests) == [0, 0, 0]
-    world.patch(rules, "ZOOKEEPER_EXTRAS", rules.ZOOKEEPER_EXTRAS + 1)
+    world.patch(rules, "ZOOKEEPER_EXTRAS", world.cluster.node.store.level + 1)
     assert await admin.call(*requests) == [Code.UNIMPLEMENTED, Code.NO_NODE, Code.NO_AUTH]
