@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 import os
 import signal
 import sys
@@ -24,6 +25,7 @@ from pyraft_fast._consensus.event_loop import ConsensusLoop
 from pyraft_fast._consensus.node import ConsensusNode
 from pyraft_fast._consensus.parent import ParentPipe, watch_parent
 from pyraft_fast._consensus.system import OS, ConsensusSystem
+from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._ipc.spawn import Ends, take_ends
 from pyraft_fast._platform import IS_LINUX, has_default_policy, set_batch
 from pyraft_fast._storage.lock import HeldLock
@@ -92,22 +94,21 @@ class ConsensusProcess:
         return "no node yet" if self._node is None else self._node.describe()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
+        task = spawn(work, self._parent.fatal)
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        error = None if task.cancelled() else task.exception()
-        if error is not None:
-            self._parent.fatal(error)
+        task.add_done_callback(self._tasks.discard)
 
     def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Treat an uncaught exception as fatal, unless it only concerns one socket."""
-        error = context.get("exception")
-        if isinstance(error, OSError | asyncio.CancelledError):
-            return
-        self._parent.fatal(error or RuntimeError(str(context.get("message", "unknown"))))
+        """Stop after an exception in a callback.
+
+        asyncio also reports that it will accept connections again later (`socket`), and errors of
+        futures that nobody waits for any more, such as a dial that was given up (`future`).
+        """
+        error, text = context.get("exception"), str(context.get("message", "unknown"))
+        if "socket" in context or "future" in context:
+            self._parent.log(logging.WARNING, f"{text}: {error!r}")
+        else:
+            self._parent.fatal(error or RuntimeError(text))
 
 
 def main() -> None:

@@ -22,6 +22,7 @@ from pyraft_fast._raft.raft cimport Raft
 from pyraft_fast._raft.work cimport RaftWork, ReadState
 
 cdef int _MESSAGE, KIND_COMMANDS
+cdef object APPEND_REPLY
 
 
 cdef class Driver:
@@ -70,6 +71,8 @@ cdef class Driver:
     cpdef _turn(self)
     @cython.locals(message=Message)
     cpdef _send(self, outgoing)
+    @cython.locals(message=Message, stable=cython.longlong, is_ack=bint)
+    cdef _send_synced(self, outgoing)
     @cython.locals(job=WriteJob, entry=Entry)
     cpdef _write(self, RaftWork work)
     @cython.locals(entry=Entry, work=RaftWork)

@@ -66,10 +66,10 @@ from pyraft_fast._native._wire import (
     encode_message,
 )
 from pyraft_fast._raft.membership import Membership
-from pyraft_fast._raft.messages import MessageKind, merge_acks
+from pyraft_fast._raft.messages import APPEND_REPLY, MessageKind, merge_acks
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import PeerSettings, RaftWork, Role, SnapshotState, SoftState
-from pyraft_fast.errors import ProtocolError, StorageError
+from pyraft_fast.errors import ProtocolError, StorageError, check
 
 TICK_SECONDS: Final = TICK_MS / 1000
 TAIL_ENTRIES: Final = 1000  # entries kept although a snapshot covers them
@@ -429,7 +429,7 @@ class Driver:
             self._hard = work.state
         if work.state is None:
             if self.disk.is_idle():
-                self._send(waiting)
+                self._send_synced(waiting)
             elif waiting:
                 self._writing.append(work)
                 self.disk.submit(AfterJob(self._written_callback))
@@ -461,7 +461,16 @@ class Driver:
         """Send the messages that were waiting for the disk, merging acknowledgements."""
         if self._durable:
             durable, self._durable = self._durable, ()
-            self._send(durable if len(durable) == 1 else merge_acks(durable))
+            self._send_synced(durable if len(durable) == 1 else merge_acks(durable))
+
+    def _send_synced(self, outgoing: Sequence[Message]) -> None:
+        """Send messages that vouch for the disk, unless they claim more than it has reported."""
+        stable = self.raft.log.stable
+        for message in outgoing:
+            is_ack = message.kind is APPEND_REPLY and message.term == self.raft.term
+            if is_ack and message.index > stable:
+                check(False, "an acknowledged entry is on disk", message.index, stable)
+        self._send(outgoing)
 
     def _reset(self, snapshot: SnapshotState, hard: HardState) -> None:
         self.disk.submit(

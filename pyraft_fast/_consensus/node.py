@@ -31,6 +31,7 @@ from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, SnapshotPl
 from pyraft_fast._consensus.serving_side import ServingSide
 from pyraft_fast._consensus.status import status_of
 from pyraft_fast._consensus.system import ConsensusSystem
+from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.ticker import TICK_MS
 from pyraft_fast._consensus.transport.digests import send_note
 from pyraft_fast._consensus.transport.frames import INCARNATION_MAX, Invitation
@@ -630,16 +631,10 @@ class ConsensusNode:
             self._driver.wake()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        task = asyncio.get_running_loop().create_task(work)
+        task = spawn(work, self.crash)
         self._tasks.add(task)
-        task.add_done_callback(self._task_ended)
+        task.add_done_callback(self._tasks.discard)
         return task
-
-    def _task_ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        error = None if task.cancelled() else task.exception()
-        if error is not None:
-            self.crash(error)
 
 
 def make_raft(

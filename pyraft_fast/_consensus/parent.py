@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import sys
 from collections.abc import Callable
 from typing import Final, NoReturn, Protocol, cast
 
@@ -18,10 +19,9 @@ from pyraft_fast._limits import MIB, PENDING_BYTES_MAX
 from pyraft_fast.errors import ConfigError, ProtocolError, RaftException, StartError
 
 ORPHAN_SECONDS: Final = 0.5  # between checks of the parent's pid
-LAST_WORDS_SECONDS: Final = 0.1  # for a FATAL message to leave
 UNREAD_BYTES_MAX: Final = 1 * MIB  # beyond this backlog in the pipe, notes are dropped
 EXIT_ORPHAN: Final = 3
-EXIT_CONFIG: Final = 2
+EXIT_CONFIG: Final = 2  # this and the next are for the node, not for this process
 EXIT_FAILURE: Final = 1
 
 
@@ -69,7 +69,6 @@ class ParentPipe(asyncio.BufferedProtocol):
         self._decoder = pipe.Decoder()
         self._transport: asyncio.Transport | None = None
         self._served: PipeHost | None = None
-        self._is_failing = False
 
     # asyncio protocol
 
@@ -95,8 +94,6 @@ class ParentPipe(asyncio.BufferedProtocol):
         self._on_received(nbytes)  # last, so that batches in the mailbox cannot overtake these
 
     def _dispatch(self, message: pipe.Message) -> None:
-        if self._is_failing:
-            return
         served = self._served
         if isinstance(message, pipe.Start):
             if served is not None:
@@ -188,11 +185,18 @@ class ParentPipe(asyncio.BufferedProtocol):
         """Log a message through the serving process."""
         self._send(pipe.LogLine(level, text))
 
-    def fatal(self, error: BaseException) -> None:
-        """Report why this process cannot continue, and exit."""
-        if self._is_failing:
-            return
-        self._is_failing = True
+    def fatal(self, error: BaseException) -> NoReturn:
+        """Report why this process cannot continue, and exit without another turn of the loop.
+
+        The error may have left entries in memory that were never written. One more turn could
+        acknowledge them.
+        """
+        try:
+            self._report(error)
+        finally:
+            self._exit(pipe.EXIT_FATAL)
+
+    def _report(self, error: BaseException) -> None:
         status = EXIT_CONFIG if isinstance(error, ConfigError) else EXIT_FAILURE
         text = str(error)
         if not isinstance(error, RaftException):
@@ -201,7 +205,8 @@ class ParentPipe(asyncio.BufferedProtocol):
         if not isinstance(error, ConfigError | StartError):
             text = f"{text} [{self._describe()}]"
         self._send(pipe.Fatal(status, text))
-        asyncio.get_running_loop().call_later(LAST_WORDS_SECONDS, self._exit, status)
+        if self._transport is None or self._transport.get_write_buffer_size():
+            print(f"pyraft-fast: {text}", file=sys.stderr, flush=True)  # the pipe is full
 
 
 def _proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:

@@ -27,6 +27,7 @@ PREFIX: Final = struct.Struct("<IB")
 PROPOSE_HEAD: Final = struct.Struct("<QQI")
 READ_BYTES: Final = 256 * KIB
 KEEP_BYTES: Final = 4 * READ_BYTES  # a buffer grown past this is dropped when it is empty again
+EXIT_FATAL: Final = 70  # of consensus after an error that a restart must not hide
 ROLES: Final = ("follower", "candidate", "leader", "learner", "joining", "removed")
 OPS: Final = ("add", "observe", "remove", "promote", "demote", "address")
 

@@ -14,6 +14,7 @@ make it import other code.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import os
 import signal
@@ -21,7 +22,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
 import msgspec
@@ -120,6 +121,18 @@ class Child:
         self.mailbox.close()
         while self._wakeups:
             os.close(self._wakeups.pop())
+
+
+class PeerListener(socket.socket):
+    """The peer port. A connection that fails before it is accepted concerns only itself."""
+
+    def accept(self) -> tuple[socket.socket, Any]:
+        try:
+            return super().accept()
+        except OSError as error:
+            if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
+                raise  # asyncio pauses for a second
+            raise BlockingIOError from error
 
 
 class Ends(NamedTuple):
@@ -267,7 +280,7 @@ def take_ends(arguments: Sequence[str]) -> Ends:
     mailbox = Mailbox.attach(mailbox_fd)
     os.close(mailbox_fd)
     pipe = socket.socket(fileno=pipe_fd)
-    listener = socket.socket(fileno=listen_fd)
+    listener = PeerListener(fileno=listen_fd)
     pipe.setblocking(False)
     listener.setblocking(False)
     return Ends(pipe, ring, mailbox, to_serving, to_consensus, listener, lock_fd)

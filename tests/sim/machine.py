@@ -7,6 +7,7 @@ simulates the operating system's part: processes, pipes and wakeups.
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Callable, Sequence
 from threading import RLock
@@ -114,9 +115,8 @@ class SimPipe:
     def arrive(self, data: bytes) -> None:
         self.arrived.append(data)
         reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
-        while reader is not None and self.arrived:
+        if reader is not None:
             reader()
-            reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
 
     def end(self) -> None:
         self.at_end = True
@@ -187,6 +187,7 @@ class SimChild:
         machine.simulation.wakeups[self.to_serving] = self
         machine.simulation.wakeups[self.to_consensus] = self
         self.ended_how = ""
+        self.status = -9
         self.main: SimMain | None = None
         machine.child = self
         self.process.soon(self.begin)
@@ -217,7 +218,8 @@ class SimChild:
         if isinstance(error, ProcessExit):
             return
         if self.main is not None:
-            self.main.unhandled(error)
+            with contextlib.suppress(ProcessExit):
+                self.main.unhandled(error)
         else:
             self.machine.world.broken(error)
 
@@ -234,7 +236,7 @@ class SimChild:
     # The interface of link.spawn.Child
 
     def poll(self) -> int | None:
-        return 1 if self.process.is_dead else None
+        return self.status if self.process.is_dead else None
 
     def wait(self, seconds: float | None = None) -> int:
         return 1
@@ -500,4 +502,5 @@ class Machine:
         """os._exit in the consensus process."""
         child = self.child
         if child is not None:
+            child.status = status
             child.end(f"exit status {status}")

@@ -12,6 +12,7 @@ import random
 from typing import Final
 
 from pyraft_fast._config.address import Address
+from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.dialer import Unreachable, connect, look_up
 from pyraft_fast._consensus.transport.frames import FrameType
@@ -72,8 +73,7 @@ class PeerLink:
         self._rng = rng
         self._kick = asyncio.Event()
         self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
-        self._task = asyncio.get_running_loop().create_task(self._run())
-        self._task.add_done_callback(self._ended)
+        self._task = spawn(self._run(), host.crash)
 
     def kick(self) -> None:
         """Dial now instead of waiting for the next attempt, because the peer is known to be up."""
@@ -85,10 +85,6 @@ class PeerLink:
         transport = self.outlet.shut()
         if transport is not None:
             transport.close()
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        if not task.cancelled() and task.exception() is not None:
-            self._host.crash(task.exception() or RuntimeError("link"))
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()

@@ -21,6 +21,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import asdict
 
+from pyraft_fast._consensus.tasks import spawn
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.frames import FrameType, Offset, SnapshotAck, SnapshotChunk
 from pyraft_fast._consensus.transport.identity import PeerHost
@@ -129,7 +130,7 @@ class SnapshotSender:
     def start(self, nid: str, snapshot: SnapshotFile) -> None:
         """Begin to send `snapshot` to `nid`, unless a transfer to it is under way.
 
-        Raises StorageError when the file cannot be opened.
+        Raises StorageError when the file cannot be read.
         """
         if nid in self._transfers:
             return
@@ -137,12 +138,13 @@ class SnapshotSender:
             fd = self._disk.open(snapshot.path)
         except OSError as error:
             raise failed("open", snapshot.path, error) from error
+        try:
+            size_bytes = self._disk.size(fd)
+        except OSError as error:
+            self._disk.close(fd)
+            raise failed("read", snapshot.path, error) from error
         offer = SnapshotOffer(
-            snapshot.index,
-            snapshot.term,
-            snapshot.time_ms,
-            self._disk.size(fd),
-            snapshot.membership,
+            snapshot.index, snapshot.term, snapshot.time_ms, size_bytes, snapshot.membership
         )
         self._transfers[nid] = _Transfer(nid, self._disk, fd, snapshot.path, offer)
         self._host.log(
@@ -296,8 +298,7 @@ class SnapshotReceiver:
         self._answer: tuple[str, bytes] | None = None
         self._answered_at = 0.0
         self._work: asyncio.Queue[tuple[str, SnapshotOffer, int, bytes]] = asyncio.Queue()
-        self._task = asyncio.get_running_loop().create_task(self._run())
-        self._task.add_done_callback(self._ended)
+        self._task = spawn(self._run(), host.crash)
 
     @property
     def is_busy(self) -> bool:
@@ -433,7 +434,3 @@ class SnapshotReceiver:
     def _fail(self, nid: str, offer: SnapshotOffer, error: Exception) -> None:
         self._trouble.log(logging.WARNING, f"the snapshot from {nid} cannot be stored: {error}")
         self._acknowledge(nid, offer, 0, "failed", str(error))
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        if not task.cancelled() and task.exception() is not None:
-            self._host.crash(task.exception() or RuntimeError("snapshot receiver"))

@@ -153,11 +153,9 @@ class Front:
             self.loop.call_soon(self.calls.retry)
         self.flush_soon()
 
-    def halt(self) -> None:
-        """The data are wrong, so no answer that came from them may leave."""
-        error = Uncertain(
-            "the node's data differ from the others'; the command may have been executed"
-        )
+    def halt(self, reason: str) -> None:
+        """The node's state may be wrong, so no answer that came from it may leave."""
+        error = Uncertain(f"{reason}; the command may have been executed")
         for origin in [*self.proposer.dirty, *self.clients.values()]:
             origin.lapse(error)
 

@@ -178,16 +178,21 @@ class ConsensusChild:
     # Receiving
 
     def _readable(self) -> None:
-        try:
-            count = self._pipe.recv_into(self._decoder.get_buffer())
-        except BlockingIOError:
-            return
-        except OSError:
-            count = 0
-        if count == 0:
-            self._gone()
-            return
-        self._decoder.buffer_updated(count)
+        """Read until nothing is left. After an error on the socket, uvloop calls only once."""
+        while self._open:
+            try:
+                count = self._pipe.recv_into(self._decoder.get_buffer())
+            except BlockingIOError:
+                return
+            except OSError:
+                count = 0
+            if count:
+                self._decoder.buffer_updated(count)
+                self._receive_all()
+            else:
+                self._gone()
+
+    def _receive_all(self) -> None:
         try:
             for message in self._decoder.messages():
                 self._receive(message)
@@ -228,6 +233,8 @@ class ConsensusChild:
         self._stop_listening()
         with contextlib.suppress(TimeoutError):
             self._child.wait(REAP_SECONDS)
+        if self._child.poll() == pipe.EXIT_FATAL:  # this counts only if its message was lost
+            self._events.fatal(1, "the consensus process has failed; see its standard error")
         self._events.ended(self._child.how())
 
     def _on_wakeup(self) -> None:

@@ -335,9 +335,9 @@ class Engine:
             while not service.stopped.done():
                 try:
                     loop.run_forever()
-                except BaseException:  # sys.exit() in a callback that ran in this thread
+                except BaseException as error:  # sys.exit() in a callback that ran in this thread
                     logger.exception("the serving thread of node %s failed", self.settings.nid)
-                    service.lifecycle.fail("its serving thread failed; see the lines above", 1)
+                    service.crash(error)
             loop.run_until_complete(asyncio.sleep(0))  # transports finish closing
             loop.run_until_complete(loop.shutdown_default_executor())
         finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import traceback
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
@@ -113,12 +114,30 @@ class NodeService:
     def start(self, listener: socket.socket, others: Sequence[socket.socket] = ()) -> None:
         """Start consensus. The listeners accept clients once the data are loaded."""
         self._listener, self._others = listener, others
+        self.loop.set_exception_handler(self._unhandled)
         for name in self.shard.rows.hidden():
             self.host.log_warn(
                 f"handler {name!r} is never called by clients: {name} is a connection command; "
                 "give it another name"
             )
         self.shard.begin()
+
+    def _unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """Stop after an exception in a callback of ours, which may have left any part half done.
+
+        The program's own callbacks and tasks, which a handler may have scheduled, are only logged.
+        """
+        loop.default_exception_handler(context)
+        if "exception" in context and _is_ours(context["exception"]):
+            self.crash(context["exception"])
+
+    def crash(self, error: BaseException) -> None:
+        """Stop because of an unexpected exception. Nothing more is proposed or answered."""
+        self.lifecycle.fail(f"the serving thread has failed: {error!r}", 1)
+        self.front.halt("the node has failed")
+        self.shard.drop_consensus()
+        if self._stop is not None:
+            self._stop.over()
 
     def apply_settings(self) -> None:
         """Apply settings that CONFIG SET or the program has changed."""
@@ -204,7 +223,7 @@ class NodeService:
         self.front.resume()
 
     def halt(self) -> None:
-        self.front.halt()
+        self.front.halt("the node's data differ from the others'")
 
     def ended(self) -> None:
         if self._stop is not None:
@@ -283,3 +302,12 @@ class NodeService:
             self.startup_access.save()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)
+
+
+def _is_ours(error: BaseException) -> bool:
+    """Whether the callback from which an exception has escaped belongs to this package."""
+    for frame, _ in traceback.walk_tb(error.__traceback__):
+        package = str(frame.f_globals.get("__name__")).partition(".")[0]
+        if package not in ("asyncio", "uvloop"):
+            return package == "pyraft_fast"
+    return False

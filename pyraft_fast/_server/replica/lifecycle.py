@@ -25,10 +25,12 @@ class Lifecycle:
 
     def fail(self, text: str, status: int) -> None:
         """Stop the node with an error. Only the first call counts."""
-        if self._turn.has_failed or self.is_stopping:
+        if self._turn.has_failed:
             return
         self._turn.has_failed = self._gate.loading = True
-        if not self.started.done():
+        if self.is_stopping:  # it stops anyway, but must apply and save nothing more
+            self._host.log_error(text)
+        elif not self.started.done():
             self.started.set(RaftException(text))
         else:
             self._host.fail(text, status)

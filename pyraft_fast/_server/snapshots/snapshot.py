@@ -149,6 +149,8 @@ class SnapshotWriter:
             data = os.read(self._pipe, RESULT_BYTES_MAX)
         except BlockingIOError:
             return
+        except OSError:
+            data = b""
         if data and len(self._result) < RESULT_BYTES_MAX:
             self._result += data
             return

@@ -17,7 +17,15 @@ from pyraft_fast._server.process import engine
 from pyraft_fast._server.replica import propose
 from pyraft_fast._server.replica.bounds import bounds
 from pyraft_fast.errors import ClusterDown, TryAgain
-from tests.unit.server.fake import INCARNATION, FakeLog, FakeNode, running, service, time_out_after
+from tests.unit.server.fake import (
+    INCARNATION,
+    FakeLog,
+    FakeNode,
+    eventually,
+    running,
+    service,
+    time_out_after,
+)
 
 NO_LEADER = RoleStatus("follower", 1, "", "", False)
 LEADER = RoleStatus("leader", 2, "1", "127.0.0.1:1", True)
@@ -280,3 +288,24 @@ def test_in_process_commands_without_an_answer_have_a_bound(
         assert [future.get(10) for future in futures[:50]] == [None] * 50
         assert node.request_async("get", "n").get(10) is None
         assert service(node).front.calls.count == 0
+
+
+def test_an_exception_in_a_callback_stops_the_node_before_it_proposes_again(tmp_path: Path) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        assert client.ask("SET a 1") == "OK"
+        proposed, proposer = len(node.log.proposals), service(node).shard.proposer
+        proposer._has_space = lambda batch: 1 / 0
+        client.send("SET a 2")
+        assert client.ended()
+        eventually(lambda: node.consensus().dead)
+        assert "ZeroDivisionError" in node.failures[0][0]
+        assert len(node.log.proposals) == proposed
+
+
+def test_an_exception_in_a_callback_of_the_program_is_only_logged(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with running(tmp_path) as node, node.client() as client:
+        service(node).loop.call_soon_threadsafe(lambda: 1 / 0)
+        eventually(lambda: "ZeroDivisionError" in caplog.text)
+        assert client.ask("SET a 1") == "OK" and not node.failures

@@ -1,0 +1,87 @@
+"""After an unexpected error a process does nothing more, and no error goes unnoticed."""
+
+from __future__ import annotations
+
+import errno
+import os
+
+import pytest
+
+from pyraft_fast._ipc import pipe
+from tests.sim.cluster import Cluster
+
+
+def fail_once(owner, name, when=lambda: True):
+    """Make a method raise an I/O error at its next call for which `when` holds."""
+    method = getattr(owner, name)
+
+    def failing(*given):
+        if not when():
+            return method(*given)
+        delattr(owner, name)
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    setattr(owner, name, failing)
+
+
+def driver_of(node):
+    return node.child.main._node._driver
+
+
+@pytest.mark.parametrize("is_swallowed", [False, True])
+def test_an_entry_whose_turn_failed_is_never_acknowledged(is_swallowed):
+    with Cluster(heartbeat_ms=10) as cluster:
+        leader, (second, third) = cluster.leader(), cluster.followers()
+        client, last = cluster.client(leader), leader.raft.log.last
+        cluster.kill(third)
+        second.may_fail, driver = True, driver_of(second)
+        fail_once(driver.publisher, "pump", when=lambda: driver.raft.log.last > last)
+        if is_swallowed:  # the check of each acknowledgement is a second line of defence
+            fatal = second.child.process.on_error
+            second.child.process.on_error = lambda e: isinstance(e, OSError) or fatal(e)
+        assert client.send("set", "paid", "1").error.startswith("UNCERTAIN")
+        expected = "an acknowledged entry is on disk" if is_swallowed else "Input/output error"
+        assert expected in second.fatal
+
+
+def test_a_snapshot_is_sent_although_its_size_could_not_be_read_once():
+    with Cluster(tail_entries=0) as cluster:
+        leader, laggard = cluster.leader(), cluster.follower()
+        cluster.stop(laggard)
+        client = cluster.client(leader)
+        for _ in range(5):
+            client.call("incr", "count")
+        client.call("save")
+        cluster.run_until(lambda: leader.raft.log.first > 5)
+        fail_once(leader.disk, "size")
+        cluster.wait_ready(cluster.start(laggard))
+        assert cluster.client(laggard).call("get", "count") == "5"
+        assert "Input/output error" in leader.log
+
+
+def test_the_death_of_consensus_is_noticed_behind_an_unread_message(cluster):
+    leader = cluster.leader()
+    leader.child.pipe.arrived.append(pipe.encode(pipe.Resend()))
+    leader.kill_child()  # the reader is called once, as by uvloop after a reset
+    cluster.run_until(lambda: "starting it again" in leader.log)
+    cluster.wait_ready()
+
+
+def test_consensus_is_not_restarted_after_a_fatal_error_whose_message_was_lost(cluster):
+    node = cluster.follower()
+    node.may_fail, node.child.transport.write = True, lambda data: None
+    fail_once(driver_of(node).publisher, "pump")
+    assert "the consensus process has failed" in cluster.run_until(lambda: node.fatal)
+
+
+def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
+    node, client = cluster.follower(), cluster.client()
+    node.service.all_stop = True  # it goes on applying while the others write
+    applier = node.service.shard.applier
+    node.shut_down()
+    cluster.run_until(lambda: node.service.lifecycle.is_stopping)
+    fail_once(applier, "_execute")
+    for key in "ab":
+        client.call("set", key, "1")
+    cluster.run_until(lambda: not node.is_up)
+    assert "applying the log failed" in node.log and "b" not in node.host.data
