@@ -417,7 +417,7 @@ def client_unblock(connection: Connection, words: Words) -> int:
     if other is None or other.parked is None or other.parked.done():
         return 0
     error = Unblocked("client unblocked via CLIENT UNBLOCK")
-    other.parked.leave(error if reason == "ERROR" else other.parked.otherwise)
+    other.parked.dismiss(error if reason == "ERROR" else other.parked.otherwise)
     return 1
 
 

@@ -104,7 +104,7 @@ class Dispatcher:
             if client.parked is None:
                 client.reply(error)
             else:
-                client.parked.leave(error)
+                client.parked.dismiss(error)
         self.input.has_more = not client.closing
         if client.closing:
             self.input.parser = Parser()

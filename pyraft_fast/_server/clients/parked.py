@@ -15,5 +15,9 @@ class ParkedReply(Future):
     otherwise: Any
 
     def leave(self, answer: object) -> None:
-        """Stop waiting, and complete with `answer`."""
+        """Complete with `answer` at once, because the caller has gone."""
         raise NotImplementedError
+
+    def dismiss(self, answer: object) -> None:
+        """Like `leave`, for a caller that stays. It still gets the result of a write under way."""
+        self.leave(answer)

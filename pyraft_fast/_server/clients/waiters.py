@@ -40,6 +40,7 @@ Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 Queues: TypeAlias = "dict[tuple[Any] | None, dict[Waiter, None]]"
 STARTS_PER_TURN: Final = 32  # so that other clients are served while thousands begin to wait
 AGAIN_SECONDS: Final = 0.1  # after an attempt that surely did not happen
+NOT_DISMISSED: Final = object()
 
 
 class Waiter(ParkedReply):
@@ -47,7 +48,7 @@ class Waiter(ParkedReply):
 
     __slots__ = (
         "__weakref__", "born", "database", "has_missed", "has_resumed", "is_trying", "keys",
-        "pending_error", "row", "timer", "wait", "waits",
+        "last_answer", "row", "timer", "wait", "waits",
     )  # fmt: skip
 
     def __init__(self, waits: Waits, row: Row, words: Words, offset: int, now: float) -> None:
@@ -60,13 +61,16 @@ class Waiter(ParkedReply):
         self.otherwise: Any = None
         self.wait: Wait | None = None  # returned by its command when it found nothing
         self.is_trying = False
-        self.pending_error: RaftException | None = None  # if its attempt finds nothing
+        self.last_answer: object = NOT_DISMISSED  # if its attempt finds nothing
         self.has_missed = False  # a key was touched during the attempt
         self.has_resumed = False  # its caller polls, and so will come for the answer
         self.timer: asyncio.TimerHandle | None = None
 
     def leave(self, answer: object) -> None:
         self.waits.end(self, answer)
+
+    def dismiss(self, answer: object) -> None:
+        self.waits.dismiss(self, answer)
 
     def abandon(self) -> None:
         """Cancel the wait. Safe to call from any thread."""
@@ -212,8 +216,8 @@ class Waits:
                 del promised[key]
         if isinstance(value, WrongType) and self._words(waiter) != attempt.words:
             value, waiter.has_missed = waiter.wait, True  # a key changed its type on the way
-        if isinstance(value, (Wait, *SURELY_NOT)) and waiter.pending_error is not None:
-            self.end(waiter, waiter.pending_error)
+        if isinstance(value, (Wait, *SURELY_NOT)) and waiter.last_answer is not NOT_DISMISSED:
+            self.end(waiter, waiter.last_answer)
             return
         if isinstance(value, Wait):  # it is parked
             self.pause(waiter)
@@ -284,7 +288,7 @@ class Waits:
             queues.setdefault(key, {}).setdefault(_group_of(wait), {})[waiter] = None
         if wait.seconds is not None:
             at = waiter.born + wait.seconds
-            waiter.timer = self.loop.call_at(at, self.end, waiter, wait.otherwise)
+            waiter.timer = self.loop.call_at(at, self.dismiss, waiter, wait.otherwise)
 
     def end(self, waiter: Waiter, answer: object) -> None:
         """Give a waiter its answer, if it has none."""
@@ -306,12 +310,15 @@ class Waits:
             if not queues[key]:
                 del queues[key]
 
-    def dismiss(self, waiter: Waiter, error: RaftException) -> None:
-        """End a wait with `error`, unless an attempt that is under way finds something."""
-        if waiter.is_trying:
-            waiter.pending_error = error
+    def dismiss(self, waiter: Waiter, answer: object) -> None:
+        """End a wait with `answer`, unless a write that is under way for it finds something.
+
+        That write may be in the log already. Its caller must not hear that there was no job.
+        """
+        if waiter.is_trying and waiter.row.write:
+            waiter.last_answer = answer
         else:
-            self.end(waiter, error)
+            self.end(waiter, answer)
 
     def dismiss_clients(self, error: RaftException) -> int:
         """Answer blocked clients with `error`, close them, and return their number.
@@ -326,13 +333,9 @@ class Waits:
         return len(blocked)
 
     def end_all(self, error: RaftException) -> None:
-        """Fail all waiters. One whose write is in flight and cannot be undone gets its result."""
+        """Dismiss all waiters."""
         for waiter in [*self.waiters, *self._paused]:
-            row = waiter.row
-            if waiter.is_trying and row.write and row.spec.give_back is None:
-                waiter.pending_error = error
-            else:
-                self.end(waiter, error)
+            self.dismiss(waiter, error)
 
     def start_tracking(self) -> None:
         """Start recording changes to keys that have waiters."""

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast import Machine, write
 from pyraft_fast._commands.blocking import Wait, may_take, may_wait
 from pyraft_fast.node import RaftNode
 from tests.sim.cluster import Cluster
@@ -140,3 +141,35 @@ def test_client_unblock_ends_a_wait(cluster: Cluster, reason: tuple[str, ...]) -
     assert line.startswith(f"id={number} ")
     assert [operator.call("client", "unblock", number, *reason) for _ in range(2)] == [1, 0]
     assert reply.error.startswith("UNBLOCKED") if "error" in reason else reply.result() is None
+
+
+class Jobs(Machine):
+    waiting: list[int]
+
+    @write
+    def put(self, job: int) -> None:
+        self.waiting.append(job)
+
+    @write(waits=True)
+    def take(self) -> int | None:
+        if not self.waiting:
+            self.wait(0.02)
+        return self.waiting.pop(0)
+
+
+@pytest.mark.parametrize("ending", ["timeout", "unblock"])
+def test_a_job_that_arrives_in_the_last_moment_is_answered_or_stays(ending: str) -> None:
+    with Cluster(machines=[Jobs]) as cluster:
+        worker, operator = cluster.client(cluster.follower()), cluster.client(cluster.follower())
+        client, worker_id, outcomes = cluster.client(), worker.call("client", "id"), set()
+        for job in range(1, 25):
+            reply = worker.block("jobs.take")
+            cluster.run(0.008 + job / 2000 if ending == "timeout" else 0)
+            client.send("jobs.put", job)
+            if ending == "unblock":
+                cluster.run(job / 4000)
+                operator.call("client", "unblock", worker_id)
+            outcomes.add(reply.result() is None)
+            cluster.run(0.01)
+            assert (reply.result() or client.call("jobs.take")) == job
+        assert outcomes == {True, False}
