@@ -17,7 +17,6 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.state.repairs import REPAIR, SCRIPTS, Declaration
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.divergence.guard import CURE
@@ -47,7 +46,7 @@ class Repair:
         self._host, self._loop, self._settings = host, loop, settings
         self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
         self._availability, self._stall = shard.availability, shard.stall
-        self._versions, self._proposer, self._clocks = shard.versions, shard.proposer, shard.clocks
+        self._versions, self._clocks = shard.versions, shard.clocks
         self._turn, self._events, self._saving = shard.turn, shard.events, shard.saving
         self._guard, self._judge = shard.guard, shard.guard.judge
         self._repairs = host.store.databases.repairs
@@ -164,7 +163,7 @@ class Repair:
             self._repairs.count + 1, self._clocks.now_ms() + VALID_MS, nid, track.index,
             [*track.saved()], is_majority, culprit, text,
         )  # fmt: skip
-        self._proposer.write_ahead([REPAIR, *declaration], SYSTEM_OFFSET)
+        self._link.propose_control([REPAIR, *declaration])
 
     def _culprit(self) -> str:
         """The handler or script that differed first. Built-in commands are never suspended.

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
+from pyraft_fast._commands.state.computed import system_command
+from pyraft_fast._ipc.pipe import Computed
 from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.replica.lifecycle import Lifecycle
 from pyraft_fast._server.replica.requests import Requests
@@ -70,6 +72,14 @@ class Link:
     def transfer(self, nid: str) -> None:
         """Ask for `nid` to lead, or with "" for whichever other node is most up to date."""
         self.ask(Future(("transfer",)), ConsensusRequest("transfer", [nid]))
+
+    def propose_control(self, words: list[object]) -> None:
+        """Propose a system command outside of any session, so that no client's write holds it up.
+
+        It may be lost or repeated. The caller must check for its effect.
+        """
+        if (process := self._turn.consensus) is not None:
+            process.pass_on(Computed(0, 0, 0, 1, 0, system_command(words)))
 
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""

@@ -19,7 +19,7 @@ from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
@@ -142,7 +142,7 @@ class Shard:
         self._takeover.on_busy = self.stage.extend_pause
         self.saving.on_taken = self._snapshot_taken
         self.versions.owner = VersionOwner(
-            write_ahead=lambda words: self.proposer.write_ahead(words, SYSTEM_OFFSET),
+            write_ahead=self._write_ahead,
             send_note=self.link.send_note,
             update_loading=self.availability.update_loading,
             update_serving=self.availability.update_serving,
@@ -151,6 +151,13 @@ class Shard:
             save_copy=self.saving.save_copy,
             describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
         )
+
+    def _write_ahead(self, words: list[object]) -> None:
+        """Propose a system command. A repair may need a new level while the stage stands still."""
+        if words[0] == AGREE and self.guard.is_undecided:
+            self.link.propose_control(words)
+        else:
+            self.proposer.write_ahead(words, SYSTEM_OFFSET)
 
     @property
     def role(self) -> RoleStatus:

@@ -1,0 +1,43 @@
+"""The entries that end an outage never wait behind the writes that it holds up."""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyraft_fast import Machine, write
+from tests.sim.cluster import Cluster
+
+
+class Counter(Machine):
+    count: int = 0
+
+    @write
+    def add(self) -> None:
+        self.count += 1
+
+
+def stamp(node, words):
+    node.data["stamp"] = asyncio.get_running_loop().process.machine.nid
+
+
+def add_stamp(node):
+    node.worker.handler["stamp"] = [stamp, "we", 0, 0]
+
+
+def test_a_repair_overtakes_the_writes_that_wait_for_it():
+    with Cluster(machines=[Counter], prepare=add_stamp) as cluster:
+        cluster.simulation.diverging.struck = cluster.now  # the alarm is expected
+        clients = [cluster.client(node) for node in cluster.nodes]
+        clients[0].call("counter.add")
+        owner = cluster.leader().service.shard.stage._owner
+        may_compute, owner.may_compute = owner.may_compute, lambda: False  # as if it were busy
+        for client in clients:
+            client.send("stamp")
+        cluster.run(0.002)
+        for client in clients:
+            client.send("counter.add")
+        cluster.run_until(lambda: all(n.service.shard.guard.is_undecided for n in cluster.nodes))
+        owner.may_compute = may_compute
+        cluster.run_until(lambda: all(node.info["repairs_uncleared"] for node in cluster.nodes))
+        cluster.wait_ready()
+        assert cluster.client().call("counter.add") is None
