@@ -7,6 +7,7 @@ A `Keyspace` is the dict that handlers see. Its `KeyTracker` has three modes:
   which the handler may change in place. `KeyTracker.end` folds the handler's name and every changed
   key, value and deadline into one word.
 - `is_read_only`, for read handlers: refuse to set or remove anything.
+- `copier`, for machines' writes: the same, and containers are handed out as copies.
 - `checks_values`, for a program's write handlers: refuse values that a snapshot cannot restore.
 
 While a thread has reserved the keyspace, no other thread may set or remove anything.
@@ -102,6 +103,8 @@ cdef class KeyTracker:
     # new value, False after any other change, or else the digest of the container that it fetched.
     cdef dict touched_keys
     cdef bint is_read_only
+    cdef readonly object copier  # None, except between `seal` and `unseal`
+    cdef dict copies  # by key: the copy that was handed out, and its digest
     cdef unsigned long thread
     cdef bint has_overflowed
     cdef bint cleared
@@ -122,6 +125,7 @@ cdef class KeyTracker:
         self.written = {}
         self.fetched = {}
         self.hits = {}
+        self.copies = {}
 
     def reserve(self, bint is_reserved, /):
         """Let only this thread change the data, or all threads again."""
@@ -214,6 +218,33 @@ cdef class KeyTracker:
         log, self.log = self.log, []
         return log
 
+    def seal(self, copier, /):
+        """Keep this thread from changing anything, since what it runs now runs on no other node."""
+        self.copier, self.thread = copier, PyThread_get_thread_ident()
+
+    def unseal(self, /):
+        """End `seal`. Raises RuntimeError if a copy has been changed in place."""
+        self.copier = None
+        if self.copies:
+            copies, self.copies = self.copies, {}
+            for key, (copy, before) in copies.items():
+                if checked(copy) != <u64>before:
+                    refuse_machine(key)
+
+    cdef object copy_of(self, object key, object value):
+        if key not in self.copies:
+            copy = self.copier(value)
+            if self.has_plain_lists and isinstance(copy, deque):
+                copy = list(copy)
+            self.copies[key] = copy, checked(copy)
+        return self.copies[key][0]
+
+    cdef inline bint is_sealed(self) noexcept:
+        return self.copier is not None and self.thread == PyThread_get_thread_ident()
+
+    cdef int refuse(self, object what) except -1:
+        return refuse(what) if self.copier is None else refuse_machine(what)
+
     cdef int lock(self, bint tracks) except -1:
         """Start refusing changes. With `tracks`, also track fetched containers."""
         if tracks:
@@ -242,7 +273,7 @@ cdef class KeyTracker:
     cdef inline bint needs_value(self, object key) except -1:
         """Whether a digest, check or watch must look at the unpacked value of a fetched key."""
         return (
-            self.is_digesting or self.checks_values or self.is_read_only
+            self.is_digesting or self.checks_values or self.is_read_only or self.copier is not None
             or (self.watched is not None and key in self.watched)
         )
 
@@ -250,7 +281,7 @@ cdef class KeyTracker:
         """Whether this thread may change nothing."""
         return (
             self.is_read_only and self.thread == PyThread_get_thread_ident()
-        ) or self.is_stranger()
+        ) or self.is_sealed() or self.is_stranger()
 
     cdef inline bint is_stranger(self) noexcept:
         return self.owner != 0 and self.owner != PyThread_get_thread_ident()
@@ -367,6 +398,18 @@ cdef int refuse(object what) except -1:
     raise RuntimeError(
         f"only a handler that writes (flag 'we') may change data, or the nodes would differ: "
         f"{shown(what)}; send a command instead, as in node.request('set', key, value)"
+    )
+
+
+MACHINE_ADVICE = (
+    "keep the value in a field of the machine, or let the caller send that command itself"
+)
+
+
+cdef int refuse_machine(object what) except -1:
+    raise RuntimeError(
+        f"a machine's write runs on one node, so it cannot change {shown(what)} in node.data: "
+        f"{MACHINE_ADVICE}"
     )
 
 
@@ -571,7 +614,7 @@ cdef class Keyspace(GrowingDict):
         if not 0 <= offset <= STRING_BYTES_MAX - len(patch):
             raise ValueError("offset is out of range")
         if self.tracker.refusing():
-            refuse(key)
+            self.tracker.refuse(key)
         if not pack_unshared(self, key):
             return False
         patch_packed(self, key, offset, patch, as_text)
@@ -599,7 +642,7 @@ cdef class Keyspace(GrowingDict):
     def keep(self, key, value, /):
         """Set a key and keep its deadline."""
         if self.tracker.refusing():
-            refuse(key)
+            self.tracker.refuse(key)
         self.place(key, value)
         if self.tracker.noting():
             self.tracker.write(key)
@@ -624,6 +667,8 @@ cdef class Keyspace(GrowingDict):
     cdef object fetched(self, object key, PyObject* found):
         """The value `found` at `key`, as it is handed out and tracked."""
         value = self.held(key, found)
+        if self.tracker.is_sealed() and not is_fixed(<PyObject*> value):
+            return self.tracker.copy_of(key, value)
         given = self.handed(key, value)
         if self.tracker.noting():
             self.tracker.fetch(key, value if type(given) is _ReadOnlyList else given)
@@ -653,6 +698,8 @@ cdef class Keyspace(GrowingDict):
 
     cdef object lent(self, object key, object value, bint is_digested):
         cdef bint was_digesting = self.tracker.is_digesting
+        if self.tracker.is_sealed():
+            refuse_machine(key)
         if self.tracker.noting():
             self.tracker.is_digesting = was_digesting and is_digested
             self.tracker.fetch(key, value)
@@ -663,7 +710,7 @@ cdef class Keyspace(GrowingDict):
         cdef KeyTracker tracker = self.tracker
         cdef PyObject* found
         if tracker.refusing():
-            refuse(key)
+            tracker.refuse(key)
         if not tracker.noting():
             if is_narrow(<PyObject*> value):
                 self.put(key, value)
@@ -691,7 +738,7 @@ cdef class Keyspace(GrowingDict):
 
     def __delitem__(self, key, /):
         if self.tracker.refusing():
-            refuse(key)
+            self.tracker.refuse(key)
         self.drop(key)
         if self.tracker.keeping():
             self.clear_deadline(key)
@@ -706,7 +753,7 @@ cdef class Keyspace(GrowingDict):
                 raise KeyError(key)
             return default
         if self.tracker.refusing():
-            refuse(key)
+            self.tracker.refuse(key)
         value = thawed(<object> found) if is_packed(found) else <object> found
         if self.tracker.keeping():
             value = self.handed(key, value)
@@ -720,7 +767,7 @@ cdef class Keyspace(GrowingDict):
     def popitem(self, /):
         """As `dict.popitem`."""
         if self.tracker.refusing():
-            refuse("popitem")
+            self.tracker.refuse("popitem")
         self.stay()  # the entry's position may be reused
         item = dict.popitem(self)
         if is_packed(<PyObject*> item[1]):
@@ -761,7 +808,7 @@ cdef class Keyspace(GrowingDict):
     def clear(self, /):
         """As `dict.clear`."""
         if self.tracker.refusing():
-            refuse("clear")
+            self.tracker.refuse("clear")
         if self.tracker.noting():
             self.tracker.clearing(self)
         self.stay()
@@ -775,7 +822,7 @@ cdef class Keyspace(GrowingDict):
     def exchange(self, Keyspace other not None, /):
         """Swap contents with another keyspace, in constant time."""
         if self.tracker.refusing() or other.tracker.refusing():
-            refuse("exchange")
+            self.tracker.refuse("exchange")
         self.tracker.exchange(self, other)
         other.tracker.exchange(other, self)
         self.swap(other)
@@ -783,12 +830,16 @@ cdef class Keyspace(GrowingDict):
 
     def values(self, /):
         """As `dict.values`."""
+        if self.tracker.is_sealed():
+            return {key: self[key] for key in self}.values()
         if self.tracker.noting():
             self.tracker.fetch_all(self)
         return dict.values(self) if self.warm_max < 0 else LiveValues(self)
 
     def items(self, /):
         """As `dict.items`."""
+        if self.tracker.is_sealed():
+            return {key: self[key] for key in self}.items()
         if self.tracker.noting():
             self.tracker.fetch_all(self)
         return dict.items(self) if self.warm_max < 0 else LiveItems(self)

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from itertools import filterfalse
+from threading import get_ident
 from typing import Any, Final
 
 import msgpack  # type: ignore[import-untyped, unused-ignore]
@@ -19,6 +20,7 @@ import msgpack  # type: ignore[import-untyped, unused-ignore]
 from pyraft_fast._commands.blocking import Wait, anything
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.computed import Computer, Result
+from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._entry import packb, unpackb
@@ -58,7 +60,7 @@ class MachineComputer(Computer):
     # Computing
 
     def begin(self, in_flight: list[Any]) -> None:
-        self._work.overlays = {}
+        self._work.overlays, self._work.thread = {}, get_ident()
         for changes in in_flight:
             self._add(changes)
 
@@ -83,10 +85,14 @@ class MachineComputer(Computer):
         self._calls += 1
         try:
             find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
-            if find is None:
-                answer = self.steps.compute_switch(words)
-            else:
-                answer = find(words).write(None, words)
+            work.notes.seal(copied)
+            try:
+                if find is None:
+                    answer = self.steps.compute_switch(words)
+                else:
+                    answer = find(words).write(None, words)
+            finally:
+                work.notes.unseal()
             if type(answer) is Wait:
                 return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
             changes, deltas, size, kind = work.captured, [], 0, SAME

@@ -13,6 +13,7 @@ from decimal import setcontext
 from typing import Any
 
 from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import TryAgain
@@ -154,7 +155,11 @@ class CommandRun:
         work.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            value = self.answer(self.call(words), work.is_exact)
+            work.notes.seal(copied)
+            try:
+                value = self.answer(self.call(words), work.is_exact)
+            finally:
+                work.notes.unseal()
             return value if work.is_noop() else NotImplemented
         except NothingYet as nothing:
             return self.wait(words, nothing)

@@ -15,6 +15,7 @@ cdef class Work:
     cdef public str command
     cdef public bint is_open
     cdef public bint is_write
+    cdef public object thread
     cdef public bint is_exact
     cdef public bint is_complete
     cdef int _exact_level
@@ -42,6 +43,7 @@ cdef class Work:
     cpdef bint settle(self) except -1
     @cython.locals(part=Part)
     cpdef bint is_noop(self) except -1
+    cpdef bint may_change(self) except -1
     @cython.locals(part=Part)
     cpdef commit(self)
     @cython.locals(overlay=Overlay)

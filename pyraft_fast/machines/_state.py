@@ -22,6 +22,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import partial
 from itertools import chain, filterfalse
+from threading import get_ident
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -64,6 +65,7 @@ class Work:
         self.command = ""
         self.is_open = False
         self.is_write = False
+        self.thread = 0  # in which the stage runs
         self.is_exact = True  # false below level 3, where commands act as in release 0.2
         self.is_complete = False  # the cluster has reached rules.COMPLETE_VALUES
         # These remove what a command has left in a machine outside its state; see `_attributes`.
@@ -168,8 +170,17 @@ class Work:
             overlay = overlays[title] = Overlay(self.databases.enter(title))
         return overlay
 
+    def may_change(self) -> bool:
+        """False in a read, and in a thread that may outlive its write and meet another one."""
+        return self.is_write and (self.captured is None or self.thread == get_ident())
+
     def refuse(self, what: str) -> CommandError:
-        """The error for a read that changes the state."""
+        """The error for a change that `may_change` does not allow."""
+        if self.is_write:
+            return CommandError(
+                f"another thread cannot change {what}: return its result to the write, or call "
+                "the write through the node"
+            )
         return CommandError(
             f"{self.command} changes {what}, but it is a @read: make it a @write, or copy the value"
         )
@@ -354,10 +365,10 @@ class Part:
             self.updated.discard(name)
 
     def check_write(self, name: str) -> None:
-        """Raise CommandError if the running command is a read."""
+        """Raise CommandError if the caller may not change the state."""
         if not self.is_used:
             self.enter()
-        if not self.work.is_write:
+        if not self.work.may_change():
             raise self.work.refuse(f"{self.title}[{name!r}]")
         if self.work.savepoint is not None:
             self.work.savepoint.note(self, name)
@@ -834,7 +845,7 @@ class StoredDict(Part):
         name = self.name_of(key)
         if not self.has(name):
             raise KeyError(key)
-        if not self.work.is_write:
+        if not self.work.may_change():
             raise self.work.refuse(f"the end of {self.title}[{name!r}]")
         if self.work.savepoint is not None:
             self.work.savepoint.note(self, name)

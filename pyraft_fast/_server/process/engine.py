@@ -34,6 +34,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.loop import new_loop
 from pyraft_fast._ipc.os_threads import run_greenlets, start_thread
 from pyraft_fast._limits import CALLS_MAX
+from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call, too_many_calls
@@ -497,6 +498,10 @@ class Engine:
             # At level 1 the handler gets the stored object itself, as on older nodes.
             call.finish(
                 handed_out(value) if self._host.store.level >= rules.COPIED_ANSWERS else value
+            )
+        elif self._host.store.tracker.copier is not None:
+            call.finish(
+                CommandError(f"a machine's write cannot send {row.name!r}: {MACHINE_ADVICE}")
             )
         elif not (service.front.reader.alone and self.in_loop()):
             call.finish(
