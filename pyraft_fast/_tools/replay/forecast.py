@@ -55,7 +55,7 @@ def _migration(lineage: Lineage) -> Iterator[str]:
     for name, step in new.shape.steps.items():
         yield f"  converts {step.source}" + (f" to {name}" if name != step.source else "")
     for name in new.shape.kind.machine_drops:
-        yield f"  deletes {name}"
+        yield f"  deletes {name} with all its data"
     if new.runs_migrate(lineage.version):
         fits = Migration(lineage, new).rehearse()
         yield "  runs `migrate`" + ("" if fits else ", and is read-only meanwhile")

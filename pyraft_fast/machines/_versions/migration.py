@@ -18,7 +18,14 @@ from pyraft_fast.machines._state import Part, TooManyItems
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted
 from pyraft_fast.machines._versions.lineage import Lineage, Release
-from pyraft_fast.machines._versions.schema import TABLE, labels, losses, relabelings, stored_type
+from pyraft_fast.machines._versions.schema import (
+    TABLE,
+    labels,
+    losses,
+    record_fields,
+    relabelings,
+    stored_type,
+)
 
 ITEMS_MAX: Final = 2000  # that one log entry migrates, loads or deletes
 SMALL_BYTES_MAX: Final = MIB
@@ -101,6 +108,7 @@ class Migration:
     def rehearse(self, items_max: int = ITEMS_MAX) -> bool:
         """Try it without changing anything; False if `migrate` is too large for one entry."""
         self._check_plan()
+        self._check_drops()
         self._check_limits()
         for name in self.converting:
             step, form = self._steps[name], self.release.tables[name].form
@@ -149,6 +157,27 @@ class Migration:
             old = self._stored.labels.get(step.source, {})
             for loss in found or relabelings(step.source, old, names):
                 raise CommandError(f"{step.function.__name__} does not fit the data: {loss}")
+
+    def _check_drops(self) -> None:
+        """Refuse to delete whole records where the class has only lost some of their fields."""
+        for name in filter(self._holds, self._drops):
+            old = record_fields(name, self._schema[name])
+            new = record_fields(name, self.release.schema.get(name, {}))
+            if old - new and old & new:
+                raise CommandError(
+                    f"drops=[{name!r}] would delete all of {name}, not just {min(old - new)}. "
+                    f"Take it out of drops, and {self._remedy(name)}"
+                )
+
+    def _remedy(self, name: str) -> str:
+        """What to do about a field whose data the new class cannot read."""
+        if name not in self.release.schema:
+            return f"carry it over with @converts, or delete all of it with drops=[{name!r}]"
+        how = f"call self.{name}.clear()" if name in self.release.tables else f"set self.{name}"
+        return (
+            f"keep the data with a @converts({name!r}) that returns the new type. To discard all "
+            f"of {name} instead, {how} in `migrate`"
+        )
 
     def run(self, items_max: int, commits: bool = True, is_alone: bool = False) -> None:
         """Rename tables, convert single values and call `migrate`, all or nothing.
@@ -226,9 +255,7 @@ class Migration:
                 else:
                     is_replaced = _is_replaced(fields, name)
                 if not is_replaced:
-                    raise CommandError(
-                        f"{loss}; carry it over with @converts, or delete it with drops=[{name!r}]"
-                    )
+                    raise CommandError(f"{loss}; {self._remedy(name)}")
 
     def compute(self, items_max: int) -> dict[str, Any]:
         """`run` on the stage. Returns the converted values that were not sent yet, by table."""

@@ -169,6 +169,16 @@ def losses(where: str, old: Type, new: Type | None, may_grow: bool = True) -> li
     return found
 
 
+def record_fields(where: str, described: Type) -> set[str]:
+    """The paths of the fields of all records in a type, such as "tickets[].title"."""
+    found: set[str] = set()
+    for name, parts in described.items():
+        for part, inner in parts.items():
+            path = where + part.removesuffix(OPTIONAL)
+            found |= record_fields(path, inner) | ({path} if name.startswith("record") else set())
+    return found
+
+
 def _is_bare(field: Type) -> bool:
     values = field[TABLE]["[]"] if TABLE in field else field
     return " ".join(values) in ("str", "int", "float", "bool", "bytes")

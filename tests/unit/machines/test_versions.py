@@ -72,6 +72,41 @@ def test_fields_are_converted_or_dropped_but_never_forgotten() -> None:
         Bench(again, before=run).migrate()
 
 
+OldTicket, Ticket = record(("title", str), ("legacy", str, "")), record(("title", str))
+
+
+def without_legacy(old: OldTicket) -> Ticket:
+    return Ticket(old.title)
+
+
+@pytest.mark.parametrize("is_dict", [True, False])
+def test_removing_a_field_of_a_record_never_deletes_the_records(is_dict: bool) -> None:
+    def migrated(body: Any = (), **options: Any) -> Any:
+        kind = machine({"t": dict[str, Ticket] if is_dict else Ticket}, body, version=2, **options)
+        return Bench(kind, before=old).migrate()(lambda m: m.t.get("a") if is_dict else m.t)
+
+    def discard(self: Any, version: int) -> None:
+        self.t.clear() if is_dict else setattr(self, "t", Ticket("new"))
+
+    old = Bench(machine({"t": dict[str, OldTicket] if is_dict else OldTicket})).migrate()
+    old(lambda m: setattr(m, "t", {"a": OldTicket("jam")} if is_dict else OldTicket("jam")))
+    with pytest.raises(CommandError, match=r"legacy is stored.*@converts\('t'\)") as refusal:
+        migrated()
+    assert "drops" not in str(refusal.value)
+    with pytest.raises(CommandError, match=r"would delete all of t, not just t(\[\])?.legacy"):
+        migrated(drops=["t"])
+    assert migrated({"step": converts("t")(without_legacy)}) == Ticket("jam")
+    assert migrated({"migrate": discard}) == (None if is_dict else Ticket("new"))
+
+
+@pytest.mark.parametrize("new", [OldTicket, int, record(("other", int))])
+def test_drops_still_empties_a_dict_of_the_same_or_an_unrelated_type(new: Any) -> None:
+    old = Bench(machine({"t": dict[str, OldTicket]})).migrate()
+    old(lambda m: m.t.update(a=OldTicket("jam")))
+    run = Bench(machine({"t": dict[str, new]}, version=2, drops=["t"]), before=old).migrate()
+    assert run(lambda m: len(m.t)) == 0
+
+
 @pytest.mark.parametrize("level", [4, LEVEL])
 def test_each_item_is_converted_once_between_commands_and_restarts(level: int) -> None:
     rng, old = random.Random(5), filled(level)
