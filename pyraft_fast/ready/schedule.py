@@ -16,7 +16,7 @@ import math
 from bisect import bisect
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Final
 
 from pyraft_fast._commands.state import rules
@@ -24,6 +24,7 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._machine import Machine, read, write
 from pyraft_fast.machines._table import Table
 
+DAY_SECONDS: Final = 86_400
 SLOTS: Final = 10  # per second
 PART_NAMES_MAX: Final = 100  # in one item of `slots`, which each new name rewrites
 PART_STEP: Final = 2**42  # between the keys of a slot's items; beyond the year 9999
@@ -106,7 +107,20 @@ class Schedule(Machine):
         self.runs[run.name] = run
         self._sleep(run.name, run.due)
 
+    def _settle_zone(self, run: Run) -> None:
+        """Move a run to UTC, where `done` would go wrong in its named zone.
+
+        Python adds to such a time by the wall clock, which suits only whole days. And in the hour
+        that summer time skips or repeats, it does not equal the same instant in another zone.
+        """
+        is_named = not isinstance(run.due.tzinfo, timezone | None)
+        if is_named and self._work.store.level >= rules.ZONED_SCHEDULES:
+            exact = run.due.astimezone(timezone.utc)
+            if (run.every or 0) % DAY_SECONDS or exact != run.due:
+                run.due = exact
+
     def _sleep(self, name: str, until: datetime) -> None:
+        self._settle_zone(self.runs[name])  # also in `claim`, for runs that release 0.5 stored
         slot = max(math.ceil(until.timestamp() * SLOTS), self.passed + 1)
         self.awake.pop(name, None)
         self.asleep[name] = slot

@@ -52,6 +52,7 @@ ZOOKEEPER_EXTRAS: Final = 5  # the ZooKeeper port has TTL nodes, a super user an
 REPAIRS: Final = 5  # an entry declares whose data count, and suspends the command that differed
 PLAIN_LISTS: Final = 5  # a program's handlers see the lists of Redis' commands as `list`
 SPLIT_SLOTS: Final = 5  # Schedule stores the many jobs of one instant in several items
+ZONED_SCHEDULES: Final = 5  # Schedule allows for summer time, since only one node runs its writes
 TIMERS: Final = 5  # a machine may have a field of type Timers
 PYTHON_DICTS: Final = 5  # a machine's dict is assigned, combined and walked like Python's
 LCS_ADVICE: Final = 5  # the error for long strings, which a script can store, says what to do

@@ -6,14 +6,18 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
 from pyraft_fast import RaftNode
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._shape import shape_of
 from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule, TypedQueue
+from pyraft_fast.ready.schedule import Run
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench as Writer
 from tests.unit.machines.log_runner import Bench
@@ -102,6 +106,51 @@ def test_a_job_runs_every_so_often_and_missed_runs_are_one(run: Bench) -> None:
     gap = datetime.fromisoformat(run("schedule.claim")["due"].replace("Z", "+00:00"))
     gap -= datetime.fromisoformat(first["due"].replace("Z", "+00:00"))
     assert gap == timedelta(seconds=40)
+
+
+@pytest.mark.parametrize("is_redis", [False, True])
+@pytest.mark.parametrize("change", [(3, 29), (10, 25)])
+@pytest.mark.parametrize("seconds", [1200, 86_400])
+def test_a_job_keeps_its_period_or_time_of_day_when_summer_time_changes(
+    is_redis: bool, change: tuple[int, int], seconds: int
+) -> None:
+    berlin, is_daily = ZoneInfo("Europe/Berlin"), seconds == 86_400
+    first = datetime(2026, *change, 1, 30, tzinfo=berlin) - timedelta(hours=21 if is_daily else 0)
+    with Cluster(Schedule) as cluster:
+        jobs = cluster[Schedule]
+        jobs.every("sync", seconds, first=first)
+        for number in range(3 if is_daily else 8):
+            start = first if is_daily else first.astimezone(timezone.utc)
+            wanted = (start + timedelta(seconds=seconds * number)).timestamp()
+            (run,) = jobs.all()
+            assert run.due.timestamp() == wanted
+            cluster.pass_time(wanted + 1 - cluster.now.timestamp())
+            if is_redis:
+                due = cluster.command("schedule.claim")["due"]
+                assert [cluster.command("schedule.done", "sync", due) for _ in "ab"] == [1, 0]
+            else:
+                assert jobs.claim() is not None
+                assert [jobs.done("sync", run.due) for _ in "ab"] == [True, False]
+
+
+@pytest.mark.parametrize("every", [None, 600, 86_400])
+def test_a_stored_run_in_the_repeated_hour_can_be_completed(every: float | None) -> None:
+    write, due = Writer(Schedule), datetime(2026, 10, 25, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"))
+    write(lambda jobs: (jobs.runs.update(a=Run("a", due, every)), jobs.awake.update(a=True)))
+    assert write(lambda jobs: jobs.claim().due.timestamp()) == due.timestamp()
+    assert write(lambda jobs: jobs.done("a", due.astimezone(timezone.utc)))
+
+
+def test_the_writes_of_a_schedule_keep_their_released_code() -> None:
+    """Other code raises a cluster below level 5, which ends its way back. Change helpers."""
+    writes = {name: one for name, one in shape_of(Schedule).methods.items() if one.is_write}
+    assert {name: fingerprint(one.function) for name, one in writes.items()} == {
+        "at": 541141939,
+        "cancel": 2975868063,
+        "claim": 1940785267,
+        "done": 2563345211,
+        "every": 30186035,
+    }
 
 
 def test_a_run_that_nobody_finishes_comes_again(run: Bench) -> None:
