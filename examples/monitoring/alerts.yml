@@ -81,6 +81,22 @@ groups:
           summary: "{{ $labels.instance }} refuses a handler or script that had different results on different nodes"
           description: pyraft-fast status names it. Deploy corrected code, or send RAFT.REPAIR RESUME once the cause is gone.
 
+      - alert: PyraftTimerFailing
+        expr: max by (job, field) (pyraft_timers_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} timers in {{ $labels.field }} keep failing"
+          description: RAFT.TIMERS {{ $labels.field }} FAILING shows their errors. Fix the cause, or remove them with RAFT.TIMER CANCEL.
+
+      - alert: PyraftTimersHeld
+        expr: max by (job, field) (pyraft_timers_held) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "timers in {{ $labels.field }} have been held for an hour"
+          description: An operator or a restore has held them. pyraft-fast status says which. RAFT.TIMER RELEASE lets them run.
+
       - alert: PyraftClockWrong
         expr: abs(pyraft_clock_offset_seconds) > 1
         for: 2m

@@ -102,12 +102,19 @@ class MachineVersions:
         """Call `changed` whenever a timer is stored or removed."""
 
     def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
-        """`[command, key, due_ms]` for up to `count` due timers of each field, or its next."""
+        """The calls for up to `count` due timers of each field, or its next, except held ones.
+
+        Each is `[field, key, due_ms]`, followed from level 6 by an empty error and the command.
+        """
         return []
 
     def orphaned_timers(self) -> dict[str, str]:
         """A warning for each write that timers wait for and this program lacks."""
         return {}
+
+    def timer_counts(self) -> list[dict[str, Any]]:
+        """For each `field` of timers: how many are `waiting`, `failing` and `held`; `all_held`."""
+        return []
 
     def machine_of(self, command: str) -> str:
         """The machine that has a command in any of its versions, or ""."""

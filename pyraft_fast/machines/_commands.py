@@ -26,7 +26,7 @@ from pyraft_fast.machines._runner import CommandRun, GapScreen
 from pyraft_fast.machines._savepoints import OtherMachine
 from pyraft_fast.machines._shape import Method, Parameter, Shape, shape_of
 from pyraft_fast.machines._state import Part, StoredFields, Work
-from pyraft_fast.machines._versions.catalog import checksum
+from pyraft_fast.machines._versions.catalog import checksum, entry_of
 from pyraft_fast.machines._versions.lineage import Lineage, Release, classes_of
 from pyraft_fast.machines._versions.registry import Registry
 
@@ -151,6 +151,13 @@ class Machines:
             return None
         lineage, parts = found
         return parts.get(lineage.active if len(lineage.releases) > 1 else lineage.newest.version)
+
+    def remove_items(self, title: str, names: list[str]) -> None:
+        """Remove items of a table as a write would, with or without its class. Raises TryAgain."""
+        machine = title.partition(".")[0]
+        if entry_of(self._work.databases, machine).is_frozen:
+            raise TryAgain(f"{machine} is read-only while it is migrated")
+        self._computer.store([[title, dict.fromkeys(names), {}, []]])
 
     def find(self, kind: type[M]) -> M:
         """This node's instance of a class. Raises ConfigError if it has none."""

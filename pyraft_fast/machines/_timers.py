@@ -14,6 +14,8 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
 from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._entries import EPOCH
 from pyraft_fast.machines._forms import Form
@@ -29,6 +31,8 @@ else:
 
 MILLISECOND: Final = timedelta(milliseconds=1)
 RETRY_SECONDS_MAX: Final = 600
+PAGE_TIMERS: Final = 100
+KEY_LENGTH_SHOWN: Final = 1000
 
 
 @dataclass
@@ -76,7 +80,7 @@ class TimerTable(StoredDict):
         super().__init__(title, work, names, form)
         self._writes = {name: one for name, one in methods.items() if one.is_write}
         self._by_due: Index[Timer] = Index(title, "due").over(self)
-        self._by_command: Index[Timer] = Index(title, "command").over(self)
+        self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
         self._serial = 0
 
     def name_of(self, key: Any) -> str:
@@ -143,10 +147,12 @@ class TimerTable(StoredDict):
 
     # For the leader
 
-    def fire(self, machine: Any, key: str, due_ms: int, error: str) -> bool:
-        """Run a timer, or with `error`, note that this has failed. False if it is not due."""
+    def fire(self, machine: Any, key: str, due_ms: int, error: str, command: str) -> bool:
+        """Run a timer, or with `error`, note that this has failed. False if it may not run now."""
         timer = self.get(key)
         if timer is None or _ms(timer.due) != due_ms or due_ms > self.work.store.wall_ms:
+            return False
+        if command not in ("", timer.command) or self._is_held(key):
             return False
         if error:
             pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
@@ -160,19 +166,71 @@ class TimerTable(StoredDict):
             raise CommandError(str(refusal)) from refusal
         return True
 
-    def earliest(self, now_ms: int, count: int) -> list[tuple[str, int]]:
-        """The keys and times of up to `count` timers that are due, or else of the next one."""
-        due = self._by_due.items(None, EPOCH + now_ms * MILLISECOND, limit=count)
-        return [(key, _ms(one.due)) for key, one in due or self._by_due.items(limit=1)]
+    def _is_held(self, key: str) -> bool:
+        holds = holds_of(self.work.databases)
+        return ALL in holds or hold_name(self.title, key) in holds
+
+    def earliest(self, now_ms: int, count: int) -> list[list[Any]]:
+        """The arguments of the hidden write for up to `count` due timers, or else for the next."""
+        holds = holds_of(self.work.databases)
+        if ALL in holds:
+            return []
+        for until, most in ((EPOCH + now_ms * MILLISECOND, count), (None, 1)):
+            keys = self._by_due.keys(None, until, limit=most + len(holds))
+            if keys := [key for key in keys if not self._is_held(key)][:most]:
+                break
+        end = None if self.work.store.level >= rules.NAMED_TIMERS else 2
+        return [[key, _ms(self[key].due), "", self[key].command][:end] for key in keys]
+
+    def _commands(self) -> Iterator[str]:
+        """The commands that timers wait for."""
+        low = ""
+        while found := self._by_command.values(low, limit=1):
+            yield found[0].command
+            low = found[0].command + "\0"
 
     def orphans(self) -> Iterator[tuple[str, int]]:
         """The commands that this class lacks, and how many timers wait for each."""
-        low = ""
-        while found := self._by_command.values(low, limit=1):
-            command = found[0].command
+        for command in self._commands():
             if command not in self._writes:
                 yield command, self._by_command.count(command, command)
-            low = command + "\0"
+
+    # For operators
+
+    def _held_keys(self) -> list[str]:
+        """The keys with a hold of their own, which outlasts a timer that the program cancels."""
+        prefix, holds = hold_name(self.title, ""), holds_of(self.work.databases)
+        return [name.removeprefix(prefix) for name in holds if name.startswith(prefix)]
+
+    def counts(self) -> dict[str, Any]:
+        """How many timers there are, how many have failed, and how many are held."""
+        failing = sum(self._by_command.count((one, 1), one) for one in self._commands())
+        is_all = ALL in holds_of(self.work.databases)
+        return {
+            "field": self.title, "waiting": len(self), "failing": failing,
+            "held": len(self) if is_all else len(self._held_keys()), "all_held": int(is_all),
+        }  # fmt: skip
+
+    def listing(self, which: str) -> dict[str, Any]:
+        """A page of timers: the FAILING ones, the HELD ones, or those that follow a cursor."""
+        cursor = None
+        if which.upper() == "HELD":
+            keys = self._held_keys()
+        elif which.upper() == "FAILING":
+            keys = []
+            for one in self._commands():
+                keys += self._by_command.keys((one, 1), one, limit=PAGE_TIMERS - len(keys))
+        else:
+            page = self._by_due.page_items(after=which, limit=PAGE_TIMERS)
+            keys, cursor = [key for key, _ in page.items], page.next
+        return {"timers": [*map(self._shown, keys)], "next": cursor}
+
+    def _shown(self, key: str) -> dict[str, Any]:
+        shown = {"key": key[:KEY_LENGTH_SHOWN], "held": int(self._is_held(key))}
+        if (timer := self.get(key)) is not None:
+            due = timer.due.isoformat(timespec="milliseconds")
+            shown.update(command=timer.command, due=due, failures=timer.failures, error=timer.error)
+        return shown
 
 
 class LaterCalls:
@@ -186,12 +244,12 @@ class LaterCalls:
 
 
 def firing(field: str) -> Callable[..., bool]:
-    """The hidden write of a machine that has timers in this field."""
+    """The hidden write of a machine that has timers in this field. `command` is for log readers."""
 
-    def fire(self: Any, key: str, due_ms: int, error: str = "") -> bool:
+    def fire(self: Any, key: str, due_ms: int, error: str = "", command: str = "") -> bool:
         """Runs a timer that is due."""
         table: TimerTable = vars(self)[field]
-        return table.fire(self, key, due_ms, error)
+        return table.fire(self, key, due_ms, error, command)
 
     return fire
 

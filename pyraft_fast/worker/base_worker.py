@@ -20,6 +20,7 @@ from pyraft_fast._commands.admin import (
     memory,
     raft_control,
     sentinel,
+    timers,
 )
 from pyraft_fast._commands.admin.host import AdminHost
 from pyraft_fast._commands.data import eviction, once, pubsub
@@ -91,7 +92,7 @@ class BaseWorker(Worker):
         super().__init__(addr)
         for module in (
             acl, run_as, cluster, command, config, copies, eviction, info, machine_state, memory,
-            once, pubsub, raft_control, sentinel,
+            once, pubsub, raft_control, sentinel, timers,
         ):  # fmt: skip
             self.handler.update(module.COMMANDS.table())
         self.handler.update(COMMANDS.table())

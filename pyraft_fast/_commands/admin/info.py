@@ -28,6 +28,7 @@ are:
 - Upgrades: level (agreed), level_known (by this release), and the handler names in commands_refused
   and versions_needed; see `_server.upgrades.versions`.
 - machines: dicts with the name, version and items of each typed machine.
+- timers: dicts with the counts of each field of timers; see `MachineVersions.timer_counts`.
 - clock_off_ms: how far this machine's clock is ahead of the cluster's.
 - wal: a dict of plain values, shown as wal_<name>.
 - command_stats: call statistics by command. other_stats covers calls that reached no handler; see
@@ -383,7 +384,8 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     ):  # fmt: skip
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]
-    for title, listed in (("peer", others), ("machine", info.get("machines", []))):
+    machines, timers = info.get("machines", []), info.get("timers", [])
+    for title, listed in (("peer", others), ("machine", machines), ("timers", timers)):
         for at, one in enumerate(listed):
             shown = ",".join(f"{name}={value}" for name, value in one.items())
             lines.append((f"raft_{title}{at}", shown))

@@ -60,3 +60,6 @@ CARRIED_RULES: Final = 5  # RAFT.AS can carry the rules of a user whom only one 
 ISOLATED_SCRIPTS: Final = 5  # each run of a script starts from the same heap
 FIELD_EDITS: Final = 5  # a slot move sends single fields of a hash whose fields expire
 HUGE_COUNTS: Final = 5  # the RANK and COUNT of LPOS may add up to more than 64 bits
+
+# Level 6, release 0.6
+NAMED_TIMERS: Final = 6  # the call that runs a timer names its command; RAFT.TIMER can hold it

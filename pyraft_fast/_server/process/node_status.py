@@ -56,7 +56,7 @@ def _part_of(role: str, nid: str, members: list[MemberInfo]) -> str:
 
 
 def _statistics(service: NodeService) -> dict[str, object]:
-    """Return client, command and memory statistics. The command statistics are live objects."""
+    """Return statistics of clients, commands, memory and timers. Those of commands are live."""
     shard = service.shard
     return {
         **shard.memory.info(),
@@ -65,6 +65,7 @@ def _statistics(service: NodeService) -> dict[str, object]:
         "evicted_clients": service.front.stats.evicted,
         "command_stats": shard.rows.command_stats,
         "other_stats": (shard.rows.unknown, shard.proposer.refused),
+        "timers": service.timers.counts,
         "tracking_clients": len(service.host.store.changes.tracking.clients),
     }
 

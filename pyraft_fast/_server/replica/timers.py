@@ -45,6 +45,7 @@ class TimerDriver:
         self._overdue: set[tuple[Any, ...]] = set()  # as a follower saw it a second ago
         self._warned: set[str] = set()
         self._warn_at = 0.0
+        self.counts: list[dict[str, Any]] = []  # for INFO, at most a second old
         machines.watch_timers(self._changed)
 
     def lead(self, leads: bool) -> None:
@@ -57,6 +58,7 @@ class TimerDriver:
         """Warn about timers that cannot run, and look for those that nobody has run."""
         with self._host.data_lock:
             orphans = self._machines.orphaned_timers()
+            self.counts = self._machines.timer_counts()
         for name in orphans.keys() - self._warned:
             self._host.log_warn(orphans[name])
         self._warned = {*orphans}
@@ -100,12 +102,12 @@ class TimerDriver:
             self._submit([*words], answer)
 
     def _answered(self, words: Words, answer: Future) -> None:
-        error = answer.value
-        if isinstance(error, Exception) and not isinstance(error, Unavailable) and len(words) == 3:
+        error, is_attempt = answer.value, not any(words[3:4])
+        if isinstance(error, Exception) and not isinstance(error, Unavailable) and is_attempt:
             # Its write was undone, so a second one has to record the failure.
             text = str(error).removeprefix(f"handler {words[0]!r} failed: ")
             text = printable(text[:ERROR_LENGTH_MAX]) or type(error).__name__
-            self._fire([[*words, text]])
+            self._fire([[*words[:3], text, *words[4:]]])
             if self._loop.time() >= self._warn_at:
                 self._warn_at = self._loop.time() + WARN_SECONDS
                 self._host.log_warn(f"{words[0]}[{words[1]!r:.100}] failed, and is kept: {text}")

@@ -73,6 +73,11 @@ def _groups(name: str) -> Callable[[NodeInfo], Samples]:
     return read
 
 
+def _timers(name: str) -> Callable[[NodeInfo], Samples]:
+    """Return a reader for one number per field of timers."""
+    return lambda info: [((one["field"],), one[name]) for one in info["timers"]]
+
+
 def _services(info: NodeInfo) -> Samples:
     services = info.get("services", {}).items()
     return [((service, name), value) for service, own in services for name, value in own.items()]
@@ -197,6 +202,18 @@ MEASURES: Final = (
     Measure(
         "pyraft_commands_suspended", GAUGE, "Handlers and scripts that a repair has suspended.",
         lambda info: [((), len(info["commands_suspended"]))],
+    ),
+    Measure(
+        "pyraft_timers_waiting", GAUGE, "Timers in a field of a machine.", _timers("waiting"),
+        ("field",),
+    ),
+    Measure(
+        "pyraft_timers_failing", GAUGE, "Timers whose last attempt failed.", _timers("failing"),
+        ("field",),
+    ),
+    Measure(
+        "pyraft_timers_held", GAUGE, "Timers that are held until RAFT.TIMER RELEASE.",
+        _timers("held"), ("field",),
     ),
     # Clients and commands
     Measure("pyraft_clients", GAUGE, "Connected clients.", _read("connected_clients")),

@@ -97,6 +97,9 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append(f"Data were repaired: {info['last_repair']}.")
     if info["commands_suspended"]:
         found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")
+    for kind in ("failing", "held"):
+        if fields := [one["field"] for one in info["timers"] if one[kind]]:
+            found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")
     down = [one["nid"] for one in info["members"] if _is_down(one)]
     if lost := set(down).intersection(info["voters"]):
         voters = len(info["voters"])

@@ -89,11 +89,24 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
             )
         if int(one.get("raft_repairs_uncleared") or 0):
             problems.append(f"data were repaired: {one.get('raft_last_repair', '')}")
+    # Members count at different moments, and some may lack the machine. One per field is enough.
+    timers = {one["field"]: one for info in infos.values() for one in _listed(info, "raft_timers")}
+    problems += [problem for one in timers.values() for problem in _timer_problems(one)]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems])]
     if refusing and len(refusing) == len(infos):
         status["health"] = "unavailable"
     elif problems and status["health"] == "healthy":
         status["health"] = "degraded"
+
+
+def _timer_problems(counts: Info) -> Iterator[str]:
+    field = counts["field"]
+    if counts["all_held"] == "1":
+        yield "all timers are held; RAFT.TIMER RELEASE lets them run"
+    for kind in ("failing",) if counts["all_held"] == "1" else ("failing", "held"):
+        if count := int(counts[kind]):
+            timers = "1 timer is" if count == 1 else f"{count:,} timers are"
+            yield f"{timers} {kind}; see RAFT.TIMERS {field} {kind.upper()}"
 
 
 def _parse(text: str) -> Info:

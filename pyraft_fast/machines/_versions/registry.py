@@ -108,13 +108,24 @@ class Registry(MachineVersions):
     def watch_timers(self, changed: Callable[[], object]) -> None:
         self._work.on_timers = changed
 
-    def _read_timers(self, look: Callable[[Any], Iterable[Any]]) -> list[tuple[str, Any]]:
-        """The results of `look` for each field of timers, with the name of its hidden write."""
+    def timers_changed(self) -> None:
+        """Have the leader look for its next timer again."""
+        self._work.on_timers()
+
+    def _read_timers(
+        self, look: Callable[[Any], Iterable[Any]], is_strict: bool = False
+    ) -> list[tuple[str, Any]]:
+        """The results of `look` for each field of timers, with the name of its hidden write.
+
+        A field that this node cannot read now is left out, or with `is_strict`, raises TryAgain.
+        """
         found: list[tuple[str, Any]] = []
         for lineage in self.lineages.values():
             if not any(one.shape.timers for one in lineage.releases.values()):
                 continue
             release = None if lineage.conflict else lineage.releases.get(lineage.active)
+            if release is None and is_strict:
+                raise TryAgain(lineage.conflict or f"{lineage.name} is not migrated yet")
             if release is None:
                 continue
             for field, method in release.shape.timers.items():
@@ -122,7 +133,8 @@ class Registry(MachineVersions):
                 try:
                     found += [(method.name, one) for one in look(release.tables[field])]
                 except TryAgain:  # they are still being indexed
-                    continue
+                    if is_strict:
+                        raise
                 finally:
                     self._work.end()
         return found
@@ -137,6 +149,19 @@ class Registry(MachineVersions):
             "of this program; they fail and are kept until it is back or they are cancelled"
             for name, (command, count) in self._read_timers(lambda table: table.orphans())
         }
+
+    def timer_counts(self, is_strict: bool = False) -> list[dict[str, Any]]:
+        return [one for _, one in self._read_timers(lambda table: [table.counts()], is_strict)]
+
+    def list_timers(self, field: str, which: str = "") -> Any:
+        """The reply to RAFT.TIMERS for one field. Raises CommandError or TryAgain."""
+
+        def look(table: Any) -> list[Any]:
+            return [table.listing(which)] if table.title == field else []
+
+        for _, page in self._read_timers(look, is_strict=True):
+            return page
+        raise CommandError(f"{field!r:.100} is not a field of timers; RAFT.TIMERS lists those")
 
     def machine_of(self, command: str) -> str:
         return self._owners[command].name if command in self._owners else ""

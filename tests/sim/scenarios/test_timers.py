@@ -88,6 +88,42 @@ def test_timers_run_while_the_leader_has_a_program_without_them() -> None:
         assert cluster.leader() is leader and lateness(cluster)[0] > 1
 
 
+def test_a_hold_outlasts_snapshots_restarts_and_failovers() -> None:
+    with Cluster(machines=[Alarms]) as cluster:
+        cluster.client().call("alarms.plan", 1, 1)
+        cluster.client(cluster.follower()).call("raft.timer", "hold")
+        for node in cluster.nodes:
+            cluster.client(node).call("save")
+        cluster.kill(*cluster.nodes)
+        for node in cluster.nodes:
+            cluster.start(node)
+        cluster.wait_ready()
+        cluster.leader().kill()
+        cluster.run(5)
+        client = cluster.client(cluster.leader())
+        assert client.call("alarms.lateness") == [[]]
+        assert client.info()["raft_timers0"].endswith("waiting=1,failing=0,held=1,all_held=1")
+        client.call("raft.timer", "release")
+        cluster.run(0.1)
+        assert len(client.call("alarms.lateness")[0]) == 1
+
+
+@pytest.mark.parametrize("words", [["hold"], ["cancel", "all", "alarms.timers"]])
+def test_no_timer_runs_after_it_was_held_or_cancelled(words: list[str]) -> None:
+    with Cluster(machines=[Alarms]) as cluster:
+        client = cluster.client(cluster.follower())
+        for reply in [client.send("alarms.plan", id, 0.2 + id / 5000) for id in range(300)]:
+            reply.result()
+        cluster.run_until(
+            lambda: bool(cluster.leader().host.store.databases.enter("alarms.late").data)
+        )
+        # The leader has results for further timers on their way.
+        replies = [client.send("raft.timer", *words), client.send("alarms.lateness")]
+        assert not replies[0].error and [] in (then := replies[1].result())
+        cluster.run(3)
+        assert client.call("alarms.lateness") == then
+
+
 class Scores(Machine):
     points: dict[int, int]
     ranks: Index[int] = Index("points", unique=True)

@@ -115,6 +115,11 @@ def test_health_follows_from_members_and_groups(
 FULL = {"raft_writes_refused": "its disk is full"}
 
 
+def timers(failing: int, held: int, all_held: int) -> dict[str, str]:
+    counts = f"field=a.b,waiting=3,failing={failing},held={held},all_held={all_held}"
+    return {"raft_timers0": counts}
+
+
 @pytest.mark.parametrize(
     ("first", "second", "health", "said"),
     [
@@ -129,6 +134,10 @@ FULL = {"raft_writes_refused": "its disk is full"}
             "degraded",
             "repaired: why",
         ),
+        ({}, timers(0, 0, 0), "healthy", ""),
+        ({}, timers(2, 0, 0), "degraded", "2 timers are failing; see RAFT.TIMERS a.b FAILING"),
+        ({}, timers(0, 1, 0), "degraded", "1 timer is held; see RAFT.TIMERS a.b HELD"),
+        ({}, timers(0, 0, 1), "degraded", "all timers are held; RAFT.TIMER RELEASE"),
     ],
 )
 def test_healthy_means_that_writes_work(first: Any, second: Any, health: str, said: str) -> None:

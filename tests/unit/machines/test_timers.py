@@ -12,6 +12,7 @@ import pytest
 from pydantic import PositiveInt
 
 from pyraft_fast import Machine, Timers, read, write
+from pyraft_fast._commands.admin import timers as admin
 from pyraft_fast._server.replica.timers import BATCH_TIMERS_MAX
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._timers import Timer
@@ -176,6 +177,103 @@ def test_a_call_for_a_timer_that_has_run_or_is_not_due_does_nothing(cluster: Clu
     assert cluster.command(*call) == 0
     cluster.pass_time(61)
     assert (cluster.command(*call), cluster[Desk].names()) == (0, ["a"])
+
+
+def keys(cluster: Cluster, *which: str) -> list[str]:
+    return [one["key"] for one in cluster.command("raft.timers", "desk.timers", *which)["timers"]]
+
+
+def test_a_hold_on_all_timers_lasts_until_it_is_released(cluster: Cluster) -> None:
+    cluster[Desk].plan("a", 60)
+    ((*call,),) = cluster.node.machines.versions.earliest_timers(0, 1)
+    cluster.command("raft.timer", "hold")
+    cluster[Desk].plan("b", 70)
+    cluster.restart()
+    cluster.change_leader()
+    cluster.pass_time(100)
+    assert (cluster.command(*call), cluster[Desk].names()) == (0, [])
+    assert cluster.command("raft.timers") == [
+        {"field": "desk.timers", "waiting": 2, "failing": 0, "held": 2, "all_held": 1}
+    ]
+    cluster.command("raft.timer", "release")
+    cluster.pass_time(0.01)
+    assert cluster[Desk].names() == ["a", "b"]
+
+
+def test_a_single_hold_stays_with_its_key_and_holds_up_no_other(cluster: Cluster) -> None:
+    desk = cluster[Desk]
+    for at, name in enumerate("abc", 1):
+        desk.plan(name, 10 * at, name)
+    for words in (["hold"], ["hold", "desk.timers", "a"], ["release"]):
+        cluster.command("raft.timer", *words)
+    desk.cancel("a")
+    assert keys(cluster, "held") == ["a"]
+    desk.plan("again", 1, "a")
+    cluster.pass_time(30)
+    assert desk.names() == ["b", "c"]
+    cluster.command("raft.timer", "release", "desk.timers", "a")
+    cluster.pass_time(0.01)
+    assert desk.names() == ["b", "c", "again"]
+
+
+def test_an_operator_finds_a_failing_timer_and_cancels_it(cluster: Cluster) -> None:
+    cluster[Desk].set_broken(True)
+    cluster[Desk].plan("secret", 1, "k")
+    cluster[Desk].plan("fine", 60, "l")
+    cluster.pass_time(1.5)
+    assert cluster.command("raft.timers")[0]["failing"] == 1
+    (shown,) = cluster.command("raft.timers", "desk.timers", "failing")["timers"]
+    assert (shown["key"], shown["command"], shown["error"]) == ("k", "ring", "ValueError: no bell")
+    assert "secret" not in str(shown)
+    cluster.command("raft.timer", "hold", "desk.timers", "k")
+    cluster.command("raft.timer", "cancel", "desk.timers", "k")
+    assert (keys(cluster), keys(cluster, "failing"), keys(cluster, "held")) == (["l"], [], [])
+
+
+def test_many_timers_are_listed_and_cancelled_in_parts(monkeypatch: Any, cluster: Cluster) -> None:
+    monkeypatch.setattr(admin, "CANCELLED_MAX", 100)
+    monkeypatch.setattr(admin, "HOLDS_MAX", 1)
+    cluster[Desk].plan_many(150)
+    cursor = cluster.command("raft.timers", "desk.timers")["next"]
+    first, rest = keys(cluster), keys(cluster, cursor)
+    assert len(first) == 100 and first + rest == [*cluster[Desk].waiting()]
+    cluster.command("raft.timer", "hold", "desk.timers", first[0])
+    with pytest.raises(CommandError, match="held already"):
+        cluster.command("raft.timer", "hold", "desk.timers", first[1])
+    for done in ({"cancelled": 100, "left": 50}, {"cancelled": 50, "left": 0}):
+        assert cluster.command("raft.timer", "cancel", "all", "desk.timers") == done
+    cluster.pass_time(61)
+    assert (cluster[Desk].names(), keys(cluster), keys(cluster, "held")) == ([], [], [])
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("raft.timer cancel desk.timers", "syntax"),
+        ("raft.timer hold desk.timers", "syntax"),
+        ("raft.timer hold desk.timers other", "has no timer 'other'"),
+        ("raft.timer release desk.timers k", "no hold of its own"),
+        ("raft.timer cancel desk is_broken", "has no timer"),
+        ("raft.timer cancel all desk", "has no timers"),
+        ("raft.timer cancel all @machines", "has no timers"),
+        ("raft.timers desk.rung", "not a field of timers"),
+        ("raft.timers desk.timers faling", "not a cursor"),
+    ],
+)
+def test_a_mistaken_command_changes_nothing(cluster: Cluster, words: str, message: str) -> None:
+    cluster[Desk].set_broken(False)
+    cluster[Desk].plan("a", 60, "k")
+    with pytest.raises(CommandError, match=message):
+        cluster.command(*words.split())
+    cluster.pass_time(60)
+    assert cluster[Desk].names() == ["a"]
+
+
+@pytest.mark.parametrize(("level", "rest"), [(5, []), (6, ["", "ring"])])
+def test_the_call_names_its_command_once_all_nodes_know_that(level: int, rest: list[str]) -> None:
+    run = Bench(Desk, level=level)
+    run(lambda desk: desk.plan("a", 60, "k"))
+    assert run.versions.earliest_timers(0, 1) == [["desk.timers", "k", 60_000, *rest]]
 
 
 class Smaller(Machine, name="desk"):

@@ -32,9 +32,20 @@ CASES = {
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
 @pytest.mark.parametrize("case", CASES)
 def test_critical_alerts_fire_only_in_their_cases(tmp_path: Path, case: str) -> None:
-    series, alert = CASES[case]
+    check(tmp_path, "critical", *CASES[case])
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
+@pytest.mark.parametrize(("values", "alert"), [("1x20", "PyraftTimerFailing"), ("0x13 1x6", None)])
+def test_a_timer_that_keeps_failing_raises_a_warning(
+    tmp_path: Path, values: str, alert: str | None
+) -> None:
+    check(tmp_path, "warning", {"up": WELL, "pyraft_timers_failing": values}, alert)
+
+
+def check(tmp_path: Path, severity: str, series: dict[str, str], alert: str | None) -> None:
     expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
-    query = 'count by (alertname) (ALERTS{severity="critical",alertstate="firing"})'
+    query = f'count by (alertname) (ALERTS{{severity="{severity}",alertstate="firing"}})'
     test = {
         "interval": "1m",
         "input_series": [

@@ -43,6 +43,7 @@ def info(**others: Any) -> dict[str, Any]:
         "role": "leader", "serving": True, "term": 2, "voters": ["1", '2"\n', "3"],
         "voters_reached": 2, "members": members, "commit_index": 9, "index": 8, "clock_off_ms": -20,
         "digests_differing": [], "repairs_uncleared": 0, "commands_suspended": [],
+        "timers": [{"field": "shop.timers", "waiting": 3, "failing": 1, "held": 0}],
         "connected_clients": 1, "clients_max": 100, "waiting_clients": 0,
         "connections_total": 4, "connections_rejected": 0, "input_bytes": 10, "output_bytes": 20,
         "command_stats": {"get": stats, "set": other}, "other_stats": (), "reads_local": 3,
@@ -74,6 +75,7 @@ def test_info_fields_come_out_as_numbers_in_base_units() -> None:
     assert found["pyraft_member_silence_seconds", '2"\n'] == 1.5
     assert ("pyraft_member_silence_seconds", "3") not in found  # never heard from
     assert found["pyraft_start_time_seconds", ""] == 990
+    assert found["pyraft_timers_failing", "shop.timers"] == 1
 
 
 def test_histograms_are_cumulative_and_end_with_all() -> None:

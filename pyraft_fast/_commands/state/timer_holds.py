@@ -1,0 +1,40 @@
+"""The holds that an operator has put on the timers of machines. They are replicated state.
+
+A hold names a timer's field and key, or else covers all timers. Nothing here needs the program's
+classes, since a node or a tool may lack them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.databases import Databases
+
+HOLDS: Final = "@timers"  # a store, whose keys are ALL and the results of `hold_name`
+ALL: Final = "*"
+_TIMER_FIELDS: Final = frozenset({"command", "arguments", "due", "failures", "error"})
+
+
+def hold_name(field: str, key: str) -> str:
+    """The name of one timer's hold. A field, such as "shop.timers", has no spaces."""
+    return f"{field} {key}"
+
+
+def holds_of(databases: Databases) -> Collection[str]:
+    """The names of the holds in force."""
+    return databases.enter(HOLDS).data if HOLDS in databases else ()
+
+
+def is_timer(title: object, stored: object) -> bool:
+    """Whether a value in the store with this title is a machine's timer."""
+    if not (isinstance(title, str) and isinstance(stored, bytes)) or "@" in title:
+        return False
+    try:
+        fields = msgspec.msgpack.decode(stored, type=dict[str, msgspec.Raw])
+    except (msgspec.DecodeError, UnicodeError):
+        return False
+    return "." in title and fields.keys() == _TIMER_FIELDS
