@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import Agreement, read_agreement
@@ -65,10 +65,10 @@ def has_log(folder: str, nid: str) -> bool:
     return bool(names.segments(os.listdir(folder), nid)) and not is_blank(OS_DISK, folder, nid)
 
 
-def put_beside(path: str, folder: str, nid: str) -> str:
+def put_beside(path: str, folder: str, nid: str, edit: Callable[[Items], Items] = iter) -> str:
     """Write a new cluster's first snapshot, and return the backup's fingerprint.
 
-    Raises StorageError if `path` is not a snapshot.
+    Its items pass through `edit`. Raises StorageError if `path` is not a snapshot.
     """
     top = _top(path)
     if top.lstrip().startswith(_TEXT_STARTS):
@@ -81,7 +81,7 @@ def put_beside(path: str, folder: str, nid: str) -> str:
         now = meta.time_ms + agreement.shift_ms
         items = _by_the_wall(refuse_part(path, snapshot.read_items(path)), agreement.shift_ms)
         items = advance_counters(items, agreement, max(time.time_ns() // 1000, now * 1000))
-    _write(items, now, folder, nid)
+    _write(edit(items), now, folder, nid)
     return _fingerprint(path)
 
 
@@ -102,10 +102,10 @@ def _write(items: Items, now: int, folder: str, nid: str) -> None:
     snapshot.write_snapshot(target, head, items)
 
 
-def restore(path: str, folder: str, nid: str) -> None:
+def restore(path: str, folder: str, nid: str, edit: Callable[[Items], Items] = iter) -> None:
     """Prepare a node's next start from this backup. Raises StorageError."""
     refuse_old_groups(folder)
-    message = put_beside(path, folder, nid)
+    message = put_beside(path, folder, nid, edit)
     mark = names.joined(folder, names.restore_name(nid))
     try:
         replace_file(OS_DISK, mark, [message.encode()])

@@ -25,6 +25,7 @@ from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast._storage.manifest import forget_log
 from pyraft_fast._storage.snapshot import snapshot_path
 from pyraft_fast._tools.data.inputs import read_top, unpacked
+from pyraft_fast._tools.data.restored_timers import RestoredTimers
 from pyraft_fast._tools.data.rewind import NEVER, find_moment, write_moment
 from pyraft_fast._tools.data.timeline import TIME_HELP, open_history, read_time, shown_time
 from pyraft_fast.errors import ConfigError, StartError, StorageError
@@ -52,6 +53,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     folder, nid = args.folder, socket.gethostname() if args.nid == "HOSTNAME" else args.nid
+    args.timers = RestoredTimers(args.hold_timers or min(args.before_index, args.until) < NEVER)
     if os.path.isdir(args.file):
         nid, what = _restore_moment(args, nid, err)
     else:
@@ -65,12 +67,12 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
                 raise ConfigError("name the node to restore with -i, as in -i 1")
             _refuse_redis(path)
             with _empty_node(folder, nid):
-                restore(path, folder, nid)
+                restore(path, folder, nid, args.timers.edit)
         what = args.file
     words = ["pyraft-fast", "-i", nid, "-a", "IP:PORT", "--dir", folder]
     out.write(
         f"The next start of node {nid} in {folder} begins a new cluster with {what}:\n"
-        f"  {shlex.join(words)}\n"
+        f"  {shlex.join(words)}\n{args.timers.notice()}"
     )
     return 0
 
@@ -88,7 +90,7 @@ def _restore_moment(args: argparse.Namespace, nid: str | None, err: TextIO) -> t
         path = snapshot_path(args.folder, nid, 0, moment.last) + names.TEMPORARY
         try:
             write_moment(past, moment, args.program, args.accept_changes, path)
-            restore(path, args.folder, nid)
+            restore(path, args.folder, nid, args.timers.edit)
         except StorageError as error:
             raise type(error)(str(error).replace(f"{path} holds", f"{args.file} holds")) from None
         finally:
@@ -121,6 +123,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--dir", dest="folder", default=".", help="folder of the node's files")
     add("--program", metavar="FILE", help="your program, if the log needs its handlers")
     add("--accept-changes", action="store_true", help="use it even if its code has changed")
+    add("--hold-timers", action="store_true", help="hold all timers, as the next two flags do")
     add = parser.add_mutually_exclusive_group().add_argument
     add("--before-index", type=int, default=NEVER, metavar="N", help="stop before this log entry")
     add(
