@@ -407,8 +407,8 @@ class RaftNode(NodeContextManager):
         if not self.settings.load:
             self.log_warn(
                 f"this node has files in {self.settings.folder} and continues with them; "
-                f"{filename} is not loaded. To start over from it, stop all nodes and empty their "
-                "folders"
+                f"{filename} is not loaded. To start over from it, stop all nodes and move their "
+                "folders away"
             )
         return bool(self.settings.load)
 
