@@ -81,6 +81,13 @@ groups:
           summary: "{{ $labels.instance }} refuses a handler or script that had different results on different nodes"
           description: pyraft-fast status names it. Deploy corrected code, or send RAFT.REPAIR RESUME once the cause is gone.
 
+      - alert: PyraftCommandIsolated
+        expr: max by (job) (pyraft_commands_isolated) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A write or timer of a machine has crashed its process, or has reached its time limit
+          description: pyraft-fast status names it, and the leader's log says what happened. Restart any node that hangs, and deploy corrected code.
+
       - alert: PyraftTimerFailing
         expr: max by (job, field) (pyraft_timers_failing) > 0
         for: 5m

@@ -1,12 +1,14 @@
 # cython: language_level=3, autotestdict=False
-"""System calls: clocks, wakeups, sending, returning memory, and the exit status.
+"""System calls: clocks, wakeups, sending, returning memory, crashes, and the exit status.
 
 A wakeup is a descriptor. Two signals in a row wake its reader once. Callers import these functions
 by name, which lets the simulator replace them.
 """
 
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
+from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.exc cimport PyErr_SetFromErrno
+from cpython.object cimport PyObject
 from libc.errno cimport EAGAIN, errno
 from libc.stdint cimport uint64_t
 from posix.unistd cimport read, write
@@ -51,7 +53,43 @@ cdef extern from *:
         exit_owner = getpid();
         return 0;
     }
+
+    #include <pthread.h>
+    #include <signal.h>
+    static volatile unsigned char *volatile crash_flag;
+
+    /* The first process of a container takes all others with it, so give them time to look. */
+    static void on_crash(int number) {
+        struct timespec pause = {0, 250 * 1000 * 1000};
+        if (crash_flag) {
+            *crash_flag = 1;
+            nanosleep(&pause, NULL);
+        }
+        raise(number);
+    }
+
+    static void forget_crash_flag(void) { crash_flag = NULL; }
+
+    static void set_crash_flag(unsigned char *flag) {
+        static const int numbers[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
+        static int is_installed;
+        crash_flag = flag;
+        if (is_installed)
+            return;
+        is_installed = 1;
+        pthread_atfork(NULL, NULL, forget_crash_flag);
+        for (size_t at = 0; at < sizeof(numbers) / sizeof(*numbers); at++) {
+            struct sigaction action;
+            if (sigaction(numbers[at], NULL, &action) == 0 && action.sa_handler == SIG_DFL) {
+                action.sa_handler = on_crash;
+                action.sa_flags = SA_RESETHAND;
+                sigaction(numbers[at], &action, NULL);
+            }
+        }
+    }
     """
+    void set_crash_flag(unsigned char* flag) noexcept
+    int PyThreadState_SetAsyncExc(unsigned long thread, PyObject* kind)
     void give_back() noexcept nogil
     int leave_with(int status) noexcept
 
@@ -135,3 +173,23 @@ def exit_with(int status):
     """
     if leave_with(status) < 0:
         raise RuntimeError("Python has no room for another function at its exit")
+
+
+def report_crashes(memory):
+    """Until this is called with None, a fatal signal sets the first byte of `memory`.
+
+    The process then dies a quarter of a second later. Signals that the program handles are left
+    alone. The caller must keep `memory` alive.
+    """
+    cdef Py_buffer view
+    if memory is None:
+        set_crash_flag(NULL)
+    else:
+        PyObject_GetBuffer(memory, &view, PyBUF_WRITABLE)
+        set_crash_flag(<unsigned char*> view.buf)
+        PyBuffer_Release(&view)
+
+
+def interrupt(unsigned long thread, kind):
+    """Raise an exception of this class in a thread when it next runs Python code. None cancels."""
+    PyThreadState_SetAsyncExc(thread, NULL if kind is None else <PyObject*> kind)

@@ -642,6 +642,17 @@ class Settings:
             "raft-replace-after",
         ),
     ] = 0
+    write_seconds_max: Annotated[
+        int,
+        Setting(
+            "--write-timeout",
+            "SECONDS",
+            "interrupt a write or timer of a machine that has run for this long",
+            number(1, 86_400, "seconds"),
+            "raft-write-timeout",
+            changes=True,
+        ),
+    ] = 60
     slow_us: Annotated[
         int,
         Setting(

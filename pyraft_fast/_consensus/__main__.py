@@ -53,6 +53,7 @@ class ConsensusProcess:
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         await watch_parent(self._parent_pid)
+        self._parent.orphaned()
 
     async def _connect(self) -> None:
         loop = asyncio.get_running_loop()

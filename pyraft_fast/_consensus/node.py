@@ -8,6 +8,7 @@ cluster are dropped, and requested again later with RESEND.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import random
 from collections.abc import Callable, Coroutine
@@ -15,6 +16,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyraft_fast._config.settings import Settings
+from pyraft_fast._consensus.call_watch import CallWatch
 from pyraft_fast._consensus.clock import ClusterClock
 from pyraft_fast._consensus.driver import Driver, DriverParts
 from pyraft_fast._consensus.event_loop import poller_of
@@ -61,6 +63,7 @@ from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.transfer import is_unready
 from pyraft_fast._raft.work import RaftConfig, Role
 from pyraft_fast._serialization import convert
+from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast.errors import (
     ClusterDown,
@@ -116,6 +119,7 @@ class ConsensusNode:
         self._settings = settings
         self._lock = lock
         self._watch: FileWatch | None = None
+        self._call_watch: CallWatch | None = None
         self._parent = parent
         self._system = system
         self._rng = system.new_rng()
@@ -279,6 +283,10 @@ class ConsensusNode:
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
         self._poller.add_wakeup(self._wakeup, driver.wake)
+        path = names.joined(self._settings.folder, names.mark_name(self.nid))
+        with contextlib.suppress(OSError):  # only programs with machines have one
+            mark = self._system.map_mark(path, False)
+            self._call_watch = CallWatch(mark, driver, partial(self.digests, ""))
 
     def _report_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
         file = snapshot if isinstance(snapshot, SnapshotFile) else None
@@ -375,6 +383,11 @@ class ConsensusNode:
         if self._driver is not None:
             self._driver.readiness.sent(note)
             send_note(self.links, self._driver.raft.membership, nid, note)
+
+    def serving_died(self) -> None:
+        """This process is about to exit, because the serving process is gone."""
+        if self._call_watch is not None:
+            self._call_watch.serving_died()
 
     def _answer_later(self, request_id: int, work: Coroutine[Any, Any, None]) -> None:
         if self._driver is None:

@@ -43,6 +43,7 @@ class PipeHost(Protocol):
     def entries(self, request_id: int, index: int) -> None: ...
     def leave(self, request_id: int, hands_over: bool) -> None: ...
     def digests(self, nid: str, note: bytes) -> None: ...
+    def serving_died(self) -> None: ...
 
 
 class ParentPipe(asyncio.BufferedProtocol):
@@ -76,10 +77,18 @@ class ParentPipe(asyncio.BufferedProtocol):
         self._transport = cast(asyncio.Transport, transport)
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._exit(EXIT_ORPHAN)
+        self.orphaned()
 
     def eof_received(self) -> bool:
-        self._exit(EXIT_ORPHAN)
+        self.orphaned()
+
+    def orphaned(self) -> NoReturn:
+        """Exit, because the serving process is gone."""
+        try:
+            if self._served is not None:
+                self._served.serving_died()
+        finally:
+            self._exit(EXIT_ORPHAN)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._decoder.get_buffer(sizehint)
@@ -230,7 +239,6 @@ def _where(error: BaseException) -> str:
 
 
 async def watch_parent(parent_pid: int) -> None:
-    """End this process when another one has become its parent."""
+    """Return when another process has become this one's parent."""
     while os.getppid() == parent_pid:
         await asyncio.sleep(ORPHAN_SECONDS)
-    os._exit(EXIT_ORPHAN)

@@ -104,13 +104,7 @@ class Child:
     def how(self) -> str:
         """Describe how it exited, for a log message."""
         status = self.poll()
-        if status is None:
-            return "it still runs"
-        if status < 0:
-            with contextlib.suppress(ValueError):
-                return f"signal {signal.Signals(-status).name}"
-            return f"signal {-status}"
-        return f"exit status {status}"
+        return "it still runs" if status is None else describe_exit(status)
 
     def close(self) -> None:
         """Kill it if it is running, and close all connections. Views into the ring stay valid."""
@@ -121,6 +115,15 @@ class Child:
         self.mailbox.close()
         while self._wakeups:
             os.close(self._wakeups.pop())
+
+
+def describe_exit(status: int) -> str:
+    """An exit status, or -N for signal N, as text."""
+    if status >= 0:
+        return f"exit status {status}"
+    with contextlib.suppress(ValueError):
+        return f"signal {signal.Signals(-status).name}"
+    return f"signal {-status}"
 
 
 class PeerListener(socket.socket):

@@ -16,7 +16,9 @@ from random import Random
 from typing import Final, NoReturn
 
 from pyraft_fast._ipc import spawn
+from pyraft_fast._ipc.call_mark import Memory, map_mark
 from pyraft_fast._ipc.os_threads import start_ticker
+from pyraft_fast._ipc.sandbox import Sandbox
 from pyraft_fast._native import _system
 from pyraft_fast._storage.disk import OS_DISK, Disk
 
@@ -48,6 +50,8 @@ class System:
     wake: Callable[[int], None] = _system.wake  # see `ring`
     clear: Callable[[int], None] = _system.clear
     start_ticker: Callable[[Callable[[], bool], float], None] = start_ticker
+    map_mark: Callable[[str, bool], Memory] = map_mark
+    start_sandbox: Callable[..., Sandbox] = Sandbox
     yield_cpu: Callable[[], None] = os.sched_yield
     set_batch: Callable[[bool], None] = lambda is_batch: None  # only for a process of our own
     exit: Callable[[int], NoReturn] = os._exit

@@ -19,6 +19,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.discarded.dat                           the data that a repair replaced
     raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.promise                                 an election timeout above the default
+    raft_<nid>.call                                    the machine's write that is running
     raft_<nid>.users                                   the users as the node last knew them
     raft_<nid>.recover/                                the new files that `recover` builds
     raft_<nid>.recover-out, raft_<nid>.recover-in      its progress in swapping them in
@@ -129,6 +130,11 @@ def temporary_segment_name(nid: str, number: int) -> str:
 def clock_name(nid: str) -> str:
     """The name of the file that relates the log's time to this machine's current boot."""
     return f"raft_{quoted(nid)}.clock"
+
+
+def mark_name(nid: str) -> str:
+    """The name of the file that names the running write of a machine."""
+    return f"raft_{quoted(nid)}.call"
 
 
 def promise_name(nid: str) -> str:

@@ -105,6 +105,7 @@ class Machines:
         releases = lineage.releases.values()
         self._computer.codes[COMPUTED_STEP] = 0
         for release in releases:
+            self._computer.timer_writes.update(one.name for one in release.shape.timers.values())
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for part in (release.machine._fields, *release.tables.values()):
                 self._parts.setdefault(part.title, (lineage, {}))[1][release.version] = part
@@ -226,7 +227,7 @@ class Machines:
 
         run = CommandRun(
             self._work, machine, look.__name__, look, [], [], None, lambda value, _: value,
-            lambda words, nothing: _waiting(lineage, run, False, words, nothing), True, admit,
+            lambda words, nothing: _waiting(lineage, run, None, words, nothing), True, admit,
         )  # fmt: skip
         return lambda: run.read([look.__name__])
 
@@ -240,13 +241,14 @@ class Machines:
             return form.reply(value, run.is_typed)
 
         form, store = method.answer, self._node.store
+        computer = self._computer if method.is_write else None
         run = CommandRun(
             self._work, release.machine, method.name, method.positional,
             [one.form.kind if is_plain(one) else None for one in method.parameters],
             [_reader(method, one) for one in method.parameters],
             None if method.more is None else _reader(method, method.more),
             reply if form.has_replies else form.answer,
-            lambda words, nothing: _waiting(lineage, run, method.is_write, words, nothing),
+            lambda words, nothing: _waiting(lineage, run, computer, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
         if method.is_write and release.version > 1:
@@ -310,7 +312,7 @@ class Machines:
             def dry_run(node: Any, words: Words) -> Any:
                 if lineage.is_computed and not method.waits and name not in self._computer.idle:
                     return NotImplemented  # so that an ordinary write runs only once
-                return current(words).dry_run(words)
+                return self._computer.dry_run(current(words).dry_run, words)
 
             def read(node: Any, words: Words) -> Any:
                 if work.is_open and work.in_direct_read():
@@ -383,14 +385,15 @@ def _screen(method: Method) -> GapScreen | None:
 
 
 def _waiting(
-    lineage: Lineage, run: CommandRun, is_write: bool, words: Words, nothing: NothingYet
-) -> Wait:
+    lineage: Lineage, run: CommandRun, computer: MachineComputer | None, words: Words,
+    nothing: NothingYet,
+) -> Wait:  # fmt: skip
     """Block the caller until an item that the command looked at changes.
 
     Identical writes, and writes in the same line, take turns. Each is tried on this node's data
-    before it goes into the log.
+    before it goes into the log. A read has no `computer`.
     """
-    work = run.work
+    work, is_write = run.work, computer is not None
     if work.looks is None:
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
@@ -402,14 +405,14 @@ def _waiting(
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
         keys, nothing.seconds, run.answer(nothing.otherwise, work.is_exact), takes=is_write,
-        room=lambda key, value: int(_finds(run, is_write, words)), share=share,
+        room=lambda key, value: int(_finds(run, computer, words)), share=share,
     )  # fmt: skip
 
 
-def _finds(run: CommandRun, is_write: bool, words: Words) -> bool:
+def _finds(run: CommandRun, computer: MachineComputer | None, words: Words) -> bool:
     """Whether a blocked command could finish now."""
     try:
-        answer = run.dry_run(words) if is_write else run.read(words)
+        answer = run.read(words) if computer is None else computer.dry_run(run.dry_run, words)
     except Exception:  # wake the caller, so that it gets the error
         return True
     return not isinstance(answer, Wait)

@@ -9,6 +9,7 @@ code, not even the machine's class.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from functools import partial
 from itertools import filterfalse
@@ -19,7 +20,7 @@ import msgpack  # type: ignore[import-untyped, unused-ignore]
 
 from pyraft_fast._commands.blocking import Wait, anything
 from pyraft_fast._commands.state.agreement import unpinned
-from pyraft_fast._commands.state.computed import Computer, Result
+from pyraft_fast._commands.state.computed import Computer, Interrupted, Result
 from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
@@ -105,6 +106,8 @@ class MachineComputer(Computer):
                 if kind == SAME and not self._is_same(overlay, change):
                     kind = ANSWER
             data = _pack_any([kind, _pack_answer(answer), deltas])
+        except Interrupted:
+            raise
         except MemoryError:
             error: Any = CommandError(f"{name} ran out of memory, and has changed nothing")
         except RaftException as raised:
@@ -116,7 +119,34 @@ class MachineComputer(Computer):
             return data, changes, size, answer
         finally:
             work.captured = None
-        return _pack_any([ERROR, pack_error(error), []]), [], 0, error
+        return _failed(error)
+
+    def abort(self, error: Any) -> Result:
+        self._work.captured = None
+        self._work.end()  # the interruption may have struck while it cleaned up
+        with contextlib.suppress(RuntimeError):
+            self._work.notes.unseal()
+        return _failed(error)
+
+    def export(self, result: Result) -> bytes:
+        data, changes, size, _ = result
+        overlays = self._work.overlays or {}
+        times = [[title, one.until_ms] for title, one in overlays.items() if one.is_timed]
+        return _pack_any([data, [_in_full(*change) for change in changes], size, times])
+
+    def adopt(self, exported: bytes) -> Result:
+        data, changes, size, times = unpackb(exported)
+        for change in changes:
+            change[3] = set(change[3])
+        self._calls += 1
+        self._add(changes)
+        for title, until_ms in times:
+            overlay = self._work.overlay_of(title)
+            overlay.is_timed, overlay.until_ms = True, until_ms
+        kind, answer, _ = unpackb(data)
+        if kind == ERROR:
+            return data, changes, size, unpack_error(answer, True)
+        return data, changes, size, Wait(()) if kind == WAIT else None
 
     def _is_same(self, overlay: Overlay, change: Any) -> bool:
         for name, stored in change[1].items():
@@ -202,16 +232,19 @@ class MachineComputer(Computer):
     def _unpack_wait(self, packed: bytes, words: list[Any]) -> Wait:
         keys, seconds, otherwise, line = _unpack_answer(packed)
         find = self.writes.get(unpinned(words[0].lower()))
-        room = anything if find is None else partial(_room, find, words)
+        room = anything if find is None else partial(self._room, find, words)
         return Wait(keys, seconds, otherwise, True, room, line or str(words))
 
+    def _room(self, find: Callable[[Any], Any], words: list[Any], key: Any, value: Any) -> int:
+        """1 if a blocked write could finish now, or should get an error."""
+        try:
+            return int(not isinstance(self.dry_run(find(words).dry_run, words), Wait))
+        except Exception:
+            return 1
 
-def _room(find: Callable[[Any], Any], words: list[Any], key: Any, value: Any) -> int:
-    """1 if a blocked write could finish now, or should get an error."""
-    try:
-        return int(not isinstance(find(words).dry_run(words), Wait))
-    except Exception:
-        return 1
+
+def _failed(error: RaftException) -> Result:
+    return _pack_any([ERROR, pack_error(error), []]), [], 0, error
 
 
 def _in_full(title: str, items: Any, deadlines: Any, removed: Any) -> list[Any]:

@@ -16,6 +16,7 @@ from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED, CommandSpec
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.computed import Result
 from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._native._entry import header
@@ -411,7 +412,18 @@ class InProcessReplica:
         else:
             self.log.leader.stage.add(batch)
 
-    def computing(self, is_so: bool) -> None:
+    def monotonic(self) -> float:
+        """See `StageOwner`. Calls take no time here."""
+        return 0.0
+
+    def begin_calls(self, goes_on: bool) -> None:
+        """See `StageOwner`."""
+
+    def run_call(self, calls: list[list[Any]], place: int, failure: Function) -> Result:
+        """See `StageOwner`."""
+        return self.applier.results.computer.run(calls[place], failure)
+
+    def end_calls(self) -> None:
         """See `StageOwner`."""
 
     # The part of Service that the engine uses

@@ -11,12 +11,13 @@ import contextlib
 import os
 from collections.abc import Callable, Sequence
 from threading import RLock
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus import __main__ as main
 from pyraft_fast._ipc import ring as ring_module
+from pyraft_fast._ipc.call_mark import LAYOUT
 from pyraft_fast._ipc.spawn import Ends
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._server.callbacks import Callbacks
@@ -313,6 +314,8 @@ class Machine:
         self.program = 0  # its version: see `programs`
         self.child_kills = 0  # since it started
         self.is_told_to_stop = False  # since it started
+        self.mark: bytearray | None = None  # see `_ipc.call_mark`
+        self.sandbox: Any = None  # while a call runs in it
 
     def log_event(self, text: str, *details: Any) -> None:
         self.simulation.log_event(self.nid, text, *details)
@@ -424,6 +427,39 @@ class Machine:
         self.log_event("is killed")
         self._end_processes(silently=False)
         self.disk.drop_descriptors()
+
+    def map_mark(self, path: str, creates: bool) -> bytearray:
+        if self.mark is None and not creates:
+            raise FileNotFoundError(path)
+        self.mark = self.mark or bytearray(LAYOUT.size)
+        return self.mark
+
+    def fail_in_call(self, how: str) -> NoReturn:
+        """From inside a machine's write: "crash" its process, or "hang" there with the GIL.
+
+        The callback has to return, so the write raises, and nothing of that leaves the process.
+        """
+        if self.sandbox is not None:
+            self.sandbox.ending = TimeoutError() if how == "hang" else ChildProcessError("SIGSEGV")
+        elif self.is_up and not self.serving.is_stopped:
+            self.log_event("a write makes it %s", how)
+            self.simulation.count(f"write that makes its node {how}")
+            self.service.shard.supervisor.close()  # the mark stays as it is
+            self.service.shard.turn.consensus = None
+            if how == "hang":
+                self.serving.stop()
+            else:
+                self._orphan_child()
+                self.kill()
+        raise RuntimeError(how)
+
+    def _orphan_child(self) -> None:
+        child, running = self.child, self.world.current
+        if child is not None and child.main is not None and not child.process.is_dead:
+            self.world.current = child.process
+            with contextlib.suppress(ProcessExit):
+                child.main._parent.orphaned()
+            self.world.current = running
 
     def kill_child(self) -> bool:
         """kill -9 only the consensus process. Return whether it was alive."""

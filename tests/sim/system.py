@@ -28,6 +28,7 @@ def serving_system(process: Process, start_child: Callable[..., Any]) -> Serving
         **_common(process),
         start_child=start_child,
         start_ticker=lambda function, seconds: None,  # a process has one thread
+        start_sandbox=partial(SimSandbox, process),
         make_client_port=partial(SimClientPort, process),
         make_snapshot_writer=partial(SimSnapshotWriter, process),
     )
@@ -68,6 +69,7 @@ def _common(process: Process) -> dict[str, Any]:
         "disk": machine.disk,
         "wake": lambda wakeup: wakeups[wakeup].send_wakeup(wakeup),
         "clear": clear,
+        "map_mark": machine.map_mark,
         "yield_cpu": lambda: None,
         "exit": exit,
     }
@@ -266,6 +268,29 @@ class SimSnapshotWriter(SnapshotWriter):
     def stop(self) -> None:
         self._pid = 0
         super().stop()
+
+
+class SimSandbox:
+    """Runs calls in the parent, which makes the same changes again when it adopts a result."""
+
+    def __init__(self, process: Process, function: Any, calls: Any, seconds_max: float) -> None:
+        self._process, self._function, self._calls = process, function, calls
+        self.ending: Exception | None = None  # set by a call that crashes or hangs
+
+    def run(self, place: int, seconds: float) -> bytes:
+        machine = self._process.machine
+        machine.sandbox = self
+        machine.simulation.count("isolated call")
+        try:
+            exported = self._function(self._calls[place])
+        finally:
+            machine.sandbox = None
+        if self.ending is not None:
+            raise self.ending
+        return exported
+
+    def close(self) -> str:
+        return ""
 
 
 class SimClientPort:

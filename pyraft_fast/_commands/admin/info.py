@@ -380,7 +380,7 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     lines.append(("raft_ready", int(info.get("unready") == "")))
     for name in (
         "voters", "learners", "observers", "links_unproven", "digests_differing",
-        "commands_refused", "commands_suspended", "versions_needed",
+        "commands_isolated", "commands_refused", "commands_suspended", "versions_needed",
     ):  # fmt: skip
         lines.append((f"raft_{name}", ",".join(info.get(name, []))))
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]

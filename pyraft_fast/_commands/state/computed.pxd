@@ -1,6 +1,9 @@
 cdef class Computer:
     cdef readonly dict codes
+    cdef readonly set timer_writes
+    cdef public object dry_run
 
+    cpdef bint is_timer(self, words) except -1
     cpdef begin(self, list in_flight)
     cpdef tuple run(self, words, failure)
     cpdef tuple end(self)

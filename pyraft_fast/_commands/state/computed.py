@@ -79,18 +79,41 @@ def do_part(context: Context, words: Words) -> None:
 Result: TypeAlias = tuple[bytes, list[Any], int, Any]
 
 
+class Interrupted(BaseException):
+    """Raised inside a write that has reached its time limit. Programs must not catch it."""
+
+
 class Computer:
     """Runs a node's machines for the serving side. This base class has no machines."""
 
     def __init__(self) -> None:
         # For each write, a checksum of its types and its machine's. The dict is never replaced.
         self.codes: dict[str, int] = {}
+        self.timer_writes: set[str] = set()  # the hidden ones that run timers
+        # Runs a write outside the stage, to see whether it needs the log; see `CallSupervisor`.
+        self.dry_run: Callable[[Callable[[Any], Any], Any], Any] = lambda run, words: run(words)
+
+    def is_timer(self, words: list[Any]) -> bool:
+        """Whether a call runs a timer: `write key due_ms [error [command]]`, without an error."""
+        return words[0] in self.timer_writes and not any(words[3:4])
 
     def begin(self, in_flight: list[Any]) -> None:
         """Let the following calls see the stored state plus these changes, oldest first."""
 
     def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
         """Run a call or a migration's step, and store nothing. `failure` makes an error reply."""
+        raise NotImplementedError
+
+    def abort(self, error: Any) -> Result:
+        """Clean up after a call that did not return, and make `error` its result."""
+        raise NotImplementedError
+
+    def export(self, result: Result) -> bytes:
+        """Encode the latest result in a forked child, for `adopt` in its parent."""
+        raise NotImplementedError
+
+    def adopt(self, exported: bytes) -> Result:
+        """Go on as if the call had run in this process."""
         raise NotImplementedError
 
     def end(self) -> tuple[bool, int]:

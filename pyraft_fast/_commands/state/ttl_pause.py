@@ -9,6 +9,8 @@ last entry of the old term is given back to all items of these tables. For examp
 
 A leader that has rebooted adds its downtime to the log's clock only after its first entry. The
 pause therefore lasts until the next empty entry, which the leader proposes as soon as it serves.
+
+A slow write holds up renewals too. While it runs, the leader gives that time back with EXTEND.
 """
 
 from __future__ import annotations
@@ -17,9 +19,12 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.databases import Databases
+    from pyraft_fast._commands.state.store import Context
+    from pyraft_fast._commands.words import Words
 
 TABLES: Final = "@leases"  # the store with the titles of all `Leases` tables that have had a TTL
 PAUSED: Final = "@paused"  # a key in that store
+EXTEND: Final = "extend leases"  # the name of an entry
 GAP_MS_MIN: Final = 100  # entries that follow each other more closely show a working cluster
 
 
@@ -29,6 +34,11 @@ def register(databases: Databases, title: str) -> None:
         databases.change(TABLES, TABLES, lambda store: store.put(title, True))
 
 
+def has_leases(databases: Databases) -> bool:
+    """Whether any `Leases` table has had a TTL."""
+    return TABLES in databases and bool(databases.enter(TABLES).data)
+
+
 def is_paused(databases: Databases) -> bool:
     """Whether those TTLs are paused."""
     return TABLES in databases and PAUSED in databases.enter(TABLES).data
@@ -36,14 +46,24 @@ def is_paused(databases: Databases) -> bool:
 
 def pause(databases: Databases, gap_ms: int, goes_on: bool) -> bool:
     """Give back the time before the next entry. Returns whether the pause outlasts that entry."""
-    if TABLES not in databases or not databases.enter(TABLES).data:
+    if not has_leases(databases):
         return False
+    if gap_ms >= GAP_MS_MIN:
+        _extend(databases, gap_ms, 0)
     tables = databases.enter(TABLES)
-    for title in tables.data.keys() - {PAUSED} if gap_ms >= GAP_MS_MIN else ():
-        deadlines = databases.enter(title).deadlines  # a later deadline needs no new heap item
-        deadlines.update({key: at + gap_ms for key, at in dict.items(deadlines)})
     if goes_on:
         tables.put(PAUSED, True)
     else:
         tables.delete(PAUSED)
     return goes_on
+
+
+def do_extend(context: Context, words: Words) -> None:
+    """Apply `EXTEND ms`. A lease that has ended stays so, since a read may have seen that."""
+    _extend(context.store.databases, words[1], context.store.now_ms)
+
+
+def _extend(databases: Databases, gap_ms: int, after_ms: int) -> None:
+    for title in databases.enter(TABLES).data.keys() - {PAUSED}:
+        deadlines = databases.enter(title).deadlines  # a later deadline needs no new heap item
+        deadlines.update({key: at + gap_ms for key, at in dict.items(deadlines) if at > after_ms})

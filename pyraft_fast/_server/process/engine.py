@@ -201,6 +201,11 @@ class Engine:
         """Whether the serving thread is running."""
         return not self._ended.is_set()
 
+    @property
+    def hung(self) -> str:
+        """Why the serving thread will not go on, or ""."""
+        return "" if self._service is None else self._service.shard.watchdog.hung
+
     def info(self) -> dict[str, Any]:
         """The fields for INFO; see `_commands.admin.info`."""
         if (reported := self._reported()) is not None:

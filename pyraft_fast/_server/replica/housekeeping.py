@@ -12,6 +12,7 @@ from pyraft_fast._server.divergence.outcomes import OutcomeLog
 from pyraft_fast._server.divergence.repair import Repair
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.apply import Applier
+from pyraft_fast._server.replica.call_supervisor import CallSupervisor
 from pyraft_fast._server.replica.link import Link
 from pyraft_fast._server.replica.memory import Memory
 from pyraft_fast._server.replica.propose import Proposer
@@ -39,6 +40,7 @@ class TimedParts(Protocol):
     outcomes: OutcomeLog
     memory: Memory
     saving: SnapshotScheduler
+    supervisor: CallSupervisor
 
 
 class Housekeeping:
@@ -80,6 +82,7 @@ class Housekeeping:
         parts.memory.second_passed()
         parts.saving.check_at_bytes = 0  # the settings may have changed
         parts.versions.tick()
+        parts.supervisor.second_passed()
         with parts.read_queue.lock:  # it packs values
             self._host.store.databases.second_passed()
 

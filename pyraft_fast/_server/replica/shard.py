@@ -33,6 +33,7 @@ from pyraft_fast._server.host import Host, log_line
 from pyraft_fast._server.replica import clocks, turn
 from pyraft_fast._server.replica.apply import Applier, NodeFailure
 from pyraft_fast._server.replica.availability import Availability, AvailabilityOwner
+from pyraft_fast._server.replica.call_supervisor import CallSupervisor
 from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents
 from pyraft_fast._server.replica.events import Events
 from pyraft_fast._server.replica.eviction import Evictor
@@ -49,6 +50,7 @@ from pyraft_fast._server.replica.rows import Rows
 from pyraft_fast._server.replica.stage import Stage
 from pyraft_fast._server.replica.stage_link import StageLink
 from pyraft_fast._server.replica.takeover import Takeover
+from pyraft_fast._server.replica.watchdog import Watchdog
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
@@ -110,10 +112,16 @@ class Shard:
             self.reader, arm, owner,
         )  # fmt: skip
         takeover = self._takeover = Takeover(
-            host, loop, self.proposer, link, self.roles, self.availability, versions, self.events,
-            system,
+            host, loop, self.proposer, link, self.roles, self.availability, versions, self.events
+        )
+        self.watchdog = Watchdog(host, settings, link, system, self.proposer.restart_timeouts)
+        self.supervisor = CallSupervisor(
+            host, settings, versions.computer, link, self.watchdog,
+            lambda: self.roles.reported.term, system,
         )  # fmt: skip
-        stage_link = StageLink(self.turn, self.applier, self.availability, self.clocks, takeover)
+        stage_link = StageLink(
+            self.turn, self.applier, self.availability, self.clocks, self.supervisor, system
+        )
         self.stage = Stage(host, loop, self.applier, self.reader, self.rows.failures, stage_link)
         self.expiry = Expiry(loop, store, self.proposer, self.clocks.now_ms)
         evictor = Evictor(store, self.proposer, versions.need, system.wall_ms())
@@ -171,6 +179,7 @@ class Shard:
             self._replaced()
         self.versions.refresh()
         self.housekeeping.begin()
+        self.supervisor.open()
         self._start_consensus()
 
     def reset_stats(self) -> None:
@@ -249,7 +258,8 @@ class Shard:
         if note.startswith(REPORT_PREFIX):
             self.versions.on_digest(nid)
         else:
-            for part in (self._takeover, self.versions, self._host.store.channels.census):
+            census = self._host.store.channels.census
+            for part in (self._takeover, self.supervisor, self.versions, census):
                 if part is not None and part.receive(nid, note):
                     return
         self.guard.receive(nid, note)
@@ -366,6 +376,7 @@ class Shard:
         self.housekeeping.arm.cancel()
         self.saving.stop()
         self.outcomes.close()
+        self.supervisor.close()
         self.link.requests.drop()
         self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
         self.turn.forget()

@@ -7,13 +7,25 @@ from pyraft_fast._server.replica.apply cimport Applier
 from pyraft_fast._server.replica.calls cimport CallTally
 
 
+cdef class Progress:
+    cdef list positions, words, onces
+    cdef dict results, errors
+    cdef Py_ssize_t done
+    cdef readonly object base, term
+    cdef object now_ms, since_ms, until_ms
+    cdef double began
+
+    cdef limit(self, until_ms)
+
+
 cdef class Staged(CallTally):
     cdef public object batch, heading, entry, took_ms
     cdef public tuple key
     cdef public list parts, changes
     cdef public dict numbers
     cdef public Py_ssize_t misses, parts_sent, size
-    cdef public bint is_barrier
+    cdef public bint is_barrier, skips_timers
+    cdef public Progress progress
 
 
 cdef class Stage:
@@ -23,7 +35,7 @@ cdef class Stage:
     cdef Applier _applier
     cdef readonly Computer _computer
     cdef object _host, _loop, _results, _reader, _proposer, _serials, _resumed_term
-    cdef bint _leads
+    cdef bint _leads, _is_resting
     cdef double _paused_until
 
     @cython.locals(staged=Staged)
@@ -34,8 +46,10 @@ cdef class Stage:
     cdef bint _has_room(self) except -1
     @cython.locals(calls=dict)
     cdef bint _start(self, Staged staged) except -1
-    @cython.locals(one=Staged)
-    cdef _compute(self, Staged staged, dict calls)
-    cdef tuple _run_calls(self, Staged staged, dict calls)
+    @cython.locals(one=Staged, progress=Progress)
+    cdef _compute(self, Staged staged)
+    cdef _finish(self, Staged staged, Progress progress)
+    @cython.locals(place=Py_ssize_t, until=double)
+    cdef _run_calls(self, Staged staged, Progress progress)
     cdef _seal(self, Staged staged, heading, wait_ms)
     cdef _propose(self, Staged staged)

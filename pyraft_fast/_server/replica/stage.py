@@ -9,6 +9,10 @@ runs its calls again.
 
 The leader may lack a command, or have other types for it, while a program is rolled out. It then
 *returns* the batch through the log and pauses, and the batch's own node computes it.
+
+Slow calls are computed in several time slices, and the node serves its clients in between. A slow
+timer also ends the round of timers: the others get no result, and are called again behind whatever
+has been waiting.
 """
 
 from __future__ import annotations
@@ -24,7 +28,7 @@ from msgspec.msgpack import encode
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state import rules, ttl_pause
-from pyraft_fast._commands.state.computed import PART, Heading, count_parts, system_command
+from pyraft_fast._commands.state.computed import PART, Heading, Result, count_parts, system_command
 from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
@@ -42,6 +46,8 @@ from pyraft_fast.errors import SURELY_NOT, RaftException
 logger = logging.getLogger(__name__)
 
 SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
+BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more
+BREAK_SECONDS: Final = 0.005  # after such a slice, so that reads can finish their round
 IN_FLIGHT_ITEMS_MAX: Final = 256  # no batch starts behind more changes, since calls look at them
 PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
@@ -63,8 +69,19 @@ class StageOwner(Protocol):
     def submit(self, batch: Computed | Uncomputed) -> None:
         """Pass a batch on to consensus."""
 
-    def computing(self, is_so: bool) -> None:
-        """The program's code begins or stops to run."""
+    def monotonic(self) -> float:
+        """A clock in seconds that advances while calls run."""
+
+    def begin_calls(self, goes_on: bool) -> None:
+        """The program's code is about to run; with `goes_on`, for the rest of a batch."""
+
+    def run_call(
+        self, calls: list[list[Any]], place: int, failure: Callable[[str, BaseException], Any]
+    ) -> Result:
+        """Run one of a batch's calls; see `Computer.run`."""
+
+    def end_calls(self) -> None:
+        """The time slice is over."""
 
 
 class Staged(CallTally):
@@ -83,6 +100,27 @@ class Staged(CallTally):
         self.size = 0
         self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
         self.is_barrier = False  # nothing can be computed until it is applied
+        self.skips_timers = False
+        self.progress: Progress | None = None  # while some of its calls have yet to run
+
+
+class Progress:
+    """The calls of a batch, and what those before `done` have come to."""
+
+    def __init__(self, calls: Calls, base: bytes, term: int, began: float) -> None:
+        self.positions = list(calls)
+        self.words = [one[0] for one in calls.values()]
+        self.onces = [one[1] for one in calls.values()]
+        self.done = 0
+        self.results: dict[int, Any] = {}  # by position, like `errors`
+        self.errors: dict[int, Any] = {}
+        self.base, self.term, self.began = base, term, began
+        self.now_ms = self.since_ms = self.until_ms = 0  # see `Heading`
+
+    def limit(self, until_ms: int) -> None:
+        """The results hold only before this time, unless it is 0."""
+        if until_ms and not 0 < self.until_ms <= until_ms:
+            self.until_ms = until_ms
 
 
 class Stage:
@@ -111,6 +149,7 @@ class Stage:
         self._serials = count()
         self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
         self._paused_until = 0.0
+        self._is_resting = False  # after slow calls
         self._results.on_skipped = self._skipped
         self._proposer.use_stage(self.send, self._computer.codes)
 
@@ -175,8 +214,9 @@ class Stage:
             if heading is not None:
                 self._results.own_errors.pop(heading.id, None)
         for staged in flight:
-            if staged.heading is not None and staged.heading.term:
-                if staged.heading.base != self._results.state_id:
+            computed = staged.progress or staged.heading
+            if computed is not None and computed.term:
+                if computed.base != self._results.state_id:
                     self._start_over()
                 return
 
@@ -222,7 +262,7 @@ class Stage:
     def run(self) -> None:
         """Compute and propose what can be, for at most a time slice."""
         try:
-            if self._owner.may_compute():
+            if not self._is_resting and self._owner.may_compute():
                 self._run()
         except Exception as error:  # the program's own exceptions are results
             logger.error("computing a batch failed", exc_info=error)
@@ -230,8 +270,10 @@ class Stage:
 
     def _run(self) -> None:
         self._retire()
-        flight, until = self._flight, self._loop.time() + SLICE_SECONDS
-        if flight and flight[-1].parts:
+        flight, until = self._flight, self._owner.monotonic() + SLICE_SECONDS
+        if flight and flight[-1].progress is not None:
+            self._compute(flight[-1])
+        elif flight and flight[-1].parts:
             self._send_part(flight[-1])
         while self._queue and self._has_room():
             staged = next(iter(self._queue.values()))
@@ -239,7 +281,7 @@ class Stage:
             if not (is_known or self._start(staged)):
                 break
             del self._queue[staged.key]
-            if self._loop.time() > until:
+            if self._owner.monotonic() > until:
                 self.soon()
                 break
         self.is_busy = bool(self._queue or flight)
@@ -275,7 +317,10 @@ class Stage:
         elif not is_own and batch.code != (staged.code or 1):
             self._return(staged)
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
-            self._compute(staged, calls)
+            ids = [one.heading.id for one in self._flight if one.heading is not None]
+            base = ids[-1] if ids else self._results.state_id
+            staged.progress = Progress(calls, base, self._applier.term, self._owner.monotonic())
+            self._compute(staged)
         else:
             self._seal(staged, None, 0)
         self._flight.append(staged)
@@ -302,64 +347,88 @@ class Stage:
         self._queue = {key: one for key, one in self._queue.items() if key[:2] != staged.key[:2]}
         self.soon()
 
-    def _compute(self, staged: Staged, calls: Calls) -> None:
-        """Run a batch's calls, and propose it with their results."""
-        store, reader, began = self._host.store, self._reader, self._loop.time()
+    def _compute(self, staged: Staged) -> None:
+        """Run a batch's calls for a time slice. After the last, propose it with their results."""
+        store, reader, progress = self._host.store, self._reader, staged.progress
+        assert progress is not None
         now_ms = reader.read_queue.clock_ms
         # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
         # They can only succeed if they run for the time at which they will be done.
-        early_ms = staged.took_ms * 5 // 4 if staged.misses else 0
+        early_ms = staged.took_ms * 5 // 4 if staged.misses and not progress.done else 0
         if self._leads:
             now_ms = max(now_ms, self._owner.log_time_ms()) + early_ms
+        now_ms = progress.now_ms = max(now_ms, progress.now_ms)
+        earlier = [changes for one in self._flight if one is not staged for changes in one.changes]
         with self._host.data_lock:
             before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
-            self._owner.computing(True)
-            self._computer.begin([changes for one in self._flight for changes in one.changes])
+            self._owner.begin_calls(progress.done > 0)
+            self._computer.begin(earlier + staged.changes)
             try:
-                results, errors, late_ms = self._run_calls(staged, calls)
+                self._run_calls(staged, progress)
             finally:
                 is_timed, until_ms = self._computer.end()
-                self._owner.computing(False)
+                self._owner.end_calls()
                 store.now_ms, reader.reading = before_ms, False
-        staged.took_ms = int((self._loop.time() - began) * 1000)
-        data = encode(results)
+        progress.limit(until_ms)
+        if is_timed:
+            progress.since_ms = now_ms
+        if progress.done == len(progress.words):
+            staged.progress = None
+            self._finish(staged, progress)
+
+    def _finish(self, staged: Staged, progress: Progress) -> None:
+        staged.took_ms = int((self._owner.monotonic() - progress.began) * 1000)
+        data = encode(progress.results)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
         if len(staged.batch.payload) + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
             staged.parts.append(b"")
-        ids = [one.heading.id for one in self._flight if one.heading is not None]
         heading = Heading(
-            self._new_id(), ids[-1] if ids else self._results.state_id, self._applier.term,
-            now_ms if is_timed else 0, min(filter(None, (until_ms, late_ms)), default=0),
+            self._new_id(), progress.base, progress.term, progress.since_ms, progress.until_ms,
             len(staged.changes), len(staged.parts) - 1, staged.parts.pop(),
         )  # fmt: skip
-        if errors:
-            self._results.own_errors[heading.id] = errors
-        wait_ms = now_ms - self._owner.log_time_ms() if early_ms and self._leads else 0
-        self._seal(staged, heading, wait_ms)
+        if progress.errors:
+            self._results.own_errors[heading.id] = progress.errors
+        is_early = staged.misses and self._leads
+        self._seal(staged, heading, progress.now_ms - self._owner.log_time_ms() if is_early else 0)
 
-    def _run_calls(
-        self, staged: Staged, calls: Calls
-    ) -> tuple[dict[int, Any], dict[int, Any], int]:
-        """Returns the results and the errors by position, and when a RAFT.ONCE is too late."""
-        results, errors, ends, stopwatch = {}, {}, [], self._reader.stopwatch
-        for position, (words, once) in calls.items():
+    def _run_calls(self, staged: Staged, progress: Progress) -> None:
+        stopwatch, until = self._reader.stopwatch, self._owner.monotonic() + BATCH_SLICE_SECONDS
+        while progress.done < len(progress.words):
+            place = progress.done
+            progress.done += 1
+            words, once = progress.words[place], progress.onces[place]
             if once is not None and not self._is_first(staged, once):
                 continue
+            if staged.skips_timers and self._computer.is_timer(words):
+                continue
             began_ns = monotonic_ns()
-            data, changes, size, answer = self._computer.run(words, self.failure)
+            data, changes, size, answer = self._owner.run_call(progress.words, place, self.failure)
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
-            results[position] = len(staged.changes), data
+            progress.results[progress.positions[place]] = len(staged.changes), data
             if changes:
                 staged.changes.append(changes)
                 staged.size += size
             if isinstance(answer, RaftException):
-                errors[position] = answer
+                progress.errors[progress.positions[place]] = answer
             if once is not None:
-                ends.append(integer(once[3]) + 1)
+                progress.limit(integer(once[3]) + 1)
                 if not isinstance(answer, (Wait, *SURELY_NOT)):
                     staged.numbers[str(once[1])] = integer(once[2])
-        return results, errors, min(ends, default=0)
+            if self._owner.monotonic() > until:  # so also after every interrupted call
+                self._rest(staged, self._computer.is_timer(words))
+                return
+
+    def _rest(self, staged: Staged, was_timer: bool) -> None:
+        """Let the node do its other work after slow calls."""
+        staged.is_barrier = self._is_resting = True  # later batches must see the extended leases
+        self._loop.call_later(BREAK_SECONDS, self._end_rest)
+        for one in (staged, *self._queue.values()) if was_timer else ():
+            one.skips_timers = True
+
+    def _end_rest(self) -> None:
+        self._is_resting = False
+        self.run()
 
     def _is_first(self, staged: Staged, once: Sequence[object]) -> bool:
         """Whether RAFT.ONCE will run its write, rather than refuse it or repeat its answer."""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._ipc.system import System
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.availability import Availability
+from pyraft_fast._server.replica.call_supervisor import CallSupervisor
 from pyraft_fast._server.replica.clocks import Clocks
-from pyraft_fast._server.replica.takeover import Takeover
 from pyraft_fast._server.replica.turn import Turn
 
 
@@ -15,13 +16,15 @@ class StageLink:
 
     def __init__(
         self, turn: Turn, applier: Applier, availability: Availability, clocks: Clocks,
-        takeover: Takeover,
+        supervisor: CallSupervisor, system: System,
     ) -> None:  # fmt: skip
         self._turn = turn
         self._applier = applier
         self.may_compute = availability.may_compute
         self.log_time_ms = clocks.now_ms
-        self.computing = takeover.computing
+        self.monotonic = system.monotonic
+        self.begin_calls, self.end_calls = supervisor.begin, supervisor.end
+        self.run_call = supervisor.run
 
     def submit(self, batch: Computed | Uncomputed) -> None:
         consensus = self._turn.consensus

@@ -1,24 +1,22 @@
 """Replaces a leader whose serving process hangs, since machines' writes have to pass it.
 
 A follower whose batch makes no progress for 0.3 s sends the leader a note. If 0.6 s more pass
-without a reply, it asks for the leadership. While a write is merely slow, a thread on its node
+without a reply, it asks for the leadership. While a write is merely slow, its node's `watchdog`
 keeps sending notes, so the write is not started elsewhere and its caller does not time out.
 
-A write that blocks that thread too, or never ends, could hang one leader after another. So nodes
-are more patient after a takeover, and a batch whose callers have timed out is never run again.
+The next leader runs the call that was in progress in a child process (`suspects`). In case it has
+not heard of that call, nodes are more patient after a takeover, and a batch whose callers have
+timed out is never run again.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import threading
 from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._ipc.system import System
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.availability import Availability
@@ -33,21 +31,17 @@ PROBE_SWEEPS: Final = 6
 TAKEOVER_SWEEPS: Final = 18
 RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled each time
 WARY_SECONDS: Final = 5.0  # after a takeover, in which the next one takes three times as long
-BUSY_SECONDS: Final = 0.25  # between the notes during a slow write
-WRITE_SECONDS_MAX: Final = 60.0  # after which a slow write counts as a hang
-REST_SECONDS: Final = 5.0  # without a write, before the thread ends
 PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
 
 
 class Takeover:
-    """Watches the leader, and vouches for this node."""
+    """Watches the leader, and answers the nodes that watch this one."""
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, proposer: Proposer, link: Link,
         roles: Roles, availability: Availability, versions: Versions, events: Events,
-        system: System,
     ) -> None:  # fmt: skip
-        self._host, self._loop, self._system = host, loop, system
+        self._host, self._loop = host, loop
         self._proposer, self._link, self._roles = proposer, link, roles
         self._availability, self._versions, self._events = availability, versions, events
         self.on_busy: Callable[[], None] = lambda: None  # another node is computing
@@ -55,9 +49,6 @@ class Takeover:
         self._silent = self._stuck = 0  # sweeps
         self._resend_at = RESEND_SWEEPS
         self._wary_until = 0.0
-        self._lock = threading.Lock()  # the thread sends only while the loop runs a write
-        self._began = self._ended = 0.0
-        self._has_thread = False
 
     def sweep(self) -> None:
         """Check on this node's batches. Call it regularly while any are pending."""
@@ -99,25 +90,3 @@ class Takeover:
         elif note == ALIVE and nid == self._roles.current.leader_nid:
             self._silent = 0
         return note in NOTES
-
-    def computing(self, is_so: bool) -> None:
-        """The loop begins or stops to run writes."""
-        now = self._system.monotonic()
-        with self._lock:
-            is_slow = not is_so and now - self._began > BUSY_SECONDS
-            self._began, self._ended = now if is_so else 0.0, now
-            needs_thread, self._has_thread = not self._has_thread, True
-        if is_slow:
-            self._proposer.restart_timeouts()
-        if needs_thread:
-            with contextlib.suppress(RuntimeError):  # the interpreter is exiting
-                self._system.start_ticker(self._vouch, BUSY_SECONDS)
-
-    def _vouch(self) -> bool:
-        """Runs in the thread. Returns whether that is still needed."""
-        now = self._system.monotonic()
-        with self._lock:
-            if self._began and BUSY_SECONDS <= now - self._began < WRITE_SECONDS_MAX:
-                self._link.send_note("", BUSY)
-            self._has_thread = bool(self._began) or now - self._ended < REST_SECONDS
-            return self._has_thread

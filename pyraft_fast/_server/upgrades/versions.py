@@ -50,6 +50,7 @@ from pyraft_fast._commands.state.computed import PART, do_part
 from pyraft_fast._commands.state.databases import COUNT, COUNT_FIRST, do_count
 from pyraft_fast._commands.state.repairs import REPAIR, do_repair
 from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.ttl_pause import EXTEND, do_extend
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
@@ -779,6 +780,7 @@ SYSTEM: Final[dict[str, Function]] = {
     AGREE: do_agree,
     REPAIR: do_repair,
     PART: do_part,
+    EXTEND: do_extend,
     WATCH: do_watch,
     UNWATCH: do_unwatch,
     EXEC: do_exec,

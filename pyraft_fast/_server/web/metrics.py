@@ -200,6 +200,10 @@ MEASURES: Final = (
         "Repairs of differing data since the last RAFT.REPAIR CLEAR.", _read("repairs_uncleared"),
     ),
     Measure(
+        "pyraft_commands_isolated", GAUGE, "Writes and timers that have lately crashed or hung.",
+        lambda info: [((), len(info["commands_isolated"]))],
+    ),
+    Measure(
         "pyraft_commands_suspended", GAUGE, "Handlers and scripts that a repair has suspended.",
         lambda info: [((), len(info["commands_suspended"]))],
     ),

@@ -82,6 +82,10 @@ class WebHost(Protocol):
         """Whether the serving loop is running."""
 
     @property
+    def hung(self) -> str:
+        """Why the serving loop will not go on, or ""."""
+
+    @property
     def knows_users(self) -> bool:
         """Whether the node has started far enough to check a password."""
 
@@ -241,7 +245,7 @@ class Web:
         return web.Response(body=body, content_type=kind, charset="utf-8")
 
     async def _livez(self, request: web.Request) -> web.Response:
-        return _probe("" if self._node.running else "the node has stopped")
+        return _probe(self._node.hung if self._node.running else "the node has stopped")
 
     async def _readyz(self, request: web.Request) -> web.Response:
         return _probe(await self._why_not(lambda info: info["unready"]))

@@ -97,6 +97,8 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
         found.append(f"Data were repaired: {info['last_repair']}.")
     if info["commands_suspended"]:
         found.append(f"Suspended: {', '.join(info['commands_suspended'])}.")
+    if info["commands_isolated"]:
+        found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
     for kind in ("failing", "held"):
         if fields := [one["field"] for one in info["timers"] if one[kind]]:
             found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")

@@ -87,6 +87,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
             problems.append(
                 f"these commands are suspended, because nodes' results differed: {names}"
             )
+        if names := one.get("raft_commands_isolated"):
+            problems.append(f"these commands have crashed or hung, and run in isolation: {names}")
         if int(one.get("raft_repairs_uncleared") or 0):
             problems.append(f"data were repaired: {one.get('raft_last_repair', '')}")
     # Members count at different moments, and some may lack the machine. One per field is enough.

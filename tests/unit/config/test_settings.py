@@ -50,6 +50,7 @@ BAD: dict[str, list[str]] = {
     "tls_protocols": ["TLSv1.1", "SSLv3 TLSv1.2"],
     "databases": ["0", "10001", "x"],
     "replace_after_seconds": ["-1", "1h"],
+    "write_seconds_max": ["0", "1m"],
     "tls_port": ["-1", "65536", "x"],
     "tls_auth_clients": ["perhaps"],
     "sentinel_name": ["", "my master", "x" * 129, "a\n"],

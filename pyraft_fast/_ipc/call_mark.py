@@ -1,0 +1,67 @@
+"""Names the machine's write that a serving process is running, in case it hangs or crashes.
+
+The mark is a small file that both processes map. So consensus can read it while the program keeps
+the GIL or after it has died, and the next start finds it too. Writing it takes no system call.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import struct
+from typing import Final, NamedTuple, TypeAlias
+
+from pyraft_fast._native._entry import unpackb
+from pyraft_fast._serialization import convert, packb
+
+# Whether a fatal signal has arrived, `ran_ms`, `limit_ms`, `checksum`, `command`, and the call's
+# serial number. That is written last, and is 0 between calls.
+LAYOUT: Final = struct.Struct("<IIII232pQ")
+RAN: Final = struct.Struct("<I")
+RAN_AT: Final = 4
+SERIAL: Final = struct.Struct("<Q")
+SERIAL_AT: Final = LAYOUT.size - SERIAL.size
+KIND: Final = "running"
+PREFIX: Final = packb([KIND, 0, 0])[:-1]
+
+Memory: TypeAlias = mmap.mmap | bytearray
+
+
+class RunningCall(NamedTuple):
+    """A call in a mark, and in the note with which consensus tells the other nodes of it."""
+
+    command: str = ""  # "" in the note which says that the call has ended
+    checksum: int = 0  # of its arguments
+    ran_ms: int = 0
+    limit_ms: int = 0
+    has_crashed: bool = False  # its process is gone
+    term: int = 0  # in which it began
+
+    def encode(self) -> bytes:
+        """Return the note."""
+        return packb([KIND, 0, [*self]])
+
+
+def decode(note: bytes) -> RunningCall | None:
+    """Return the call in `note`, or None for another kind of note. Raises ProtocolError."""
+    if not note.startswith(PREFIX):
+        return None
+    return convert(unpackb(note)[2], RunningCall, "a note about a call")
+
+
+def map_mark(path: str, creates: bool) -> Memory:
+    """Map a mark's file. Raises OSError."""
+    fd = os.open(path, os.O_RDWR | os.O_CREAT * creates, 0o644)
+    try:
+        if os.fstat(fd).st_size < LAYOUT.size:
+            os.pwrite(fd, bytes(LAYOUT.size), 0)  # a hole could not be filled on a full disk
+        return mmap.mmap(fd, LAYOUT.size)
+    finally:
+        os.close(fd)
+
+
+def read_mark(mark: Memory) -> tuple[int, RunningCall]:
+    """The serial number of the running call, or 0, and that call."""
+    has_crashed, ran_ms, limit_ms, checksum, command, serial = LAYOUT.unpack_from(mark)
+    name = command.decode(errors="replace")
+    return serial, RunningCall(name, checksum, ran_ms, limit_ms, bool(has_crashed))

@@ -1,0 +1,71 @@
+"""Runs calls in a forked child, whose crash or hang costs this process nothing."""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import signal
+import socket
+from collections.abc import Callable, Sequence
+from multiprocessing.connection import Connection
+from typing import Final, NoReturn
+
+from pyraft_fast._fork import fork
+from pyraft_fast._ipc.spawn import describe_exit
+
+ORPHAN_SECONDS: Final = 1.0  # beyond its limit, after which a call ends its child
+
+
+class Sandbox:
+    """A child with a copy of this process's memory. It keeps the program's files and sockets.
+
+    It runs `function` for some of `calls`, each for at most `seconds_max`. Raises OSError.
+    """
+
+    def __init__(
+        self, function: Callable[[list[object]], bytes], calls: Sequence[list[object]],
+        seconds_max: float,
+    ) -> None:  # fmt: skip
+        ours, theirs = (Connection(end.detach()) for end in socket.socketpair())
+        with theirs:
+            for end in (ours, theirs):
+                os.set_blocking(end.fileno(), True)  # whatever the program's default timeout is
+            self._pid = fork()
+            if not self._pid:
+                ours.close()
+                _serve(theirs, lambda place: function(calls[place]), seconds_max)
+        self._connection = ours
+
+    def run(self, place: int, seconds: float) -> bytes:
+        """The result for `calls[place]`. Raises TimeoutError, or ChildProcessError if it dies."""
+        try:
+            self._connection.send_bytes(b"%d" % place)
+            if self._connection.poll(seconds):
+                return self._connection.recv_bytes()
+        except (EOFError, OSError):
+            raise ChildProcessError(self.close()) from None
+        raise TimeoutError
+
+    def close(self) -> str:
+        """End the child, and say how it has ended."""
+        self._connection.close()
+        pid, self._pid = self._pid, 0
+        with contextlib.suppress(ChildProcessError, ProcessLookupError):  # the program reaps it
+            if pid:
+                os.kill(pid, signal.SIGKILL)
+                return describe_exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+        return "unknown status"
+
+
+def _serve(connection: Connection, run: Callable[[int], bytes], seconds_max: float) -> NoReturn:
+    try:
+        gc.freeze()  # a collection would copy every page that it marks
+        signal.set_wakeup_fd(-1)
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)  # works even if a call keeps the GIL
+        while True:
+            place = int(connection.recv_bytes())
+            signal.setitimer(signal.ITIMER_REAL, seconds_max + ORPHAN_SECONDS)
+            connection.send_bytes(run(place))
+    finally:
+        os._exit(0)

@@ -1,0 +1,155 @@
+"""A write or timer that crashes, hangs or is slow costs at most one node, once."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from pyraft_fast import Leases, Machine, Timers, read, write
+from tests.sim.cluster import Cluster
+
+
+def process():
+    return asyncio.get_running_loop().process
+
+
+class Photos(Machine):
+    done: list[int]
+    timers: Timers
+    locks: Leases[str, int]
+
+    @write
+    def shrink(self, how: str, number: int = 0) -> int:
+        if how == "slow":
+            process().take_time(0.4)
+        elif how == "killed" and process().machine.sandbox is None:
+            process().machine.fail_in_call("crash")
+        elif how in ("crash", "hang"):
+            process().machine.fail_in_call(how)
+        self.done.append(number)
+        return len(self.done)
+
+    @write(waits=True)
+    def shrink_next(self) -> int:
+        process().machine.fail_in_call("crash")
+
+    @write
+    def plan(self, how: str, count: int) -> None:
+        for number in range(count):
+            self.timers.after(0.1).shrink(how, number)
+
+    @write
+    def renew(self, is_new: bool) -> bool:
+        if is_held := is_new or "lock" in self.locks:
+            self.locks["lock"] = 1
+            self.locks.expire("lock", 1)
+        return is_held
+
+    @read
+    def numbers(self) -> list[int]:
+        return self.done
+
+    @read
+    def failures(self) -> int:
+        return sum(one.failures for one in self.timers.values())
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(machines=[Photos]) as made:
+        yield made
+
+
+def lost(cluster):
+    return [node for node in cluster.nodes if not node.is_up or node.is_paused]
+
+
+@pytest.mark.parametrize(("how", "verdict"), [("crash", "crashed"), ("hang", "did not finish")])
+def test_a_bad_call_costs_one_node_however_often_it_is_sent(cluster, how, verdict):
+    leader, followers = cluster.leader(), cluster.followers()
+    for node in followers * 2:
+        error = cluster.client(node).send("photos.shrink", how).error
+        assert error.startswith(f"ERR photos.shrink {verdict}")
+    assert lost(cluster) == [leader]
+    assert cluster.client().call("photos.shrink", "fine") == 1
+    assert cluster.client().info()["raft_commands_isolated"] == "photos.shrink"
+    assert "photos.shrink" in cluster.leader().log
+
+
+def test_a_verdict_outlasts_the_restart_of_each_node(cluster):
+    assert cluster.client(cluster.follower()).send("photos.shrink", "crash").error
+    for node in lost(cluster) + cluster.running():
+        cluster.wait_ready(cluster.restart(node))
+        cluster.run(1.1)
+    assert "crashed" in cluster.client().send("photos.shrink", "crash", 2).error
+    assert not lost(cluster)
+
+
+def test_a_call_whose_caller_died_with_it_is_still_distrusted_much_later(cluster):
+    leader = cluster.leader()
+    cluster.client(leader).send("photos.shrink", "crash")
+    cluster.run(30)
+    assert cluster.client().call("photos.shrink", "fine") == 1
+    assert "isolated call" not in cluster.simulation.faults
+    assert "crashed" in cluster.client().send("photos.shrink", "crash").error
+    assert lost(cluster) == [leader]
+
+
+def test_an_innocent_call_passes_once_and_is_trusted_again(cluster):
+    client = cluster.client(cluster.follower())
+    replies = [client.send("photos.shrink", how) for how in ("fine", "killed", "fine")]
+    assert [one.result() for one in replies] == [1, 2, 3]
+    isolated = cluster.simulation.faults["isolated call"]
+    assert client.call("photos.shrink", "fine") == 4
+    assert cluster.simulation.faults["isolated call"] == isolated == 2
+
+
+def test_a_write_that_crashes_where_it_is_tried_first_costs_one_node(cluster):
+    first, second = cluster.followers()
+    cluster.client(first).send("photos.shrink_next")
+    cluster.run(0.01)
+    assert "crashed" in cluster.client(second).send("photos.shrink_next").error
+    assert lost(cluster) == [first]
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_timer_that_crashes_is_kept_as_failed(size):
+    with Cluster(size, machines=[Photos]) as cluster:
+        cluster.client().call("photos.plan", "crash", 1)
+        (node,) = cluster.run_until(lambda: lost(cluster))
+        cluster.wait_ready(cluster.start(node))
+        client = cluster.client(node)
+        cluster.run_until(lambda: client.call("photos.failures") == 3)
+        assert not lost(cluster)
+        assert "the timer for photos.shrink crashed" in cluster.leader().log
+
+
+def test_clients_get_their_turn_between_slow_timers_which_keep_their_order(cluster):
+    client = cluster.client()
+    client.call("photos.plan", "slow", 70)
+    cluster.run(1)
+    for words in (["ping"], ["photos.renew", 1], ["photos.numbers"]):
+        assert client.send(*words).seconds < 1
+    cluster.run_until(lambda: len(client.call("photos.numbers")) == 70, seconds=40)
+    assert client.call("photos.numbers") == [*range(70)]
+
+
+def test_a_pipeline_of_slow_calls_times_out_nobody_and_lets_reads_through(cluster):
+    client, reader, term = cluster.client(cluster.follower()), cluster.client(), cluster.leader()
+    replies = [client.send("photos.shrink", "slow") for _ in range(12)]
+    cluster.run(1)
+    assert reader.send("get", "key").seconds < 1
+    assert [one.result() for one in replies] == [*range(1, 13)]
+    assert cluster.leader() is term
+
+
+def test_a_lease_outlasts_the_slow_writes_that_hold_up_its_renewal(cluster):
+    holder, other = cluster.client(cluster.follower()), cluster.client()
+    assert holder.call("photos.renew", 1)
+    slow = [other.send("photos.shrink", "slow") for _ in range(8)]
+    cluster.run(0.6)
+    renewal = holder.send("photos.renew", 0)
+    assert renewal.result() and renewal.seconds > 1 and slow[-1].result() == 8
+    cluster.run(1.1)
+    assert not holder.call("photos.renew", 0)
