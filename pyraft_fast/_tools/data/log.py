@@ -11,7 +11,7 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
-from pyraft_fast._commands.state.computed import COMPUTED, PART
+from pyraft_fast._commands.state.computed import COMPUTED, PART, Heading
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
@@ -65,10 +65,19 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
         if (meta := past.metas.get(head.index - 1)) is not None:
             sessions.replace(meta.sessions)
             is_known = True
-        if head.kind == KIND_COMMANDS:
+        if head.kind == KIND_COMMANDS and not _is_void(entry):
             is_fresh = sessions.judge(head.incarnation, head.start, head.batch) == FRESH
             if (is_fresh or not is_known) and entry.wall_ms >= since_ms:
                 yield entry
+
+
+def _is_void(entry: timeline.TimedEntry) -> bool:
+    """Whether an entry only returns a batch to its node, or has results from another term.
+
+    It has no effect, and the batch follows again under the same number.
+    """
+    headings = timeline.system_commands(entry.record, COMPUTED)
+    return any(Heading._make(words[1:]).term != entry.head.term for words in headings)
 
 
 def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:

@@ -39,6 +39,9 @@ from pyraft_fast.machines._shape import shape_of
 
 READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block
+# An incarnation that no entry has, so that none is taken for the player's own. 0 would not do,
+# because a leader logs entries without a session under it.
+NO_NODE: Final = 2**64 - 1
 
 
 class _ReplayApplier(Applier):
@@ -50,6 +53,7 @@ class _ReplayApplier(Applier):
             service.shard.read_queue, service.shard.turn.dirty,
             lambda: None, track,
         )  # fmt: skip
+        self.incarnation = NO_NODE
         self._versions = service.shard.versions
         self.missing: Counter[str] = Counter()
         self.ours = 0  # internal commands in the log

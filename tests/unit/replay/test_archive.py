@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -11,6 +13,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.computed import COMPUTED, PART, Heading, system_command
 from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
@@ -24,6 +27,7 @@ from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name
 from pyraft_fast._tools.data.rewind import NEVER, find_moment
 from pyraft_fast._tools.data.timeline import open_history, read_time, shown_time
 from pyraft_fast.errors import ClusterDown, StorageError
+from tests import ROOT
 from tests.e2e.command_line import command
 
 CLUSTER = f"{7:016x}"
@@ -55,6 +59,11 @@ def moment(folder: Path, before: int = NEVER, second: float | None = None) -> tu
     until_ms = NEVER if second is None else EPOCH_MS + round(1000 * second)
     found = find_moment(open_history(str(folder), None), before, until_ms)
     return found.start.index, found.last
+
+
+def forking_command(*words: object) -> subprocess.CompletedProcess[str]:
+    line = [sys.executable, "-m", "pyraft_fast", *map(str, words)]
+    return subprocess.run(line, capture_output=True, text=True, cwd=ROOT, check=False)
 
 
 def test_a_restore_begins_with_the_newest_snapshot_before_its_moment(tmp_path: Path) -> None:
@@ -145,6 +154,30 @@ def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
         (3, 2, ["flushdb"]),
     ]
     assert "FLUSHDB" not in command("log", tmp_path, "--since", shown_time(EPOCH_MS + 3000))[1]
+
+
+def test_log_lists_a_batch_where_it_took_effect(tmp_path: Path) -> None:
+    def computed(index: int, term: int, *commands: tuple[int, list[Any]]) -> bytes:
+        heading = SYSTEM_OFFSET, [COMPUTED, *Heading(b"id", term=term)]
+        return entry(index, heading, *commands, term=2, batch=1)
+
+    call = 0, ["orders.clear"]
+    returned, of_old_leader = computed(1, 0), computed(2, 1, call)
+    add_entries(tmp_path, 1, 3, returned, of_old_leader, computed(3, 2, call))
+    (line,) = command("log", tmp_path)[1].splitlines()[:-1]
+    assert line.startswith("3 ") and line.endswith("orders.clear")
+
+
+def test_a_restore_runs_the_entries_that_a_leader_logs_without_a_session(tmp_path: Path) -> None:
+    part = system_command([PART, b"id", 0, b"results"])
+    add_backup(tmp_path, 10)
+    own = [
+        seal(KIND_COMMANDS, index, 1, EPOCH_MS + 1000 * index, 0, 0, 0, count, payload)
+        for index, count, payload in ((11, 0, b""), (12, 1, part))
+    ]
+    add_entries(tmp_path, 11, 13, *own, entry(13))
+    done = forking_command("restore", tmp_path, "--dir", tmp_path / "new")
+    assert done.returncode == 0 and "as of entry 13" in done.stdout, done.stderr
 
 
 @pytest.mark.parametrize("flags", [[], ["--json"]])
