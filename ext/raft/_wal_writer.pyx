@@ -31,6 +31,7 @@ cdef extern from "wal_thread.h" nogil:
         wal_writer* p, int fd, const char* data, size_t length, off_t offset, int is_synced
     )
     int writer_listen(wal_writer* p)
+    void writer_release(wal_writer* p)
     int writer_state(wal_writer* p)
     int writer_settle(wal_writer* p)
     int writer_wait(wal_writer* p, double seconds, int ended)
@@ -107,6 +108,10 @@ cdef class WalWriter:
         if p.error:
             raise OSError(p.error, os.strerror(p.error))
         return p.took_ns // 1000
+
+    def release(self):
+        """Close the writer's own descriptor of the last file. Call it between writes."""
+        writer_release(idle(self))
 
     def wait(self, double seconds):
         """Wait until no write is running. Returns False on a timeout. Any thread."""

@@ -59,6 +59,12 @@ static void direct_refuse(direct *d) {
     d->known_to = -1;
 }
 
+/* Close the file, whose space would otherwise stay in use after it is deleted. */
+static void direct_release(direct *d) {
+    direct_refuse(d);
+    d->has_file = 0;
+}
+
 /* Ask the kernel about a file, and for nothing but what `mask` names. */
 static int direct_ask(int fd, unsigned int mask, info *found) {
     memset(found, 0, sizeof *found);

@@ -184,6 +184,9 @@ static void writer_do(wal_writer *p, int fd, const char *data, size_t length, of
     pthread_mutex_unlock(&p->mutex);
 }
 
+/* Close what the writer has opened. No job may be running. */
+static void writer_release(wal_writer *p) { direct_release(&p->direct); }
+
 static int writer_state(wal_writer *p) {
     pthread_mutex_lock(&p->mutex);
     int state = p->state;

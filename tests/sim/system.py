@@ -154,6 +154,10 @@ class SimWalWriter(SimWork, WalWriter):
         self._file = file
         self._job = (fd, data, offset, synced)
 
+    def release(self) -> None:
+        assert self._job is None and not self._is_done, "only between writes"
+        self._file = None
+
     def listen(self) -> bool:
         self._is_quiet = False
         return self._is_done

@@ -288,6 +288,7 @@ class LogWriter:
         """Run `call` on the helper, and then report the jobs that are taken."""
         self._is_busy = True
         self._is_same_file = self._is_tidy = False  # it may begin or drop segments
+        self._wal_writer.release()
         self._helper.run(partial(self._run_call, call))
 
     # What the two threads report

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import os
 import threading
@@ -30,6 +31,7 @@ from pyraft_fast._consensus.system import OS, ConsensusSystem
 from pyraft_fast._native._entry import KIND_COMMANDS, seal
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._native._wire import HardState
+from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast.errors import StorageError
 from tests.unit.consensus.lone_driver import job_of
 
@@ -270,6 +272,32 @@ def test_groups_over_many_segments_are_found_again(tmp_path: Path, fsync: str) -
     wal.close()
 
 
+@pytest.mark.parametrize("fsync", [ALWAYS, EVERYSEC])
+def test_a_deleted_segment_is_not_held_open(tmp_path: Path, fsync: str) -> None:
+    """The first write is synced, so it opens the file for direct I/O. The others begin segments."""
+
+    async def main() -> None:
+        wal = opened(tmp_path)
+        heard: list[object] = []
+        disk = LogWriter(wal, fsync, heard.append, heard.append)
+        first = os.stat(path := wal.segments[0].path)
+        for index, size in enumerate((10, 70_000, 70_000, 70_000), 1):
+            records = [record(index, 1, size)]
+            disk.submit(job_of(HardState(1, "n1", index - 1), records, index, lambda: None))
+            await until(disk.is_idle)
+        disk.submit(CallJob(partial(wal.compact, 4), lambda: None))
+        await until(disk.is_idle)
+        assert disk.stop(20)
+        wal.delete_old()
+        assert not os.path.exists(path)
+        for fd in os.listdir(DESCRIPTORS):
+            with contextlib.suppress(OSError):
+                assert not os.path.samestat(os.fstat(int(fd)), first)
+        wal.close()
+
+    asyncio.run(main())
+
+
 def test_the_wal_writer_replaces_a_tail(tmp_path: Path) -> None:
     async def main() -> None:
         wal = opened(tmp_path)
@@ -297,6 +325,7 @@ class TimedWalWriter:
     def __init__(self, wakeup: int, blank_behind: bool) -> None:
         self._wal_writer = WalWriter(wakeup, blank_behind)
         self.stop, self.wait = self._wal_writer.stop, self._wal_writer.wait
+        self.release = self._wal_writer.release
         self.made.clear()
 
     def write(self, fd: int, data: bytes, *rest: int) -> None:

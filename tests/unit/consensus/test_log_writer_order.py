@@ -60,6 +60,7 @@ class FailingWalWriter:
     def __init__(self, wakeup: int, blank_behind: bool) -> None:
         self._wal_writer = WalWriter(wakeup, blank_behind)
         self.stop, self.wait = self._wal_writer.stop, self._wal_writer.wait
+        self.release = self._wal_writer.release
         self._count = 0
 
     def write(self, fd: int, data: bytes, *rest: int) -> None:
