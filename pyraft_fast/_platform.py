@@ -29,17 +29,29 @@ NO_SIGPIPE: Final = socket.MSG_NOSIGNAL if IS_LINUX else 0  # Python ignores it,
 PR_SET_PDEATHSIG: Final = 1
 PF_FORKNOEXEC: Final = 0x40
 TCP_NOTSENT_LOWAT: Final = 25  # the Python builds that uv installs may lack it
+F_FULLFSYNC: Final = 51  # of macOS
 POLL_SECONDS: Final = 0.1
 
 # A monotonic clock that keeps running during suspend, as leases do.
 steady_seconds: Final = partial(time.clock_gettime, STEADY_CLOCK)
 
+
+def sync_fully(fd: int) -> None:
+    """Make a file or folder durable on macOS, where fsync leaves it in the drive's cache.
+
+    Some file systems, such as network shares, have only fsync.
+    """
+    try:
+        fcntl.fcntl(fd, F_FULLFSYNC)
+    except OSError as error:
+        if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):
+            raise  # a second sync could hide lost data
+        os.fsync(fd)
+
+
 if sys.platform == "darwin":
     TCP_KEEPIDLE = socket.TCP_KEEPALIVE
-
-    def sync_file(fd: int) -> None:
-        """Make a file or folder durable. Here fsync would leave it in the drive's cache."""
-        fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
+    sync_file = sync_fully
 
     def peer_of(connection: socket.socket) -> tuple[int, int]:
         """The pid and the uid at the other end of a Unix socket."""

@@ -80,8 +80,14 @@ static inline ssize_t write_synced(int fd, const char *data, size_t length, off_
 #define TICK_CLOCK TIMER_CLOCK
 #define CONDITION_CLOCK CLOCK_REALTIME
 #define use_condition_clock(attributes) ((void)0)
-#ifdef __APPLE__
-#define sync_data(fd) fcntl(fd, F_FULLFSYNC) /* its fsync leaves the data in the drive's cache */
+#ifdef F_FULLFSYNC
+/* On macOS, fsync leaves the data in the drive's cache. But it is all that some file systems have,
+ * such as network shares. Any other error stands, since a second sync could hide lost data. */
+static inline int sync_data(int fd) {
+    if (fcntl(fd, F_FULLFSYNC) != -1)
+        return 0;
+    return errno == ENOTSUP || errno == EINVAL || errno == ENOTTY ? fsync(fd) : -1;
+}
 #else
 #define sync_data fsync
 #endif

@@ -34,6 +34,16 @@ def test_only_the_platform_layer_uses_calls_of_linux() -> None:
     assert not [f"{path}: {call[0]}" for path, call in found if call]
 
 
+@pytest.mark.skipif(not shutil.which("cc"), reason="there is no C compiler")
+def test_the_log_is_synced_where_a_full_sync_is_refused(tmp_path: Path) -> None:
+    """Linux refuses the number that F_FULLFSYNC has on macOS."""
+    source = '#include "platform.h"\nint main(void) { return sync_data(open(".", O_RDONLY)); }'
+    flags = ["-DPYRAFT_FAST_POSIX", "-DF_FULLFSYNC=51", f"-I{sysconfig.get_path('include')}"]
+    words = ["cc", *flags, f"-I{ROOT}/ext/platform", "-xc", "-"]
+    subprocess.run(words, input=source, text=True, cwd=tmp_path, check=True)
+    subprocess.run(["./a.out"], cwd=tmp_path, check=True)
+
+
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("musl-gcc"), reason="musl-tools is not installed")
 @pytest.mark.parametrize("source", sorted(ROOT.glob("ext/*/*.pyx")), ids=lambda path: path.stem)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import select
 import signal
@@ -9,7 +10,9 @@ import socket
 import subprocess
 import sys
 import time
+from contextlib import nullcontext
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -78,3 +81,14 @@ def test_a_blocked_signal_is_taken_once() -> None:
         assert _platform.take_signal(blocked, 0) is None
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+@pytest.mark.parametrize("number", [errno.ENOTSUP, errno.EINVAL, errno.ENOTTY, errno.EIO])
+def test_fsync_stands_in_only_where_a_full_sync_is_unsupported(number: int) -> None:
+    with (
+        mock.patch("fcntl.fcntl", side_effect=OSError(number, "refused")),
+        mock.patch("os.fsync") as fsync,
+        pytest.raises(OSError, match="refused") if number == errno.EIO else nullcontext(),
+    ):
+        _platform.sync_fully(7)
+    assert fsync.call_count == (number != errno.EIO)
