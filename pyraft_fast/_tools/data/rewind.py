@@ -7,7 +7,7 @@ import sys
 from typing import Final, NamedTuple
 
 from pyraft_fast._storage.snapshot import verify_snapshot
-from pyraft_fast._tools.data.timeline import missing, reach, starts, walk
+from pyraft_fast._tools.data.timeline import missing, reach, shown_time, starts, walk
 from pyraft_fast._tools.replay.history import History, StartingPoint
 from pyraft_fast._tools.replay.program import ReplayProgram
 from pyraft_fast.errors import DamagedFile, StorageError
@@ -46,6 +46,11 @@ def find_moment(past: History, before_index: int, until_ms: int) -> Moment:
             )
     else:
         problem = "" if last + 1 == before_index else _problem_at_end(past, last, before_index)
+        if until_ms != NEVER and not problem:  # an idle cluster looks like a stopped archiver
+            past.warnings.append(
+                f"the log ends at {shown_time(wall_ms)}, before {shown_time(until_ms)}. Any writes "
+                "between these times are missing; if there were some, restore from a node's folder"
+            )
     if not last:
         raise StorageError(problem or "the log has no entry before that moment")
     if problem:

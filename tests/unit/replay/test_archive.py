@@ -82,6 +82,19 @@ def test_a_restore_begins_with_the_newest_snapshot_before_its_moment(tmp_path: P
         moment(tmp_path, 32)
 
 
+@pytest.mark.parametrize(("last", "second"), [(10, 11), (15, 15), (15, 99)])
+def test_a_restore_warns_if_the_log_ends_before_its_time(
+    tmp_path: Path, last: int, second: int
+) -> None:
+    add_backup(tmp_path, 10)
+    if last > 10:
+        add_entries(tmp_path, 11, last)
+    past = open_history(str(tmp_path), None)
+    find_moment(past, NEVER, EPOCH_MS + 1000 * second)
+    end = f"the log ends at {shown_time(EPOCH_MS + 1000 * last)}"
+    assert [text.startswith(end) for text in past.warnings] == [True] * (second > last)
+
+
 @pytest.mark.parametrize("has_later_entries", [True, False])
 def test_a_gap_is_named_with_the_moments_around_it(tmp_path: Path, has_later_entries: bool) -> None:
     add_backup(tmp_path, 10)
