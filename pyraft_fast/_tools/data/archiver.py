@@ -20,7 +20,7 @@ from pyraft_fast._commands.words import raw
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import header, records
 from pyraft_fast._server.process.startup import make_folder
-from pyraft_fast._storage.disk import failed
+from pyraft_fast._storage.disk import FULL, failed
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_name
 from pyraft_fast._tools.data.download import download, replacing, shown, write_file
@@ -31,6 +31,8 @@ from pyraft_fast.errors import RaftException, StartError, StorageError, Unavaila
 
 POLL_SECONDS: Final = 0.5
 TIDY_SECONDS: Final = 60.0
+FULL_SECONDS: Final = 2.0  # between tries on a full disk
+FULL_ADVICE: Final = "Free some space, or start this command again with a shorter --keep"
 FILE_BYTES: Final = 16 * MIB  # a file of entries is closed past this
 MERGE_FILES: Final = 600  # small files that become one
 SNAPSHOT_SECONDS_MAX: Final = 24 * 3600.0
@@ -85,7 +87,7 @@ class Archiver:
         self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
         self._pause_seconds = PAUSE_SECONDS
         self._unmerged: list[bytes] = []
-        self._is_down = False
+        self._awaited = ""  # what keeps entries from being added
 
     def run(self) -> None:
         """Follow the cluster until interrupted. Raises RaftException if waiting cannot help."""
@@ -94,17 +96,26 @@ class Archiver:
             time.sleep(max(0.0, self._poll_at - time.monotonic()))
 
     def step(self) -> None:
-        """Fetch the new entries, and a snapshot if one is due."""
+        """Fetch the new entries, remove obsolete files, and fetch a snapshot if one is due."""
         try:
             self._poll()
         except Unavailable as error:
             if not self._needed_index:
                 raise
-            if not self._is_down:
-                self._say(f"warning: waiting for the cluster after entry {self.last}: {error}")
-            self._is_down = True
+            self._wait_for("the cluster", str(error))
             return
+        except StorageError as error:
+            if error.errno not in FULL:
+                raise
+            self._wait_for("disk space", f"{error}. {FULL_ADVICE}")
+            self._poll_at, self._tidy_at = time.monotonic() + FULL_SECONDS, 0.0
         now = time.monotonic()
+        # Only now is it known that this is the cluster's archive, and not one to be left alone.
+        if now >= self._tidy_at:
+            self._tidy_at = now + TIDY_SECONDS
+            self._tidy()
+        if self._awaited:
+            return
         if self._log_bytes_left < 0 or now >= self._snapshot_at:
             self._needed_index = max(self._needed_index, self.last)
         if self._snapshot_index < self._needed_index and now >= self._paused_until:
@@ -115,13 +126,18 @@ class Archiver:
                 self._pause_seconds = min(2 * self._pause_seconds, PAUSE_SECONDS_MAX)
                 self._say(f"warning: no snapshot; next try in {self._pause_seconds:g} s: {error}")
             self._paused_until = time.monotonic() + self._pause_seconds
-        if now >= self._tidy_at:
-            self._tidy_at = now + TIDY_SECONDS
-            try:
-                for path in Archive(self._folder).obsolete(time.time(), self._keep_seconds):
-                    os.unlink(path)
-            except OSError as error:
-                self._say(f"warning: {failed('clean up', self._folder, error)}")
+
+    def _wait_for(self, what: str, why: str) -> None:
+        if what != self._awaited:
+            self._say(f"warning: waiting for {what} after entry {self.last}: {why}")
+        self._awaited = what
+
+    def _tidy(self) -> None:
+        try:
+            for path in Archive(self._folder).obsolete(time.time(), self._keep_seconds):
+                os.unlink(path)
+        except OSError as error:
+            self._say(f"warning: {failed('clean up', self._folder, error)}")
 
     def _poll(self) -> None:
         self._poll_at = time.monotonic() + POLL_SECONDS
@@ -149,14 +165,14 @@ class Archiver:
                 break
         else:
             self._poll_at = 0.0
-        if self._is_down:
-            self._is_down = False
-            self._say("the cluster answers again")
         if data:
             self._add(bytes(data), last)
             self.last, self._term = last, term
         elif commit > last:
             self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
+        if self._awaited:
+            self._say(f"the wait for {self._awaited} is over")
+            self._awaited = ""
 
     def _skip_to(self, index: int) -> None:
         if self.last:
@@ -171,7 +187,8 @@ class Archiver:
         count, size = len(self._unmerged), sum(map(len, self._unmerged))
         if count >= MERGE_FILES or size >= FILE_BYTES:
             if size < count * MIB:  # large files are not worth a second copy
-                self._write(b"".join(self._unmerged), last)
+                with contextlib.suppress(StorageError):  # the small files will do
+                    self._write(b"".join(self._unmerged), last)
             self._unmerged = []
 
     def _write(self, data: bytes, last: int) -> None:

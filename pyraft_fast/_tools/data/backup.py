@@ -107,7 +107,8 @@ def _follow(args: argparse.Namespace, err: TextIO) -> int:
     """Keep an archive until Ctrl-C or SIGTERM."""
 
     def say(text: str) -> None:
-        err.write(text + "\n")
+        with contextlib.suppress(OSError):  # it may go to a file on the archive's full disk
+            err.write(text + "\n")
 
     keep = re.fullmatch(r"([1-9][0-9]{0,5})([mhd])", KEEP if args.keep is None else args.keep)
     if keep is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import subprocess
@@ -21,6 +22,7 @@ from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
 from pyraft_fast._native._entry import KIND_COMMANDS, Batch, seal
 from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
+from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast._tools.data import archiver
 from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
@@ -290,13 +292,51 @@ def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Pat
     assert [backup.last for backup in Archive(str(tmp_path)).backups] == [11, 13]
 
 
+def limit_disk(monkeypatch: pytest.MonkeyPatch, folder: Path, size_bytes: int) -> None:
+    def pwrite(_: OsDisk, fd: int, data: bytes, offset: int) -> int:
+        if sum(path.stat().st_size for path in folder.glob(f"{CLUSTER}*")) + len(data) > size_bytes:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return os.pwrite(fd, data, offset)
+
+    monkeypatch.setattr(OsDisk, "pwrite", pwrite)
+
+
+def test_an_archiver_on_a_full_disk_waits_and_a_shorter_period_frees_space(
+    cluster: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = [add_backup(tmp_path, 1, time.time() - 4 * DAY), add_entries(tmp_path, 2, 8)]
+    newer = add_backup(tmp_path, 8, time.time() - 3 * DAY)
+    limit_disk(monkeypatch, tmp_path, sum(path.stat().st_size for path in (*old, newer)))
+    said: list[str] = []
+    for keep, last in ((7 * DAY, 8), (DAY, 10)):
+        follower = archiver.Archiver(cluster, str(tmp_path), keep, said.append)
+        follower.step()
+        follower.step()
+        assert moment(tmp_path)[1] == last
+    assert sum("waiting for disk space after entry 8" in line for line in said) == 2
+    assert not any(path.exists() for path in old)
+
+
+def test_an_archiver_goes_on_without_room_to_merge_files(
+    cluster: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    follower.step()
+    limit_disk(monkeypatch, tmp_path, cluster.path.stat().st_size + 4 * len(entry(11)))
+    for _ in range(4):
+        cluster.grow(1)
+        follower.step()
+    assert spans(tmp_path) == [(index, index) for index in range(11, 15)]
+
+
 def test_an_archiver_refuses_a_log_that_was_rewritten(cluster: Any, tmp_path: Path) -> None:
-    add_entries(tmp_path, 11, 12)
+    files = [add_backup(tmp_path, 9), add_backup(tmp_path, 10), add_entries(tmp_path, 11, 12)]
     cluster.grow(
         5, term=2
     )  # a power cut with --fsync everysec took the cluster's entries 11 and 12
     with pytest.raises(StorageError, match="does not continue"):
         archiver.Archiver(cluster, str(tmp_path), DAY, print).step()
+    assert all(path.exists() for path in files)
 
 
 def test_a_node_exports_committed_entries_and_keeps_them_for_a_while(cluster: Any) -> None:
