@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime, timezone
 from typing import Final, NamedTuple
 
@@ -90,9 +90,16 @@ class Archive:
         self.entries.sort(key=lambda file: (file.first, -file.last))  # merged files come first
         self.backups.sort()
 
-    def obsolete(self, now: float, keep_seconds: float) -> Iterator[str]:
-        """The files that no restore to a moment of the last `keep_seconds` needs."""
+    def obsolete(
+        self, now: float, keep_seconds: float, damage: Callable[[BackupFile], str]
+    ) -> Iterator[str]:
+        """The files that no restore to a moment of the last `keep_seconds` needs.
+
+        A snapshot replaces older files only if `damage` finds nothing wrong with it.
+        """
         old = [backup for backup in self.backups if backup.seconds <= now - keep_seconds]
+        while old and damage(old[-1]):
+            old.pop()
         yield from (backup.path for backup in old[:-1])
         covered = old[-1].last if old else 0
         for file in self.entries:
@@ -120,6 +127,7 @@ class ArchiveHistory(History):
         self._folder = os.path.abspath(folder)  # a program that replays it may change its folder
         archive = Archive(self._folder)
         self.first = archive.entries[0].first if archive.entries else 0
+        self.last = max((file.last for file in archive.entries), default=0)
         for backup in archive.backups:
             try:
                 self._add(backup.path, read_meta(backup.path))

@@ -2,7 +2,7 @@
 
 It polls a node for committed entries, and goes on doing so while it downloads a snapshot. Any node
 will do, since all have the same committed log. If that node no longer has the next entry, the
-archive gets a gap, and a new snapshot to continue from.
+archive gets a gap, and a new snapshot to continue from. So it does if its own files are lost.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ from pyraft_fast._storage.disk import FULL, failed
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_name
 from pyraft_fast._tools.data.download import download, replacing, shown, write_file
+from pyraft_fast._tools.data.inspector import Inspector
 from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast._tools.data.timeline import missing, system_commands
 from pyraft_fast.client._threads import Client
 from pyraft_fast.errors import RaftException, StartError, StorageError, Unavailable
 
 POLL_SECONDS: Final = 0.5
-TIDY_SECONDS: Final = 60.0
+TIDY_SECONDS: Final = 20.0
 FULL_SECONDS: Final = 2.0  # between tries on a full disk
 FULL_ADVICE: Final = "Free some space, or start this command again with a shorter --keep"
 FILE_BYTES: Final = 16 * MIB  # a file of entries is closed past this
@@ -83,6 +84,8 @@ class Archiver:
                     self.last, self._term = head.index, head.term
         self._snapshot_index = archive.backups[-1].last if archive.backups else 0
         self._needed_index = 0  # a snapshot must reach this entry; 0 before the first answer
+        self._barrier_index = 1  # until one reaches this entry, the newest moment is lost
+        self._inspector = Inspector(self._keep_up)
         self._log_bytes_left = SNAPSHOT_LOG_BYTES  # until the next snapshot
         self._snapshot_at = self._paused_until = self._poll_at = self._tidy_at = 0.0
         self._pause_seconds = PAUSE_SECONDS
@@ -133,11 +136,31 @@ class Archiver:
         self._awaited = what
 
     def _tidy(self) -> None:
+        """Ask for a snapshot if files are missing or damaged, and remove the obsolete ones."""
+        archive, inspector = Archive(self._folder), self._inspector
+        if self._is_restorable() and (problem := inspector.problem(archive, self.last)):
+            self._say(f"warning: {problem}; fetching a new snapshot to continue from")
+            self._snapshot_index = 0
+            self._require_snapshot(self.last)
         try:
-            for path in Archive(self._folder).obsolete(time.time(), self._keep_seconds):
+            for path in archive.obsolete(time.time(), self._keep_seconds, inspector.damage):
                 os.unlink(path)
         except OSError as error:
             self._say(f"warning: {failed('clean up', self._folder, error)}")
+
+    def _is_restorable(self) -> bool:
+        return self._snapshot_index >= self._barrier_index
+
+    def _require_snapshot(self, index: int) -> None:
+        """No restore gets past entry `index` until there is a snapshot that includes it."""
+        self._barrier_index = max(self._barrier_index, index)
+        self._needed_index = max(self._needed_index, index)
+
+    def _keep_up(self) -> None:
+        """Poll during other work, so that the node keeps its log. `step` deals with errors."""
+        if time.monotonic() >= self._poll_at:
+            with contextlib.suppress(RaftException):
+                self._poll()
 
     def _poll(self) -> None:
         self._poll_at = time.monotonic() + POLL_SECONDS
@@ -159,7 +182,7 @@ class Archiver:
                 last, term = head.index, head.term
                 # A restore cannot cross a repair, and runs only one version of a program.
                 if system_commands(record, REPAIR) or system_commands(record, AGREE):
-                    self._needed_index = max(self._needed_index, last)
+                    self._require_snapshot(last)
             data += more
             if last >= commit:
                 break
@@ -178,7 +201,7 @@ class Archiver:
         if self.last:
             self._say(f"warning: {missing(self.last, index)}, because the node has dropped them")
         self.last, self._term, self._unmerged = index, 0, []
-        self._needed_index = max(self._needed_index, index)
+        self._require_snapshot(index)
 
     def _add(self, data: bytes, last: int) -> None:
         self._write(data, last)
@@ -202,6 +225,7 @@ class Archiver:
                 yield piece
                 if time.monotonic() >= self._poll_at:
                     self._poll()
+            self._poll()  # or a check could miss the entries that lead to this snapshot
 
         silent, incoming = ProgressLine(None), os.path.join(self._folder, INCOMING)
         meta = write_file(incoming, pieces())

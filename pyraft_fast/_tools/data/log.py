@@ -19,6 +19,7 @@ from pyraft_fast._server.clients.redaction import REDACTED, quoted, without_secr
 from pyraft_fast._server.replica.sessions import FRESH, Sessions
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
+from pyraft_fast._tools.data.archive import ArchiveHistory
 from pyraft_fast._tools.replay.history import History
 
 WORDS_SHOWN: Final = 32
@@ -32,7 +33,8 @@ EPILOG: Final = """\
   pyraft-fast log n1 --grep flushall
   pyraft-fast restore n1 --before-index 208 --dir new
 
-exit status: 0 the whole log was read; 1 it has a gap or a damaged file; 2 invalid flags.
+exit status: 0 the whole log was read; 1 it has a gap or a damaged file, or an archive lacks a
+snapshot that a restore needs; 2 invalid flags.
 """
 
 
@@ -47,7 +49,10 @@ def run(argv: Sequence[str], put_out: Callable[[str], None], err: TextIO) -> int
                 if args.grep is None or args.grep.search(" ".join(texts)):
                     put_out((_as_json if args.json else _as_text)(entry, place, texts) + "\n")
     put_out("")
-    problems = list(dict.fromkeys(filter(None, [*past.warnings, past.ended])))
+    found = [*past.warnings, past.ended]
+    if isinstance(past, ArchiveHistory) and not args.since:
+        found += timeline.verify_archive(past)
+    problems = list(dict.fromkeys(filter(None, found)))
     err.writelines(f"warning: {problem}\n" for problem in problems)
     err.write(f"{args.folder}: for a restore, {timeline.reach(past)}\n")
     return int(bool(problems))

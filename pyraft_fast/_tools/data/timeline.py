@@ -10,13 +10,14 @@ from datetime import datetime, timezone
 from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement, read_agreement
+from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, header
 from pyraft_fast._storage import names
-from pyraft_fast._storage.snapshot import Meta
+from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._tools.data.archive import Archive, ArchiveHistory
 from pyraft_fast._tools.data.connection_flags import redacted
 from pyraft_fast._tools.replay.history import BEGINNING, History, NodeHistory, StartingPoint
-from pyraft_fast.errors import ConfigError
+from pyraft_fast.errors import ConfigError, StorageError
 
 TIME_HELP: Final = "as in '2026-03-01 14:30:05' (local time) or 2026-03-01T13:30:05.250Z"
 UTC_SUFFIX: Final = re.compile(r" ?(Z|UTC)$", re.IGNORECASE)
@@ -91,6 +92,31 @@ def starts(past: History) -> list[tuple[StartingPoint, int]]:
     """The states that a restore can begin with, oldest first, each with its time."""
     found = [(place, wall_ms_of(past.metas[place.index])) for place in past.snapshots]
     return [(BEGINNING, 0), *found] if past.first == 1 else found
+
+
+def verify_archive(past: ArchiveHistory) -> Iterator[str]:
+    """Yield the obstacles to a restore that a walk through the entries does not meet.
+
+    Damaged snapshots are removed from `past`.
+    """
+    for place in past.snapshots[:]:
+        try:
+            verify_snapshot(place.path)
+        except StorageError as error:
+            past.snapshots.remove(place)
+            if os.path.exists(place.path):  # else it has just become obsolete
+                yield str(error)
+    indexes = [place.index for place, _ in starts(past)]
+    if not indexes:
+        yield "nothing can be restored until `backup --follow` has fetched a snapshot"
+        return
+    if past.first > indexes[0] + 1:
+        yield missing(indexes[0], past.first - 1)
+    if (end := max(past.last, indexes[0])) < indexes[-1]:
+        yield missing(end, indexes[-1])
+    for record in past.entries(indexes[-1]):
+        if system_commands(record, REPAIR):
+            yield f"entry {header(record).index} is a repair, and no snapshot follows it yet"
 
 
 def reach(past: History) -> str:

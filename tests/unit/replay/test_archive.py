@@ -24,8 +24,9 @@ from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
-from pyraft_fast._tools.data import archiver
+from pyraft_fast._tools.data import archiver, inspector
 from pyraft_fast._tools.data.archive import MERGED_SECONDS, Archive, backup_name, entries_name
+from pyraft_fast._tools.data.inspector import Inspector
 from pyraft_fast._tools.data.rewind import NEVER, find_moment
 from pyraft_fast._tools.data.timeline import open_history, read_time, shown_time
 from pyraft_fast.errors import ClusterDown, StorageError
@@ -61,6 +62,10 @@ def moment(folder: Path, before: int = NEVER, second: float | None = None) -> tu
     until_ms = NEVER if second is None else EPOCH_MS + round(1000 * second)
     found = find_moment(open_history(str(folder), None), before, until_ms)
     return found.start.index, found.last
+
+
+def cut_off(path: Path) -> None:
+    path.write_bytes(path.read_bytes()[:-1])
 
 
 def forking_command(*words: object) -> subprocess.CompletedProcess[str]:
@@ -131,6 +136,28 @@ def test_an_older_snapshot_stands_in_for_a_damaged_one(tmp_path: Path) -> None:
     path.write_bytes(path.read_bytes()[:-1])
     add_entries(tmp_path, 11, 30)
     assert moment(tmp_path) == (10, 30)
+
+
+@pytest.mark.parametrize("harm", [cut_off, Path.unlink])
+@pytest.mark.parametrize("lost", range(4))
+def test_log_fails_for_any_file_that_a_restore_lacks(tmp_path: Path, lost: int, harm: Any) -> None:
+    files = [add_backup(tmp_path, 10), add_entries(tmp_path, 11, 15), add_entries(tmp_path, 16, 20)]
+    files.append(add_entries(tmp_path, 21, 25))
+    if lost:
+        add_backup(tmp_path, 25)
+    assert command("log", tmp_path)[0] == 0
+    harm(files[lost])
+    assert command("log", tmp_path)[0] == 1
+    with pytest.raises(StorageError):
+        moment(tmp_path, second=24.5)
+
+
+def test_log_fails_until_a_snapshot_follows_a_repair(tmp_path: Path) -> None:
+    add_backup(tmp_path, 10)
+    add_entries(tmp_path, 11, 11, entry(11, (SYSTEM_OFFSET, [REPAIR])))
+    assert command("log", tmp_path)[0] == 1
+    add_backup(tmp_path, 11)
+    assert command("log", tmp_path)[0] == 0
 
 
 def test_only_committed_entries_of_a_node_count(tmp_path: Path) -> None:
@@ -219,9 +246,12 @@ def test_retention_keeps_all_that_its_oldest_moment_needs(tmp_path: Path) -> Non
     add_backup(tmp_path, 30, now - 6 * DAY)
     add_entries(tmp_path, 16, 30)
     small = add_entries(tmp_path, 16, 25)
-    assert set(Archive(str(tmp_path)).obsolete(now, 7 * DAY)) == set(map(str, old))
-    later = Archive(str(tmp_path)).obsolete(now + MERGED_SECONDS + 60, 7 * DAY)
+    archive, damage = Archive(str(tmp_path)), Inspector(lambda: None).damage
+    assert set(archive.obsolete(now, 7 * DAY, damage)) == set(map(str, old))
+    later = archive.obsolete(now + MERGED_SECONDS + 60, 7 * DAY, damage)
     assert set(later) == set(map(str, [*old, small]))
+    cut_off(Path(archive.backups[1].path))
+    assert not list(archive.obsolete(now, 7 * DAY, damage))
 
 
 class FakeCluster:
@@ -290,6 +320,36 @@ def test_an_archiver_takes_a_snapshot_after_a_repair(cluster: Any, tmp_path: Pat
         cluster.grow(0)
         follower.step()
     assert [backup.last for backup in Archive(str(tmp_path)).backups] == [11, 13]
+
+
+@pytest.mark.parametrize("harm", [cut_off, Path.unlink])
+@pytest.mark.parametrize("pattern", ["*.backup", "*11.entries", "*12.entries"])
+def test_an_archiver_notices_a_lost_file_and_takes_a_snapshot(
+    cluster: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pattern: str, harm: Any
+) -> None:
+    monkeypatch.setattr(archiver, "TIDY_SECONDS", 0)
+    said: list[str] = []
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, said.append)
+    for count in (0, 1, 1):
+        cluster.grow(count)
+        follower.step()
+    harm(*tmp_path.glob(pattern))
+    follower.step()
+    follower.step()
+    assert sum(line.startswith("warning") for line in said) == 1
+    assert moment(tmp_path) == (12, 12)
+
+
+def test_damage_that_leaves_no_trace_is_found_later(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(inspector, "TRUSTED_SECONDS", 0)
+    path, looker = add_backup(tmp_path, 10), Inspector(lambda: None)
+    assert not looker.problem(Archive(str(tmp_path)), 10)
+    before = path.stat()
+    path.write_bytes(bytes(before.st_size))
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert path.name in looker.problem(Archive(str(tmp_path)), 10)
 
 
 def limit_disk(monkeypatch: pytest.MonkeyPatch, folder: Path, size_bytes: int) -> None:
