@@ -194,3 +194,19 @@ groups:
         annotations:
           summary: "the cluster secret of {{ $labels.instance }} has changed"
           description: This is expected during a rotation. Otherwise restore the file, or the node will be cut off when its links reconnect.
+
+      # These two are for `pyraft-fast backup --follow --http`, in a job whose name starts with "archive".
+      - alert: PyraftArchiveBehind
+        expr: pyraft_archive_lag_seconds > 60 or up{job=~"archive.*"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "the archive of {{ $labels.instance }} lacks the latest writes, or its archiver is down"
+          description: The archiver's log says why. Common causes are a full disk and a cluster that it cannot reach.
+
+      - alert: PyraftArchiveIncomplete
+        expr: time() - (pyraft_archive_loss_time_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "the archive of {{ $labels.instance }} has a gap or has lost a file"
+          description: Some moments cannot be restored. `pyraft-fast log FOLDER` names them. Look for a cleanup job or a failing disk.

@@ -7,4 +7,9 @@ scrape_configs:
     # Where nodes have a password:
     # basic_auth: {username: default, password_file: /etc/prometheus/pyraft-password}
 
+  # If you keep an archive, with `pyraft-fast backup --follow --http :8019`:
+  # - job_name: archive
+  #   static_configs:
+  #     - targets: ["127.0.0.1:8019"]
+
 rule_files: [alerts.yml]

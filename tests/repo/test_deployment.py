@@ -27,11 +27,12 @@ def read(command: str) -> Settings:
     return Settings(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
 
 
-def test_systemd_understands_the_unit(tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["pyraft-fast.service", "pyraft-fast-archive.service"])
+def test_systemd_understands_the_unit(tmp_path: Path, name: str) -> None:
     if shutil.which("systemd-analyze") is None:
         pytest.skip("systemd is not here")
-    text = (SYSTEMD / "pyraft-fast.service").read_text()
-    path = tmp_path / "pyraft-fast.service"
+    text = (SYSTEMD / name).read_text()
+    path = tmp_path / name
     path.write_text(text.replace("/opt/pyraft-fast/bin/pyraft-fast", "/bin/true"))
     command = ["systemd-analyze", "verify", str(path)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)

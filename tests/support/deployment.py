@@ -15,8 +15,8 @@ from tests import ROOT
 SYSTEMD = ROOT / "examples" / "systemd"
 
 
-def unit() -> dict[str, list[str]]:
-    text = (SYSTEMD / "pyraft-fast.service").read_text().replace("\\\n", "")
+def unit(file: str = "pyraft-fast.service") -> dict[str, list[str]]:
+    text = (SYSTEMD / file).read_text().replace("\\\n", "")
     found: dict[str, list[str]] = {}
     for name, value in re.findall(r"^(\w+)=(.*)$", text, re.MULTILINE):
         found.setdefault(name, []).append(value)

@@ -91,6 +91,8 @@ class Archiver:
         self._pause_seconds = PAUSE_SECONDS
         self._unmerged: list[bytes] = []
         self._awaited = ""  # what keeps entries from being added
+        self.current_at = time.monotonic()  # when a restore last would have had every write
+        self.lost_at = 0.0  # when some moments were last found to be lost, in Unix time
 
     def run(self) -> None:
         """Follow the cluster until interrupted. Raises RaftException if waiting cannot help."""
@@ -140,7 +142,7 @@ class Archiver:
         archive, inspector = Archive(self._folder), self._inspector
         if self._is_restorable() and (problem := inspector.problem(archive, self.last)):
             self._say(f"warning: {problem}; fetching a new snapshot to continue from")
-            self._snapshot_index = 0
+            self._snapshot_index, self.lost_at = 0, time.time()
             self._require_snapshot(self.last)
         try:
             for path in archive.obsolete(time.time(), self._keep_seconds, inspector.damage):
@@ -193,6 +195,8 @@ class Archiver:
             self.last, self._term = last, term
         elif commit > last:
             self._skip_to(self._snapshot_index if self._snapshot_index > last else commit)
+        if self.last >= commit and self._is_restorable():
+            self.current_at = time.monotonic()
         if self._awaited:
             self._say(f"the wait for {self._awaited} is over")
             self._awaited = ""
@@ -200,6 +204,7 @@ class Archiver:
     def _skip_to(self, index: int) -> None:
         if self.last:
             self._say(f"warning: {missing(self.last, index)}, because the node has dropped them")
+            self.lost_at = time.time()
         self.last, self._term, self._unmerged = index, 0, []
         self._require_snapshot(index)
 

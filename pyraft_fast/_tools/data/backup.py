@@ -17,10 +17,12 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, TextIO
 
+from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._limits import MIB
 from pyraft_fast._server.sharding.backups import BackupParts
 from pyraft_fast._storage.snapshot import verify_snapshot
+from pyraft_fast._tools.data.archive_metrics import serve_metrics
 from pyraft_fast._tools.data.archiver import Archiver, locked
 from pyraft_fast._tools.data.connection_flags import (
     ADDRESS_HELP,
@@ -75,8 +77,10 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
     if args.follow:
         return _follow(args, err or sys.stderr)
-    if args.keep is not None or os.path.isdir(args.file):
-        raise ConfigError("a folder and --keep are for an archive; add --follow, or name a file")
+    if args.keep is not None or args.http is not None or os.path.isdir(args.file):
+        raise ConfigError(
+            "a folder, --keep and --http are for an archive; add --follow, or name a file"
+        )
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
     options, progress = client_options(args), ProgressLine(err)
@@ -115,6 +119,7 @@ def _follow(args: argparse.Namespace, err: TextIO) -> int:
         raise ConfigError("--keep takes minutes, hours or days, as in 90m, 12h or 7d")
     if args.file == PIPE:
         raise ConfigError("--follow needs a folder for the archive")
+    http = None if args.http is None else parse_address(args.http, "127.0.0.1")
     client = Client(
         args.address, timeout=WAIT_SECONDS, reads="linearizable", **client_options(args)
     )
@@ -126,6 +131,8 @@ def _follow(args: argparse.Namespace, err: TextIO) -> int:
             )
         with locked(args.file):
             archiver = Archiver(client, args.file, int(keep[1]) * UNIT_SECONDS[keep[2]], say)
+            if http is not None:
+                serve_metrics(archiver, http)
             signal.signal(signal.SIGTERM, signal.default_int_handler)
             with contextlib.suppress(KeyboardInterrupt):
                 archiver.run()
@@ -145,6 +152,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--keep", metavar="PERIOD", help=f"how far back the archive reaches (default: {KEEP})"
+    )
+    parser.add_argument(
+        "--http", metavar="HOST:PORT", help="serve the archive's metrics; :PORT is for this machine"
     )
     add_client_flags(parser)
     return parser

@@ -340,6 +340,24 @@ def test_an_archiver_notices_a_lost_file_and_takes_a_snapshot(
     assert moment(tmp_path) == (12, 12)
 
 
+def test_an_archive_is_current_only_while_it_can_be_restored(
+    cluster: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_current() -> bool:
+        follower.step()
+        follower.current_at = 0.0
+        follower.step()
+        return follower.current_at > 0
+
+    monkeypatch.setattr(archiver, "TIDY_SECONDS", 0)
+    follower = archiver.Archiver(cluster, str(tmp_path), DAY, print)
+    for cluster.is_down in (False, True, False):
+        assert is_current() != cluster.is_down and not follower.lost_at
+    Path.unlink(*tmp_path.glob("*.backup"))
+    limit_disk(monkeypatch, tmp_path, 0)
+    assert not is_current() and follower.lost_at
+
+
 def test_damage_that_leaves_no_trace_is_found_later(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

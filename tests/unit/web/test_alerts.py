@@ -25,6 +25,9 @@ CASES = {
     "a node differed and left": (
         {"up": WELL, "pyraft_differing_nodes": "0x9 1 stale"}, "PyraftDataDiffer",
     ),
+    "an archive is current": ({"up": WELL, "pyraft_archive_lag_seconds": WELL}, None),
+    "an archive stalls": ({"pyraft_archive_lag_seconds": "0+60x20"}, "PyraftArchiveBehind"),
+    "the archiver is dead": ({"up": FALLS}, "PyraftArchiveBehind"),
     "data were repaired": ({"up": WELL, "pyraft_repairs_uncleared": "1x20"}, "PyraftDataRepaired"),
 }  # fmt: skip
 
@@ -32,7 +35,7 @@ CASES = {
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
 @pytest.mark.parametrize("case", CASES)
 def test_critical_alerts_fire_only_in_their_cases(tmp_path: Path, case: str) -> None:
-    check(tmp_path, "critical", *CASES[case])
+    check(tmp_path, "critical", *CASES[case], job="archive" if "archive" in case else "pyraft")
 
 
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
@@ -43,13 +46,15 @@ def test_a_timer_that_keeps_failing_raises_a_warning(
     check(tmp_path, "warning", {"up": WELL, "pyraft_timers_failing": values}, alert)
 
 
-def check(tmp_path: Path, severity: str, series: dict[str, str], alert: str | None) -> None:
+def check(
+    tmp_path: Path, severity: str, series: dict[str, str], alert: str | None, job: str = "pyraft"
+) -> None:
     expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
     query = f'count by (alertname) (ALERTS{{severity="{severity}",alertstate="firing"}})'
     test = {
         "interval": "1m",
         "input_series": [
-            {"series": f'{name}{{job="pyraft",group="1"}}', "values": values}
+            {"series": f'{name}{{job="{job}",group="1"}}', "values": values}
             for name, values in series.items()
         ],
         "promql_expr_test": [{"expr": query, "eval_time": "15m", "exp_samples": expected}],

@@ -18,6 +18,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from pyraft_fast._server.process.usage import Usage
 from pyraft_fast._server.replica.command_stats import CommandStats, Times
 from pyraft_fast._server.web.metrics import HISTOGRAM, MEASURES, expose
+from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
 from tests import ROOT
 
 EXAMPLES = ROOT / "examples" / "monitoring"
@@ -121,7 +122,7 @@ def test_alerts_parse_and_use_what_is_exported() -> None:
         assert rule["labels"]["severity"] in ("warning", "critical")
         assert rule["annotations"]["summary"] and rule["annotations"]["description"]
         used = set(WORDS.findall(rule["expr"]))
-        assert used and used <= series(), rule["alert"]
+        assert used and used <= {*series(), LAG, LOSS}, rule["alert"]
     promtool = shutil.which("promtool")
     if promtool is not None:
         done = subprocess.run(
