@@ -6,6 +6,8 @@ import contextlib
 import itertools
 import json
 import os
+import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -13,17 +15,21 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from string import Template
 from typing import Any
+from urllib.request import urlopen
 
 import pytest
 from redis import RedisError
 
 from pyraft_fast._consensus.driver import TAIL_ENTRIES
 from pyraft_fast._tools.data.archive import Archive
+from pyraft_fast._tools.data.archive_metrics import LAG, LOSS
 from pyraft_fast.client import Client
 from tests import ROOT
 from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, eventually, free_port
 from tests.e2e.zookeeper.ensembles import Ensemble, kazoo, wait_serving
+from tests.support.deployment import SYSTEMD, unit
 
 PROGRAM = """
 from pyraft_fast import Machine, raft, write
@@ -44,6 +50,8 @@ raise SystemExit(raft.make_default_node(machines=[Orders, Locks]).run())
 """
 HANDLER = """
 import os
+import re
+import shlex
 from pyraft_fast import raft
 
 def double(node, words):
@@ -278,3 +286,40 @@ def test_a_restore_after_a_repair_has_the_data_that_the_cluster_chose(
     assert "is a repair" in tool(
         "replay", leader.folder, "--program", program, "--before", program, status=1
     )
+
+
+@pytest.mark.parametrize("is_narrow", [False, True], ids=["operator", "narrow"])
+def test_the_unit_keeps_an_archive_as_a_user_from_the_manual(
+    node: Node, tmp_path: Path, is_narrow: bool
+) -> None:
+    page, pattern = "users.md", r"acl setuser operator on '>PASSWORD' (.*)"
+    if is_narrow:
+        page, pattern = "data.md", r"the rules `(.*?)`"
+    (rules,) = re.findall(pattern, (ROOT / "docs" / page).read_text())
+    redis = node.start().client()
+    eventually(lambda: redis.set("key", "value"))
+    (password := tmp_path / "archive-password").write_text("secret\n")
+    redis.execute_command("ACL", "SETUSER", "operator", "on", ">secret", "+@connection")
+    if is_narrow:
+        words = node.addr, tmp_path / "file", "--user", "operator", "--password-file", password
+        assert f"ACL SETUSER NAME {rules}\n" in tool("backup", *words, status=1)
+    redis.execute_command("ACL", "SETUSER", "operator", *shlex.split(rules))
+    redis.execute_command("ACL", "SETUSER", "default", "off")
+    archive, port = tmp_path / "archive", free_port()
+    (flags,) = re.findall(r"(?m)^FLAGS=(.*)$", (SYSTEMD / "archive.conf").read_text())
+    line = Template(*unit("pyraft-fast-archive.service")["ExecStart"]).substitute(
+        NODES=node.addr, STATE_DIRECTORY=archive, CREDENTIALS_DIRECTORY=tmp_path,
+        FLAGS=flags.replace(":8019", f":{port}"),
+    )  # fmt: skip
+    with subprocess.Popen([*TOOL, *line.split()[1:]], cwd=ROOT) as process:
+        try:
+            eventually(lambda: process.poll() or list(archive.glob("*.backup")))
+            assert process.poll() is None
+            redis.set("last", "write")
+            eventually(lambda: list(archive.glob("*.entries")))
+            with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=WAIT_SECONDS) as answer:
+                metrics = dict(re.findall(r"(?m)^(\w+) (.*)$", answer.read().decode()))
+            assert float(metrics[LAG]) < WAIT_SECONDS and not float(metrics[LOSS])
+        finally:
+            process.terminate()
+    assert process.returncode == 0 and found(archive, "^set last")

@@ -40,6 +40,7 @@ from pyraft_fast.errors import ConfigError
 ROUNDS_MAX: Final = 10  # of fetching snapshots, while slots move
 PIPE: Final = "-"
 KEEP: Final = "7d"
+RULES: Final = "allkeys +@connection +raft.backup +raft.entries"  # that the user needs
 UNIT_SECONDS: Final = {"m": 60, "h": 3600, "d": 24 * 3600}
 WAIT_SECONDS: Final = 10.0  # for an answer, before --follow warns
 DESCRIPTION: Final = """\
@@ -91,7 +92,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         progress.clear()
         (err or sys.stderr).write(f"warning: {text}\n")
 
-    with explained(), progress, Outages(args.address, options, warn), client:
+    with explained(RULES), progress, Outages(args.address, options, warn), client:
         if groups := client.groups():
             beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
             pieces = fetch_groups(connect, groups, progress, beside)
@@ -123,7 +124,7 @@ def _follow(args: argparse.Namespace, err: TextIO) -> int:
     client = Client(
         args.address, timeout=WAIT_SECONDS, reads="linearizable", **client_options(args)
     )
-    with explained(), client:
+    with explained(RULES), client:
         if client.groups():
             raise ConfigError(
                 "the groups of this cluster share no single moment, so it has no archive; leave "

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from pyraft_fast._config.passwords import read_password_file, read_password_variable
 from pyraft_fast.client._addresses import read_members
-from pyraft_fast.errors import ConfigError, NoAuth
+from pyraft_fast.errors import ConfigError, NoAuth, NoPerm
 
 PASSWORD_VARIABLE: Final = "REDISCLI_AUTH"  # shared with redis-cli
 ADDRESS_HELP: Final = (
@@ -47,10 +47,14 @@ def client_options(args: argparse.Namespace) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def explained() -> Iterator[None]:
-    """Add instructions to the error that a missing password causes."""
+def explained(rules: str = "") -> Iterator[None]:
+    """Add instructions to the errors for a missing password, and for a user without `rules`."""
     try:
         yield
+    except NoPerm as error:
+        if not rules:
+            raise
+        raise NoPerm(f"{error}; allow it with ACL SETUSER NAME {rules}") from None
     except NoAuth:
         raise NoAuth(
             f"the cluster asks for a password: put it into {PASSWORD_VARIABLE}, or into a file "
