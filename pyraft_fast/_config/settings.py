@@ -625,10 +625,11 @@ class Settings:
         Setting(
             "--priority",
             "N",
-            "leadership moves to the ready voter with the highest; with 0, a node leads only until "
-            "it can hand over",
+            "leadership moves to the voter with the highest that can take writes; with 0, a node "
+            "leads only until it can hand over",
             number(0, 1000, "points"),
             "raft-priority",
+            changes=True,
         ),
     ] = 1
     replace_after_seconds: Annotated[

@@ -129,7 +129,7 @@ class Driver:
         self.snapshot_fetcher = SnapshotFetcher(self)
         self.log_export = LogExport(self.raft.log, self._loop.time)
         self.callers: dict[str, Caller] = {}  # of each peer's newest link, even a closed one
-        self.readiness = PeerReadiness(self.raft.ready)
+        self.readiness = PeerReadiness(self.raft)
         self._mailbox = parts.mailbox
         self.intake = BatchIntake(parts.mailbox, self._me.incarnation, self.propose)
         self._turn_due = False
@@ -293,8 +293,8 @@ class Driver:
 
     def link_up(self, nid: str) -> None:
         """Resume everything that was waiting for the link to `nid`."""
-        if self.readiness.own_note:
-            send_note(self._links, self.raft.membership, nid, self.readiness.own_note)
+        for note in self.readiness.own_notes.values():
+            send_note(self._links, self.raft.membership, nid, note)
         self.sender.link_up(nid)
         self.receiver.link_up(nid)
         self._report_role(None)

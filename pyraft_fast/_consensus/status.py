@@ -8,7 +8,9 @@ from collections.abc import Callable
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.writer import WalStats
 from pyraft_fast._consensus.transport.identity import Identity
+from pyraft_fast._raft.fitness import UNREPORTED
 from pyraft_fast._raft.progress import PROBE
+from pyraft_fast._raft.transfer import is_fit
 
 
 def status_of(
@@ -29,7 +31,7 @@ def status_of(
         "leader": raft.leader,
         "leader_addr": driver.address_of(raft.leader),
         "commit": raft.log.commit,
-        "leader_applied": driver.readiness.applied.get(raft.leader, 0),
+        "leader_applied": raft.fitness.get(raft.leader, UNREPORTED).applied,
         "last": raft.log.last,
         "stable": raft.log.stable,
         "first": raft.log.first,
@@ -72,7 +74,7 @@ def _peers(driver: Driver, me: Identity, is_up: Callable[[str], bool]) -> list[d
             peer["ready"] = raft.ready[member.nid] and is_up(member.nid)
         progress = raft.progress.get(member.nid)
         if progress is not None:
-            peer["match"] = progress.match
+            peer["match"], peer["fit"] = progress.match, is_fit(raft, progress)
             if progress.match or progress.state != PROBE:  # else it has not answered this leader
                 peer["lag"] = max(raft.log.last - progress.match, 0)
             if progress.answered_ms:

@@ -1,7 +1,7 @@
-"""The note in which a serving process tells the other nodes whether it is ready.
+"""The notes in which a serving process tells all nodes whether it is ready, and who should lead.
 
-It travels like the notes about digests, but the receiving consensus process keeps it. Release
-0.2 passes it on to its serving process, which ignores notes of an unknown version.
+They travel like the notes about digests, but the consensus processes keep them. An older release
+passes those that it does not know on to its serving process, which ignores their version.
 """
 
 from __future__ import annotations
@@ -13,6 +13,9 @@ from pyraft_fast._serialization import convert, packb
 
 KIND: Final = "ready"
 PREFIX: Final = packb([KIND, 0, 0, 0])[:-2]
+CANDIDACY_KIND: Final = "candidacy"
+CANDIDACY_PREFIX: Final = packb([CANDIDACY_KIND, 0, 0, 0])[:-2]
+KEEP_LEAD: Final = packb(["keep lead", 0])  # an operator has chosen the current leader
 
 
 class ReadinessReport(NamedTuple):
@@ -26,8 +29,21 @@ class ReadinessReport(NamedTuple):
         return packb([KIND, 0, self.is_ready, self.applied])
 
 
-def decode(note: bytes) -> ReadinessReport | None:
-    """Return the report in `note`, or None for another kind of note. Raises ProtocolError."""
-    if not note.startswith(PREFIX):
-        return None
-    return convert(unpackb(note)[2:], ReadinessReport, "a note about readiness")
+class Candidacy(NamedTuple):
+    """Whether a node would take writes if it led, and its priority. It precedes each report."""
+
+    takes_writes: bool
+    priority: int
+
+    def encode(self) -> bytes:
+        """Return the note."""
+        return packb([CANDIDACY_KIND, 0, self.takes_writes, self.priority])
+
+
+def decode(note: bytes) -> ReadinessReport | Candidacy | None:
+    """Return the content of `note`, or None for another kind of note. Raises ProtocolError."""
+    if note.startswith(PREFIX):
+        return convert(unpackb(note)[2:], ReadinessReport, "a note about readiness")
+    if note.startswith(CANDIDACY_PREFIX):
+        return convert(unpackb(note)[2:], Candidacy, "a note about leading")
+    return None

@@ -19,6 +19,7 @@ stop:
 from __future__ import annotations
 
 from random import Random
+from typing import Any
 
 from pyraft_fast._native._entry import seal
 from pyraft_fast._native._wire import HardState, Message, entry_of, hard_state
@@ -219,6 +220,17 @@ class Raft(RaftState):
         Raises MembershipError if `nid` cannot lead, and TryAgain if no transfer is possible now.
         """
         transfer.start(self, nid or "")
+
+    def keep_lead(self) -> None:
+        """Report that an operator has chosen the current leader; see `placement`."""
+        if self.is_leader:
+            self._placement.hold(self)
+
+    def set_priority(self, nid: str, priority: int) -> None:
+        """Report the priority that a node, which may be this one, has now."""
+        settings: Any = self.config if nid == self.nid else self.peer_settings.get(nid)
+        if settings is not None:
+            settings.priority = priority
 
     def persisted(self, index: int, term: int) -> None:
         """Report that the Work ending at (index, term) and all earlier ones are on disk."""

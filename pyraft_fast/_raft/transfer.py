@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyraft_fast._raft.base import compose
+from pyraft_fast._raft.fitness import UNREPORTED
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast._raft.progress import REPLICATE, Progress
 from pyraft_fast._raft.state import RaftState
@@ -49,21 +50,17 @@ def _chosen(raft: RaftState, nid: str) -> Progress:
         raise MembershipError(f"node {nid} is not a voter")
     if not is_alive(raft, peer):
         raise TryAgain(f"node {nid} does not answer")
-    _check_priority(raft, nid)
     return peer
 
 
-def _check_priority(raft: RaftState, nid: str) -> None:
-    """Refuse a transfer that `placement` would undo."""
-    ready = [peer.nid for peer in raft.voting_peers if is_ready(raft, peer)]
-    ranks = [(raft.settings_of(other).priority, other) for other in ready]
-    highest, preferred = max([(raft.config.priority, raft.nid), *ranks])
-    priority = raft.settings_of(nid).priority
-    if priority < highest:
-        raise MembershipError(
-            f"node {nid} has priority {priority}, so leadership would return to node {preferred}; "
-            f"restart node {nid} with --priority {highest} first"
-        )
+def is_fit(raft: RaftState, peer: Progress) -> bool:
+    """Whether the peer would take writes now if it led.
+
+    A leader that hung was ready in its last report. That is why a report counts only if its sender
+    has applied an entry of the current term.
+    """
+    said = raft.fitness.get(peer.nid, UNREPORTED)
+    return is_ready(raft, peer) and said.takes_writes and said.applied >= raft.term_start
 
 
 def is_ready(raft: RaftState, peer: Progress) -> bool:
@@ -85,7 +82,7 @@ def is_unready(raft: RaftState, nid: str) -> bool:
 
 
 def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | None:
-    """Choose among the voters that answer: by readiness, priority, distance and length of log.
+    """Choose among the voters that answer: by fitness, priority, distance and length of log.
 
     A voter that has not said whether it is ready ranks above one that has said no. If there is no
     time to catch up, the longest log comes first, because a shorter one might lose the election.
@@ -94,16 +91,22 @@ def best_successor(raft: RaftState, can_catch_up: bool = True) -> Progress | Non
     if alive and not can_catch_up:
         longest = max(peer.match for peer in alive)
         alive = [peer for peer in alive if peer.match == longest]
-    ready = [peer for peer in alive if raft.ready.get(peer.nid, False)]
-    unknown = [peer for peer in alive if peer.nid not in raft.ready]
-    candidates = ready or unknown or alive
-    if not candidates:
+    if not alive:
         return None
-    highest = max(raft.settings_of(peer.nid).priority for peer in candidates)
-    candidates = [peer for peer in candidates if raft.settings_of(peer.nid).priority == highest]
+    highest = max(_rank(raft, peer) for peer in alive)
+    candidates = [peer for peer in alive if _rank(raft, peer) == highest]
     near_ms = min(peer.round_trip_ms for peer in candidates) + SAME_DISTANCE_MS
     near = [peer for peer in candidates if peer.round_trip_ms <= near_ms]
     return max(near, key=lambda peer: (peer.match, peer.nid))
+
+
+def _rank(raft: RaftState, peer: Progress) -> tuple[int, ...]:
+    nid = peer.nid
+    return (
+        is_fit(raft, peer), raft.ready.get(nid, True),
+        raft.fitness.get(nid, UNREPORTED).takes_writes, nid in raft.ready,
+        raft.settings_of(nid).priority,
+    )  # fmt: skip
 
 
 def prompt_successor(raft: RaftState) -> None:

@@ -61,7 +61,7 @@ class RaftConfig(NamedTuple):
     - `former_promise_ticks` is the longest promise that the node may have made before it started,
       perhaps with other settings. `promise_ticks_max` is the longest that its next run would know
       of. See `leases`.
-    - Leadership moves to the ready voter with the highest `priority`; see `placement`.
+    - Leadership moves to the fit voter with the highest `priority`; see `placement`.
     """
 
     nid: str

@@ -8,42 +8,57 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyraft_fast._ipc.readiness import decode
+from pyraft_fast._ipc.readiness import KEEP_LEAD, Candidacy, decode
+from pyraft_fast._raft.fitness import UNREPORTED
+from pyraft_fast._raft.raft import Raft
 
 FRESH_SECONDS: Final = 3.0  # members report every second, unless a handler blocks them
 
 
 class PeerReadiness:
-    """Keeps `ready`, the core's map, up to date. A member that has not reported is not in it."""
+    """Keeps the core's `ready` and `fitness` up to date. Members are in them once they report."""
 
-    def __init__(self, ready: dict[str, bool]) -> None:
-        self._ready = ready
+    def __init__(self, raft: Raft) -> None:
+        self._raft = raft
         self._last_contact: dict[str, float] = {}
-        self.applied: dict[str, int] = {}  # the last entry that each member has applied
-        self.own_note = b""  # this node's last report, to repeat on new links
+        self.own_notes: dict[type, bytes] = {}  # the last of each kind, to repeat on new links
 
     def sent(self, note: bytes) -> None:
-        """Remember a note of this node if it is a report."""
-        if decode(note) is not None:
-            self.own_note = note
+        """Record a note of this node if it is about readiness. Raises ProtocolError."""
+        report = decode(note)
+        if report is not None:
+            self.own_notes[type(report)] = note
+        if isinstance(report, Candidacy):
+            self._take_candidacy(self._raft.nid, report)
+        elif note == KEEP_LEAD:
+            self._raft.keep_lead()
 
     def received(self, nid: str, note: bytes, now: float) -> bool:
-        """Record a member's note, and return whether it was a report. Raises ProtocolError."""
-        report = decode(note)
-        if report is None:
-            return False
-        self._ready[nid], self._last_contact[nid] = report.is_ready, now
-        self.applied[nid] = report.applied
-        return True
+        """Record a member's note. Returns False for another subject. Raises ProtocolError."""
+        raft, report = self._raft, decode(note)
+        if isinstance(report, Candidacy):
+            self._take_candidacy(nid, report)
+        elif report is not None:
+            raft.ready[nid], self._last_contact[nid] = report.is_ready, now
+            before = raft.fitness.get(nid, UNREPORTED)
+            raft.fitness[nid] = before._replace(applied=report.applied, tick=raft.ticks)
+        elif note == KEEP_LEAD:
+            raft.keep_lead()
+        return report is not None or note == KEEP_LEAD
+
+    def _take_candidacy(self, nid: str, said: Candidacy) -> None:
+        before = self._raft.fitness.get(nid, UNREPORTED)
+        self._raft.fitness[nid] = before._replace(takes_writes=said.takes_writes)
+        self._raft.set_priority(nid, said.priority)
 
     def forget(self, nid: str) -> None:
         """Drop what a member said before it reconnected, because it may have restarted."""
-        self._ready.pop(nid, None)
+        self._raft.ready.pop(nid, None)
+        self._raft.fitness.pop(nid, None)
         self._last_contact.pop(nid, None)
-        self.applied.pop(nid, None)
 
     def expire(self, now: float) -> None:
         """Mark members as not ready if they have stopped reporting."""
         for nid, last_contact in self._last_contact.items():
             if now - last_contact > FRESH_SECONDS:
-                self._ready[nid] = False
+                self._raft.ready[nid] = False

@@ -633,8 +633,9 @@ class Engine:
         return self._ask("change", op, nid, addr)
 
     def transfer(self, nid: str = "") -> Future:
-        """Hand leadership to `nid` ("": whoever is most up to date)."""
-        return self._ask("transfer", nid)
+        """Hand leadership to `nid` ("": the best successor), where priorities will leave it."""
+        future = Future(("transfer", nid))
+        return self._in_loop_soon(future, lambda service: service.link.choose_leader(future, nid))
 
     def status(self) -> Future:
         """Ask consensus for its status, as a dict."""

@@ -75,7 +75,7 @@ class NodeService:
         self.saving, self._arm = shard.saving, shard.housekeeping.arm
         front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon)
         self.direct = DirectReads(shard, front)
-        self.readiness = Readiness(host, loop, shard)
+        self.readiness = Readiness(host, loop, settings, shard)
         self.timers = TimerDriver(
             host, loop, shard.versions.machines,
             lambda words, answer: self.call(Call(words, 0, answer)), shard.clocks.now_ms,

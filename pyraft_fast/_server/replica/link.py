@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from pyraft_fast._commands.state.computed import system_command
 from pyraft_fast._ipc.pipe import Computed
+from pyraft_fast._ipc.readiness import KEEP_LEAD
 from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.replica.lifecycle import Lifecycle
 from pyraft_fast._server.replica.requests import Requests
@@ -80,6 +81,13 @@ class Link:
         """
         if (process := self._turn.consensus) is not None:
             process.pass_on(Computed(0, 0, 0, 1, 0, system_command(words)))
+
+    def choose_leader(self, future: Future, nid: str) -> None:
+        """Make a transfer for an operator, and tell the new leader to stay despite priorities."""
+        future.add_done_callback(
+            lambda done: self.send_note("", KEEP_LEAD) if done.value is True else None
+        )
+        self.ask(future, ConsensusRequest("transfer", [nid]))
 
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""

@@ -2,6 +2,9 @@
 
 Probes, INFO and metrics ask `why_not`. The other nodes get a report every second and on each
 change, for handing over leadership and for RAFT SHUTDOWN.
+
+A node that is full or paused is still ready, since it serves reads and votes. It is not fit to
+lead, however, and says so with each report.
 """
 
 from __future__ import annotations
@@ -9,7 +12,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from pyraft_fast._ipc.readiness import ReadinessReport
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.readiness import Candidacy, ReadinessReport
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.replica.shard import Shard
 
@@ -20,12 +24,16 @@ PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
 class Readiness:
     """Loop thread only, except for `why_not` and `info`."""
 
-    def __init__(self, host: Host, loop: asyncio.AbstractEventLoop, shard: Shard) -> None:
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Shard
+    ) -> None:
         self._host, self._loop, self._gate = host, loop, shard.reader.gate
         self._lifecycle, self._link, self._roles = shard.lifecycle, shard.link, shard.roles
         self._availability, self._guard, self._stall = shard.availability, shard.guard, shard.stall
         self._proposer, self._applier = shard.proposer, shard.applier
         self._versions, self._router = shard.versions, shard.rows.router
+        self._settings, self._memory = settings, shard.memory
+        self._is_disk_full = False
         self._target = 0  # the last entry known to be committed
         # Under load a node always trails that a little. With targets of 500 and, a second later,
         # 900, it is behind only if it has not applied 500 by then.
@@ -67,6 +75,12 @@ class Readiness:
         """Whether the node is loading data, or is behind the committed log."""
         due = self._due if self._availability.is_current else self._target
         return self._gate.loading or self._applier.index < due
+
+    @property
+    def _takes_writes(self) -> bool:
+        """Whether this node would take writes as the leader. The leader's memory does not count."""
+        is_paused = self._gate.paused_until > self._gate.clock()
+        return not (self._memory.fill.is_full or self._is_disk_full or is_paused)
 
     def progress(self) -> str:
         """Describe how far a replay has come."""
@@ -118,6 +132,7 @@ class Readiness:
         if self._roles.current.serving and self._availability.is_current and not self._is_confirmed:
             self._due, self._is_confirmed = self._target, True
         self._holds_vote = status.get("vote_hold_ms", 0) > 0
+        self._is_disk_full = status.get("is_disk_full", False)
         self.report()
 
     def report(self) -> None:
@@ -128,6 +143,9 @@ class Readiness:
             return
         if is_ready != self._reported:
             self._reported = is_ready
+            self._link.send_note(
+                "", Candidacy(self._takes_writes, self._settings.priority).encode()
+            )
             self._link.send_note("", ReadinessReport(is_ready, self._applier.index).encode())
         if self._is_confirmed and not (
             is_ready or self._will_recheck or self._lifecycle.is_stopping

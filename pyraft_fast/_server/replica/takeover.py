@@ -49,6 +49,7 @@ class Takeover:
         self._silent = self._stuck = 0  # sweeps
         self._resend_at = RESEND_SWEEPS
         self._wary_until = 0.0
+        self._asked_term = 0
 
     def sweep(self) -> None:
         """Check on this node's batches. Call it regularly while any are pending."""
@@ -61,7 +62,9 @@ class Takeover:
         if self._stuck == self._resend_at:
             self._resend_at *= 2
             self._proposer.resend()
-        if self._versions.level_of(role.leader_nid) < rules.COMPUTED_WRITES:
+        # A leader that hung before this node started has never reported its level.
+        level = max(self._versions.level_of(role.leader_nid), self._host.store.level)
+        if level < rules.COMPUTED_WRITES:
             return
         self._silent += 1
         if self._silent % PROBE_SWEEPS == 0:
@@ -75,7 +78,9 @@ class Takeover:
         text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
         self._host.log_warn(text)
         self._events.note(text)
-        self._link.transfer(self._host.nid if role.role == "follower" else "")
+        # If asking for this node has not helped, as when its queue is full, any other may lead.
+        is_first, self._asked_term = role.term != self._asked_term, role.term
+        self._link.transfer(self._host.nid if role.role == "follower" and is_first else "")
 
     def receive(self, nid: str, note: bytes) -> bool:
         """Handle a note from another node. Returns False if it is about something else."""

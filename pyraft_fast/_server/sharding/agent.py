@@ -174,7 +174,14 @@ class Agent:
             self._hand_over_at = None
         elif member_id(state.token, wanted) in down or voters != self._voters:
             self._hand_over_at = now + SETTLED_SECONDS
-        elif replica.is_leading and not state.unfinished and now > (self._hand_over_at or now):
+        elif now > (self._hand_over_at or now) and not state.unfinished and self._may_lead(wanted):
             self._hand_over_at = now + AGAIN_SECONDS
             replica.transfer(wanted)
         self._voters = voters
+
+    def _may_lead(self, nid: str) -> bool:
+        """Whether this node leads, `nid` is fit, and priorities would not move the lead on."""
+        voters = [one for one in self.replica.members() if one["role"] == "voter"]
+        fit = {one["nid"]: one.get("priority", 0) for one in voters if one.get("fit")}
+        highest = max([self.replica.settings.priority, *fit.values()])
+        return self.replica.is_leading and fit.get(nid) == highest

@@ -84,16 +84,6 @@ def test_priority_zero_lets_the_other_follower_win(seed: int) -> None:
         assert other.raft.is_leader
 
 
-def test_a_transfer_that_would_be_undone_is_refused_with_advice(cluster: Cluster) -> None:
-    last = prefer(cluster, cluster.follower(), 0)
-    error = cluster.client().send("raft", "transfer", last.nid).error
-    (advised,) = re.findall(r"--priority (\d+)", error)
-    prefer(cluster, last, int(advised))
-    cluster.client().call("raft", "transfer", last.nid)
-    cluster.run(3)
-    assert cluster.leader() is last
-
-
 @pytest.mark.parametrize("far", [0, 1])
 @pytest.mark.parametrize("far_priority", [1, 2])
 def test_a_stopping_leader_chooses_by_priority_and_then_by_distance(

@@ -75,7 +75,7 @@ class Rules:
     """Stands in for Raft, and reports what the test says has happened."""
 
     def __init__(self, log: Log) -> None:
-        self.log = log
+        self.nid, self.log = ME, log
         self.leader, self.accepts, self.election = "", False, 0
         self.membership: Any = SimpleNamespace(
             is_complete=True, get=lambda nid: None, voters=[SimpleNamespace(nid="1")]
@@ -86,7 +86,8 @@ class Rules:
         self.reads: list[int] = []
         self.answered: set[int] = set()
         self.work = no_work(0)
-        self.unreachable = idle
+        self.unreachable = self.set_priority = idle
+        self.fitness: dict[str, Any] = {}
         self.borrower = Borrower(1)  # it never gets a loan
 
     @property
@@ -182,7 +183,7 @@ class Chief(Driver):
         self.snapshot, self._damaged = snapshot, ""
         self.log_export = LogExport(rules.log, loop.time)
         self._mailbox = process.mailbox_taken
-        self.readiness = PeerReadiness({})
+        self.readiness = PeerReadiness(rules)
         self.intake = BatchIntake(process.mailbox_taken, self._me.incarnation, self.propose)
         self._turn_due = self._is_refused = self._is_removal_unreported = False
         self._soft = self._reported = None

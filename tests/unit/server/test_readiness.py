@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._consensus.membership.readiness import FRESH_SECONDS, PeerReadiness
-from pyraft_fast._ipc.readiness import ReadinessReport
+from pyraft_fast._ipc.readiness import KEEP_LEAD, Candidacy, ReadinessReport
 from pyraft_fast._server.divergence import digests
 from tests.unit.server.fake import eventually, running, service
 
@@ -29,8 +31,10 @@ def test_a_node_is_behind_only_if_it_stays_behind(tmp_path: Path, source: str) -
 
 def test_a_report_lasts_until_the_member_falls_silent_or_reconnects() -> None:
     ready: dict[str, bool] = {}
-    peers, note = PeerReadiness(ready), ReadinessReport(True, 7).encode()
-    assert digests.decode(note) is None, "a node of the last release ignores it"
+    raft: Any = SimpleNamespace(ready=ready, fitness={}, ticks=0)
+    peers, note = PeerReadiness(raft), ReadinessReport(True, 7).encode()
+    for one in (note, Candidacy(False, 1000).encode(), KEEP_LEAD):
+        assert digests.decode(one) is None, "a node of an older release ignores it"
     assert not peers.received("2", b"another note", 0.0)
     assert peers.received("2", note, 0.0) and peers.received("3", note, 2.0)
     peers.expire(FRESH_SECONDS + 1)

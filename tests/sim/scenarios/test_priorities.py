@@ -1,0 +1,181 @@
+"""Priority chooses among the nodes that would take writes, and never refuses a transfer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from pyraft_fast import Machine, write
+from pyraft_fast._consensus.disk_space import DiskSpace
+from pyraft_fast._raft import placement
+from tests.sim.cluster import Cluster, Node
+
+SETTLE_SECONDS = 5  # longer than a handover takes, and than a report lasts
+
+
+class Counter(Machine):
+    n: int = 0
+
+    @write
+    def add(self) -> int:
+        self.n += 1
+        return self.n
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(machines=[Counter]) as made:
+        yield made
+
+
+def configure(cluster: Cluster, node: Node, name: str, value: object) -> Node:
+    cluster.client(node).call("config", "set", name, value)
+    return node
+
+
+def make_preferred_leader(cluster: Cluster) -> Node:
+    best = configure(cluster, cluster.follower(), "raft-priority", 5)
+    cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
+    cluster.wait_ready()
+    cluster.run(1)
+    return best
+
+
+def fill(cluster: Cluster, node: Node) -> Node:
+    configure(cluster, node, "maxmemory", 1)
+    cluster.run_until(lambda: node.service.shard.memory.fill.is_full)
+    return node
+
+
+def assert_stays(cluster: Cluster, leader: Node) -> None:
+    term = leader.raft.term
+    cluster.run(SETTLE_SECONDS)
+    assert leader.raft.is_leader and leader.raft.term == term
+
+
+@pytest.mark.parametrize("asker", ["voter", "tie-breaker", "observer"])
+def test_a_preferred_leader_that_hangs_is_replaced_until_it_recovers(
+    cluster: Cluster, asker: str
+) -> None:
+    best, node = make_preferred_leader(cluster), cluster.follower()
+    if asker == "tie-breaker":
+        configure(cluster, node, "raft-priority", 0)
+    elif asker == "observer":
+        node = cluster.add(observer=True)
+        cluster.wait_ready()
+    client, term = cluster.client(node), best.raft.term
+    cluster.pause(best, which="serving")
+    reply = client.send("counter.add")
+    assert reply.result() == 1 and reply.seconds < 1.1
+    cluster.run(SETTLE_SECONDS)
+    assert not best.raft.is_leader
+    assert best.raft.term == term + (2 if asker == "tie-breaker" else 1)
+    cluster.resume(best)
+    cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
+
+
+def test_a_node_that_starts_after_the_leader_has_hung_takes_over(cluster: Cluster) -> None:
+    node = cluster.follower()
+    cluster.pause(cluster.leader(), which="serving")
+    cluster.kill(node)
+    cluster.wait_ready(cluster.start(node))
+    assert cluster.client(node).call("counter.add") == 1
+
+
+def test_a_follower_that_is_not_ready_has_another_one_take_over(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, (node, other) = cluster.leader(), cluster.followers()
+    monkeypatch.setattr(node.service.readiness, "why_not", lambda: "too many writes are queued")
+    client = cluster.client(node)
+    cluster.run(1)
+    cluster.pause(leader, which="serving")
+    for _ in range(3):
+        if not client.send("counter.add").error:
+            break
+    assert other.raft.is_leader
+
+
+def test_a_preferred_follower_that_hangs_is_not_made_leader(cluster: Cluster) -> None:
+    leader, best = cluster.leader(), configure(cluster, cluster.follower(), "raft-priority", 5)
+    cluster.run_until(lambda: leader.raft.settings_of(best.nid).priority == 5)
+    cluster.pause(best, which="serving")
+    assert_stays(cluster, leader)
+
+
+@pytest.mark.parametrize("reason", ["memory", "disk", "pause"])
+def test_a_preferred_node_leads_only_once_it_takes_writes(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, reason: str
+) -> None:
+    leader, best = cluster.leader(), cluster.follower()
+    client = cluster.client(best)
+    if reason == "memory":
+        fill(cluster, best)
+    elif reason == "disk":
+        monkeypatch.setattr(DiskSpace, "holds_up_log", property(lambda it: it._nid == best.nid))
+    else:
+        client.call("client", "pause", 100_000, "write")
+    client.call("config", "set", "raft-priority", 5)
+    assert_stays(cluster, leader)
+    assert best.is_ready, "it still serves reads"
+    monkeypatch.undo()
+    client.call("config", "set", "maxmemory", 0)
+    client.call("client", "unpause")
+    cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
+
+
+def test_a_stopping_leader_passes_over_a_full_node(cluster: Cluster) -> None:
+    leader, (full, other) = cluster.leader(), cluster.followers()
+    configure(cluster, fill(cluster, full), "raft-priority", 5)
+    cluster.run(1)
+    cluster.stop(leader)
+    assert other.raft.is_leader
+
+
+def test_a_full_node_that_wins_an_election_hands_over(cluster: Cluster) -> None:
+    leader, (full, last) = cluster.leader(), cluster.followers()
+    fill(cluster, full)
+    configure(cluster, last, "raft-priority", 0)
+    cluster.run(1)
+    cluster.kill(leader)
+    cluster.run_until(lambda: full.raft.is_leader)
+    cluster.run_until(lambda: last.raft.is_leader, SETTLE_SECONDS)
+    assert_stays(cluster, last)
+    assert cluster.client(last).call("counter.add") == 1
+
+
+def test_a_leader_that_fills_up_stays_until_an_operator_moves_it(cluster: Cluster) -> None:
+    best = fill(cluster, make_preferred_leader(cluster))
+    assert_stays(cluster, best)
+    cluster.client(best).call("raft", "transfer")
+    assert_stays(cluster, cluster.leader())
+    assert cluster.client().call("counter.add") == 1
+
+
+@pytest.mark.parametrize("via", range(3))
+def test_a_transfer_holds_until_a_priority_changes(cluster: Cluster, via: int) -> None:
+    best = make_preferred_leader(cluster)
+    last = configure(cluster, cluster.follower(), "raft-priority", 0)
+    cluster.run(1)
+    cluster.client(cluster.nodes[via]).call("raft", "transfer", last.nid)
+    assert_stays(cluster, last)
+    configure(cluster, best, "raft-priority", 6)
+    cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
+
+
+def test_priorities_apply_again_some_time_after_a_transfer(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(placement, "HOLD_TICKS", 600)
+    best = make_preferred_leader(cluster)
+    cluster.client().call("raft", "transfer")
+    assert_stays(cluster, cluster.leader())
+    cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
+
+
+def test_a_changed_priority_survives_a_restart_of_consensus(cluster: Cluster) -> None:
+    best = make_preferred_leader(cluster)
+    best.kill_child()
+    cluster.run(1)
+    cluster.run_until(lambda: best.raft is not None and best.raft.is_leader, SETTLE_SECONDS)
