@@ -109,7 +109,9 @@ def test_a_cluster_whose_nodes_all_differ_goes_on_and_says_so(
 
 
 @needs_cli
-def test_a_node_with_another_setting_is_repaired_once_and_then_stops(made: Cluster) -> None:
+def test_a_node_with_another_setting_is_repaired_until_the_handler_is_suspended(
+    made: Cluster,
+) -> None:
     leader = made.start(*PATIENT).leader()
     odd = made.follower()
     send_once(odd, "PAY", "a")
@@ -122,11 +124,12 @@ def test_a_node_with_another_setting_is_repaired_once_and_then_stops(made: Clust
     assert value_of(made, "b") == "99"
     assert leader.info()["raft_commands_suspended"] == ""
     ask(leader, "PAY", "c")
-    said = end_of(odd)
-    assert "'pay'" in said and ask(leader, "PAY", "d")
-    Path(re.findall(r"remove only (\S+)", said)[0]).unlink()
+    eventually(lambda: leader.info()["raft_commands_suspended"] == "pay")
+    assert f"on node {odd.nid}" in leader.info()["raft_last_repair"]
+    odd.stop()
     odd.env = {}
     odd.start()
+    assert ask(leader, "RAFT.REPAIR", "RESUME") == "OK" and ask(leader, "PAY", "d")
     assert value_of(made, "c") == "99" and len(made.running()) == 3
 
 

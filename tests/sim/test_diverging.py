@@ -21,7 +21,7 @@ BUGS = {
         "_server.divergence.outcomes:OutcomeLog.check", "before is not None and must_record", "0",
     ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
-    "nothing is suspended": (f"{_REPAIR}_declare", "else self._culprit()", 'else ""'),
+    "nothing is suspended": (f"{_REPAIR}_declare", "= self._culprit()", '= ""'),
     "lost data are waited for": (f"{_RELOAD}_choose", "and isinstance(error, Overruled)", "and 0"),
     "the advice names no command": (f"{_RELOAD}_choose", "if best.rank:", "if False:"),
 }  # fmt: skip

@@ -20,6 +20,8 @@ REPAIR: Final = "repair"  # the name of the entry
 RECORD: Final = "repair:record"  # a store; no machine has such a name
 SUSPENDED: Final = "repair:suspended"  # another, with the code that each command had
 SUSPENDED_MAX: Final = 1000  # then the oldest suspension ends
+SUSPECT: Final = "differed "  # in the record, before a command's name; the value is the time
+RECURS_MS: Final = 3_600_000  # a second difference within this time has consequences
 SCRIPTS: Final = ("script ", "function ")  # how the names of Lua code begin
 
 
@@ -32,7 +34,7 @@ class Declaration(NamedTuple):
     at: int
     sums: list[int]  # see `Track.saved`
     is_majority: bool  # a majority had those data
-    culprit: str  # the command to suspend, or ""
+    culprit: str  # the handler or script that differed, or ""; see `Repairs.record`
     text: str  # what happened, for the operator
 
 
@@ -69,15 +71,30 @@ class Repairs:
         return int(self._get(RECORD, "count") or 0)
 
     def record(self, declaration: Declaration) -> None:
-        """Count a repair, and suspend its culprit."""
+        """Count a repair, and suspend its culprit. If a majority agreed, it has a second chance."""
         self._put(RECORD, "count", declaration.number)
         self._put(RECORD, "last", declaration.text)
-        if declaration.culprit:
-            self._put(SUSPENDED, declaration.culprit, self._code_of(declaration.culprit))
+        culprit, level = declaration.culprit, self._databases.enter(0).level
+        has_chance = declaration.is_majority and level >= rules.SUSPECTS
+        if culprit and has_chance and not self.is_suspect(culprit):
+            self._suspect(culprit)
+        elif culprit:
+            self._put(SUSPENDED, culprit, self._code_of(culprit))
             for name in list(self._databases.enter(SUSPENDED).data)[:-SUSPENDED_MAX]:
                 self._databases.enter(SUSPENDED).delete(name)
             self._renew_rows()
         self.on_entry(declaration)
+
+    def is_suspect(self, name: str) -> bool:
+        """Whether a command has differed on a minority lately."""
+        at = self._get(RECORD, SUSPECT + name)
+        return at is not None and self._databases.enter(0).now_ms - int(at) < RECURS_MS
+
+    def _suspect(self, name: str) -> None:
+        for key in list(self._databases.enter(RECORD).data):
+            if key.startswith(SUSPECT) and not self.is_suspect(key.removeprefix(SUSPECT)):
+                self._databases.enter(RECORD).delete(key)
+        self._put(RECORD, SUSPECT + name, self._databases.enter(0).now_ms)
 
     def clear(self) -> None:
         """The operator has seen the repairs so far."""

@@ -1,6 +1,7 @@
 """Ends a difference between nodes by declaring in the log whose data count.
 
-    a minority differs   A node of the majority declares its data.
+    a minority differs   A node of the majority declares its data. A handler or script that does
+                         this twice is suspended. For other causes, the second time stops the node.
     no majority agrees   The nodes hold their clients and tell each other that they are stuck. When
                          a majority is stuck, the leader declares its data and suspends the culprit.
 
@@ -17,7 +18,7 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.repairs import REPAIR, SCRIPTS, Declaration
+from pyraft_fast._commands.state.repairs import RECURS_MS, REPAIR, SCRIPTS, Declaration
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.divergence.guard import CURE
 from pyraft_fast._server.divergence.peers import Stuck
@@ -32,7 +33,6 @@ LEADER_SECONDS: Final = 0.3  # before the leader declares: time to find the culp
 FOLLOWER_SECONDS: Final = 1.0  # before another voter does
 AGAIN_SECONDS: Final = 2.0  # before a declaration is repeated
 VALID_MS: Final = 5000  # for a declaration to reach the log
-RECURS_SECONDS: Final = 3600.0  # a node stops if it is outvoted twice within this time
 REMIND_SECONDS: Final = 600.0
 LOSS: Final = "Results that some node acknowledged just before may have been discarded"
 
@@ -153,9 +153,14 @@ class Repair:
         self._due_at = self._loop.time() + AGAIN_SECONDS
         differing = self._judge.differing()
         cause = self._guard.search.describe([*differing.values()])
-        culprit = "" if is_majority else self._culprit()
+        culprit = self._culprit()
+        if is_majority and culprit and self._host.store.level < rules.SUSPECTS:
+            self._versions.need(rules.SUSPECTS, REPAIR)  # for next time; this repair does not wait
+            culprit = ""
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"
+            if self._repairs.is_suspect(culprit):
+                text += f"; {culprit!r} was suspended, because it has differed before"
         else:
             text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
             text += f"; {culprit!r} was suspended" if culprit else ""
@@ -197,8 +202,8 @@ class Repair:
             self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
             return
         now = self._loop.time()
-        if declaration.is_majority:
-            if now - self._outvoted_at < RECURS_SECONDS:
+        if declaration.is_majority and not declaration.culprit:  # so the fault may be this node's
+            if now - self._outvoted_at < RECURS_MS / 1000:
                 guard.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
         path = names.joined(self._settings.folder, names.discarded_name(self._host.nid))

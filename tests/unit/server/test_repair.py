@@ -74,6 +74,11 @@ def declare(node: FakeNode, number: int, **changed: Any) -> None:
     apply(node, [REPAIR, *declaration._replace(**changed)], offset=SYSTEM_OFFSET)
 
 
+def suspend(node: FakeNode, name: str) -> None:
+    for _ in range(2):
+        declare(node, node.in_loop(lambda: node.store.databases.repairs.count) + 1, culprit=name)
+
+
 def join_others(node: FakeNode) -> None:
     node.in_loop(lambda: of_three(node.log))
     apply(node, ["set", "key", "value"])
@@ -156,8 +161,8 @@ def test_a_second_or_late_declaration_has_no_effect(tmp_path: Path) -> None:
 def test_a_suspension_ends_with_other_code_or_on_request(tmp_path: Path) -> None:
     with started(tmp_path) as node, node.client() as client:
         assert client.ask("stamp") == 1
-        declare(node, 1, culprit="stamp")
-        declare(node, 2, culprit=script(THEIRS))
+        suspend(node, "stamp")
+        suspend(node, script(THEIRS))
         wrapped = "RAFT.ONCE s 1 2000000 stamp"
         for command in ("stamp", wrapped, f'EVAL "{THEIRS}" 0', f"EVALSHA {sha_of(THEIRS)} 0"):
             assert "is suspended" in str(client.ask(command))
@@ -165,15 +170,27 @@ def test_a_suspension_ends_with_other_code_or_on_request(tmp_path: Path) -> None
         node.worker.handler["stamp"] = [do_stamp_anew, "we", 0, 0]
         assert client.ask("stamp") == 2
         assert info(node)["commands_suspended"] == [script(THEIRS)]
-        declare(node, 3, culprit="stamp")
+        suspend(node, "stamp")
         assert client.ask("RAFT.REPAIR RESUME", "stamp", f'EVAL "{THEIRS}" 0') == ["OK", 2, "OK"]
+
+
+def test_a_difference_long_ago_is_forgotten(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repairs, "RECURS_MS", 0)
+    with started(tmp_path) as node:
+        suspend(node, "stamp")
+        suspend(node, script(OURS))
+        assert info(node)["commands_suspended"] == []
+        keys = node.in_loop(lambda: [*node.store.databases.enter(repairs.RECORD).data])
+        assert keys == ["count", "last", repairs.SUSPECT + script(OURS)]
 
 
 def test_the_oldest_suspensions_make_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(repairs, "SUSPENDED_MAX", 2)
     with started(tmp_path) as node:
-        for number, name in enumerate("abc", 1):
-            declare(node, number, culprit=f"script {name}")
+        for name in "abc":
+            suspend(node, f"script {name}")
         assert info(node)["commands_suspended"] == ["script b", "script c"]
 
 
@@ -211,3 +228,29 @@ def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_pat
         declare(node, 2, sums=[0, 1])
         eventually(lambda: node.failures)
         assert "differ from the majority's again: why" in node.failures[0][0]
+
+
+def one_differs(node: FakeNode, odd: str) -> None:
+    """Node 3 has another result for this command of the last entry, and node 2 has ours."""
+    track, count = service(node).shard.guard.track, info(node)["repairs_uncleared"]
+    index = track.index
+    same = [one for name, one in zip(*track.details(index), strict=True) if name != odd]
+    receive(node, "3", DigestReport(track.mode, index, Sum(0, 1), None, []))
+    receive(node, "3", DigestReply(index, index, [(index, 1)], [*same, 1]))
+    receive(node, "2", node.in_loop(service(node).shard.guard.judge.report))
+    eventually(lambda: info(node)["repairs_uncleared"] > count)
+
+
+def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_later(
+    tmp_path: Path,
+) -> None:
+    log, batch = FakeLog(), _entry.Batch()
+    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_OFFSET)
+    log.append(batch.take(), 1)
+    with started(tmp_path, log) as node:
+        join_others(node)
+        for suspended in ([], [], [script(OURS)]):
+            apply(node, ["eval", OURS, "0"])
+            one_differs(node, script(OURS))
+            assert info(node)["commands_suspended"] == suspended
+            eventually(lambda: node.store.level == rules.SUSPECTS)
