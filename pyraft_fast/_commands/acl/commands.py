@@ -29,6 +29,7 @@ from pyraft_fast._commands.acl.user import (
 )
 from pyraft_fast._commands.acl.users import DEFAULT, DELETE, SET, Users
 from pyraft_fast._commands.admin.host import AdminHost
+from pyraft_fast._commands.admin.shutdown import siblings_of
 from pyraft_fast._commands.spec import ADMIN, Commands, sub
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._commands.words import Reply, Words, arity_error, integer
@@ -143,13 +144,19 @@ class AclAdmin:
             return Status("OK")
         return self.users.denials.show(integer(words[2]) if len(words) > 2 else LOG_SHOWN)
 
-    def load(self, words: Words) -> Status:
-        self.save(words)
+    def load(self, words: Words) -> object:
+        """Under `--groups`, the other nodes on this machine have the same file."""
+        self.read_file()
+        siblings = siblings_of(self._node)
+        return Status("OK") if siblings is None else siblings.load_users()
+
+    def read_file(self) -> None:
+        """Replace this node's configured users. Raises CommandError."""
+        self.save([])
         try:
             self.users.configure(read_users(self._node.settings, knowing(self.catalogue)))
         except ConfigError as error:
             raise CommandError(f"{error}; no user was changed") from None
-        return Status("OK")
 
     def save(self, words: Words) -> Status:
         """Every user is on disk already: in the file, or in the log."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from pyraft_fast._commands.acl.commands import AclAdmin
 from pyraft_fast._commands.admin.shutdown import objection
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._server.sharding import shared
@@ -40,7 +41,7 @@ class GroupRequest:
                 raise TryAgain("this node belongs to another group or cluster")
             if all(one.token != self._sender for one in state.directory.groups.values()):
                 raise TryAgain(NOT_LISTED)
-        if verb not in ("objection", "readiness"):
+        if verb not in ("objection", "readiness", "load_users"):
             self._check_current()
         return encode(await invoke(self, verb, arguments))
 
@@ -68,6 +69,9 @@ class GroupRequest:
     async def do_objection(self) -> str:
         host = self._replica.host
         return str(objection(host.nid, await host.request_status()) or "")
+
+    async def do_load_users(self) -> None:
+        AclAdmin(self._replica.host).read_file()
 
     async def do_remove(self, nid: str) -> None:
         await self._replica.catch_up()

@@ -14,8 +14,9 @@ from pyraft_fast._config.address import Address, parse_address
 from pyraft_fast._server.sharding.gossip import POLL_SECONDS, member_id
 from pyraft_fast._server.sharding.links import Links
 from pyraft_fast._server.sharding.replica import Replica
-from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain
+from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
+from pyraft_fast.protocol.replies import Status
 
 VARIABLE: Final = "PYRAFT_FAST_LAUNCHER"  # its pid, set for the nodes that it starts
 PORT_STEP: Final = 2  # a node has one port for clients and one for its peers
@@ -88,6 +89,27 @@ class Siblings:
                 await call
 
         return self._replica.spawn(check_all())
+
+    def load_users(self) -> Future:
+        """Have every sibling read the ACL file. Even one without slots lets clients log in."""
+
+        async def load(group: int) -> str:
+            try:
+                await self._ask(group, "load_users")
+            except RaftException as error:
+                return f"{self.addresses[group]} ({error})"
+            return ""
+
+        async def load_all() -> Status:
+            calls = [self._replica.spawn(load(group)) for group in self.addresses]
+            if missed := ", ".join(filter(None, [await call for call in calls])):
+                raise Uncertain(
+                    f"this node has read the file, but the old users may still be valid at "
+                    f"{missed}; send ACL LOAD again when all groups on this machine are running"
+                )
+            return Status("OK")
+
+        return self._replica.spawn(load_all())
 
     def groups_with(self, nid: str) -> list[int]:
         """The other groups on this machine that have a member with this id."""

@@ -1,6 +1,7 @@
 """Starting, securing, growing and shrinking a cluster of groups."""
 
 import json
+import os
 import signal
 import socket
 import urllib.request
@@ -76,6 +77,38 @@ def test_groups_flag_divides_an_existing_cluster(tmp_path):
         eventually(lambda: len(ask(node, "CLUSTER", "SLOTS")) == 2, what=node.text)
         with Client(node.addr) as client:
             assert [client.command("GET", key) for key in KEYS] == KEYS
+    finally:
+        node.cleanup()
+
+
+def test_acl_load_covers_the_machine_or_names_the_group_that_it_missed(tmp_path, secret):
+    file, node = tmp_path / "users.acl", Node("1", tmp_path / "node", free_ports(4))
+
+    def load(password):
+        file.write_text(f"user default on >{password} ~* +@all\n")
+        return client.execute_command("ACL", "LOAD")
+
+    def is_valid(password):
+        try:
+            with redis.Redis(node.host, node.port + 2, password=password, retry=None) as other:
+                return other.ping()
+        except redis.AuthenticationError:
+            return False
+
+    file.write_text("user default on >first ~* +@all\n")
+    node.start("--groups", "2", "--aclfile", str(file), *secret)
+    try:
+        eventually(lambda: len(ask(node, "CLUSTER", "SLOTS", password="first")) == 2)
+        sibling = redis.Redis(node.host, node.port + 2, password="first").info()["process_id"]
+        with node.client(password="first") as client:
+            assert load("second") and is_valid("second") and not is_valid("first")
+            os.kill(sibling, signal.SIGSTOP)
+            try:
+                with pytest.raises(redis.ResponseError, match=f"UNCERTAIN.*:{node.port + 2} "):
+                    load("third")
+            finally:
+                os.kill(sibling, signal.SIGCONT)
+            assert load("third") and is_valid("third") and not is_valid("second")
     finally:
         node.cleanup()
 
