@@ -234,9 +234,13 @@ def do_sentinel(node: AdminHost, words: Words) -> Future:
 
     def on_done(asked: Future) -> None:
         try:
-            answer.set(function(node, _news(node.info_fields(), asked.value), words))
+            value = function(node, _news(node.info_fields(), asked.value), words)
         except RaftException as error:
-            answer.set(error)
+            value = error
+        if isinstance(value, Future):
+            value.add_done_callback(lambda done: answer.set(done.value))
+        else:
+            answer.set(value)
 
     node.request_status().add_done_callback(on_done)
     return answer
