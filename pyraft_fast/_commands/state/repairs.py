@@ -75,7 +75,7 @@ class Repairs:
         self._put(RECORD, "count", declaration.number)
         self._put(RECORD, "last", declaration.text)
         culprit, level = declaration.culprit, self._databases.enter(0).level
-        has_chance = declaration.is_majority and level >= rules.SUSPECTS
+        has_chance = declaration.is_majority and level >= rules.RECURRING_DIFFERENCES
         if culprit and has_chance and not self.is_suspect(culprit):
             self._suspect(culprit)
         elif culprit:

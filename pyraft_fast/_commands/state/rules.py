@@ -64,4 +64,4 @@ HUGE_COUNTS: Final = 5  # the RANK and COUNT of LPOS may add up to more than 64 
 # Level 6, release 0.6
 NAMED_TIMERS: Final = 6  # the call that runs a timer names its command; RAFT.TIMER can hold it
 EXTENDED_LEASES: Final = 6  # `Leases` get back the time for which a slow write held up renewals
-SUSPECTS: Final = 6  # a command that differs on a minority is suspended the second time
+RECURRING_DIFFERENCES: Final = 6  # a command that differs twice on a minority is suspended

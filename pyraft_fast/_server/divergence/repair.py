@@ -154,8 +154,9 @@ class Repair:
         differing = self._judge.differing()
         cause = self._guard.search.describe([*differing.values()])
         culprit = self._culprit()
-        if is_majority and culprit and self._host.store.level < rules.SUSPECTS:
-            self._versions.need(rules.SUSPECTS, REPAIR)  # for next time; this repair does not wait
+        if is_majority and culprit and self._host.store.level < rules.RECURRING_DIFFERENCES:
+            # For next time; this repair does not wait.
+            self._versions.need(rules.RECURRING_DIFFERENCES, REPAIR)
             culprit = ""
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"

@@ -75,6 +75,17 @@ def test_a_preferred_leader_that_hangs_is_replaced_until_it_recovers(
     cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
 
 
+def test_the_last_report_of_a_hung_leader_does_not_make_it_the_successor(cluster: Cluster) -> None:
+    best, (node, other) = make_preferred_leader(cluster), cluster.followers()
+    client = cluster.client(node)
+    cluster.pause(best, which="serving")
+    client.call("counter.add")
+    cluster.run(1)
+    assert node.raft.ready[best.nid]
+    client.call("raft", "transfer")
+    assert other.raft.is_leader
+
+
 def test_a_node_that_starts_after_the_leader_has_hung_takes_over(cluster: Cluster) -> None:
     node = cluster.follower()
     cluster.pause(cluster.leader(), which="serving")

@@ -253,4 +253,4 @@ def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_l
             apply(node, ["eval", OURS, "0"])
             one_differs(node, script(OURS))
             assert info(node)["commands_suspended"] == suspended
-            eventually(lambda: node.store.level == rules.SUSPECTS)
+            eventually(lambda: node.store.level == rules.RECURRING_DIFFERENCES)
