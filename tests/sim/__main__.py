@@ -2,7 +2,8 @@
 
 python -m tests.sim --seeds 20000 [--first 1] [--jobs 2]
 python -m tests.sim --replay 4711
-python -m tests.sim --seeds 100 --kinds queues,streams      with these clients in every seed
+python -m tests.sim --seeds 100 --features timers,leases    with just these in every seed
+python -m tests.sim --seeds 100 --features ''               short runs that test the core
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from tests.sim import Options, Report, Violation, simulate
+from tests.sim import Options, Report, Violation, features, simulate
 from tests.sim.run import KINDS
 
 LINE_SECONDS = 5.0  # between progress lines
+PAIRS_SEEDS_MIN = 500  # in so many seeds, every two features must meet
 
 
 class Sums:
@@ -29,9 +31,11 @@ class Sums:
         self.seeds = self.steps = self.operations = self.elections = 0
         self.seconds = 0.0
         self.faults: dict[str, int] = {}
+        self.pairs: set[frozenset[str]] = set()
 
     def add(self, report: Report) -> None:
         self.seeds += 1
+        self.pairs |= features.pairs(report.features)
         self.seconds += report.seconds
         self.steps += report.steps
         self.operations += report.operations
@@ -88,7 +92,10 @@ def soak(first: int, seeds: int, jobs: int, keep_going: bool, options: Options) 
             said = now
             print(f"{now - began:7.0f} s: {sums.line()}", flush=True)
     print(f"{sums.line()}, {time.monotonic() - began:.0f} s; {failed} failed\n{sums.table()}")
-    return 1 if failed else 0
+    unseen = features.unseen(sums.pairs) if options.features is None else []
+    if unseen:
+        print(f"{len(unseen)} pairs of features were never seen together: {', '.join(unseen)}")
+    return 1 if failed or (unseen and seeds >= PAIRS_SEEDS_MIN) else 0
 
 
 def replay(seed: int, options: Options) -> int:
@@ -112,15 +119,21 @@ def main() -> int:
     parser.add_argument("--jobs", type=int, default=1, help="processes to run them in")
     parser.add_argument("--keep-going", action="store_true", help="do not stop at a violation")
     parser.add_argument("--replay", type=int, help="run this seed and print its trace")
-    parser.add_argument("--kinds", help=f"clients with connections, some of {','.join(KINDS)}")
+    parser.add_argument("--features", help=f"some of {','.join(features.FEATURES)}")
+    parser.add_argument("--kinds", help=f"in a short run, some of the clients {','.join(KINDS)}")
     parser.add_argument(
-        "--diverges", action="store_true", help="end every seed with another result"
+        "--diverges", action="store_true", help="end every short run with another result"
     )
     arguments = parser.parse_args()
     kinds = None if arguments.kinds is None else tuple(filter(None, arguments.kinds.split(",")))
     if not set(kinds or ()) <= KINDS.keys():
         parser.error(f"--kinds takes some of {','.join(KINDS)}")
-    options = Options(kinds=kinds, diverges=arguments.diverges)
+    names = None if arguments.features is None else arguments.features.split(",")
+    if not set(names or ()) <= {"", *features.FEATURES}:
+        parser.error(f"--features takes some of {','.join(features.FEATURES)}")
+    is_drawn = names is None and kinds is None and not arguments.diverges
+    chosen = None if is_drawn else tuple(filter(None, names or ()))
+    options = Options(kinds=kinds, diverges=arguments.diverges, features=chosen)
     if arguments.replay is not None:
         return replay(arguments.replay, options)
     return soak(arguments.first, arguments.seeds, arguments.jobs, arguments.keep_going, options)

@@ -29,6 +29,7 @@ from pyraft_fast._raft.work import RaftWork, Role
 from pyraft_fast._server.replica.apply import Applier
 from pyraft_fast._server.replica.restarts import DEATHS_MAX
 from pyraft_fast.errors import InvariantError
+from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans
 from tests.sim.steps import LOG_KINDS, Steps
 from tests.unit.raft.invariants import Broken, Invariants, require
@@ -331,6 +332,8 @@ class Checks:
         """Check that an entry has the same effect on every state machine."""
         head = _entry.header(record)
         self.steps.applied(applier._host.nid, head)
+        if self.simulation.shape.features:
+            self.simulation.archive.applied(applier)
         if head.kind != _entry.KIND_COMMANDS or not head.count:
             return
         databases = applier._host.store.databases
@@ -395,6 +398,10 @@ class Checks:
         if len(self.simulation.diverging.members) == 1 and "has another outcome" in text:
             return  # a cluster repairs that
         if machine.is_of_the_past and " older than " in text:
+            return
+        if machine.was_surprised and is_surprised(text):
+            return
+        if machine.has_failing_calls and any(error in text for _, error in machine.disk.faults):
             return
         disk = machine.disk
         if disk.was_short and os.strerror(errno.ENOSPC) in text:

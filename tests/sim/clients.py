@@ -9,10 +9,11 @@ from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.state.watches import EXEC, WATCH
 from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast.errors import SURELY_NOT, RaftException, Uncertain
+from pyraft_fast.errors import SURELY_NOT, OutOfMemory, RaftException, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import parse_level
 from tests.e2e.linearizability import FOREVER, HELD, Operation, Outcome, judge
+from tests.sim.lines import is_surprised
 from tests.unit.raft.invariants import require
 
 if TYPE_CHECKING:
@@ -243,8 +244,10 @@ class Clients:
             return
         if pending.once:
             value = self._carried(value)
-            if pending.is_in_doubt and isinstance(value, SURELY_NOT):
+            if pending.is_in_doubt and isinstance(value, (*SURELY_NOT, OutOfMemory)):
                 value = Uncertain("as before")
+        if self.simulation.faults.get("unexpected exception") and is_surprised(value):
+            value = Uncertain(str(value))
         if isinstance(value, Uncertain):
             # Logs are so short here that a node may need snapshots even after a planned restart.
             if "snapshot install" in str(value):
@@ -352,4 +355,4 @@ class SimCall(Call):
         super().deliver(value, source)
 
 
-FAILURES = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "TOOLATE")
+FAILURES = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "TOOLATE", "OOM")

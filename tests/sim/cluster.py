@@ -23,11 +23,12 @@ from typing import Any, Final, TypeVar
 from pyraft_fast import _limits
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.driver import TAIL_ENTRIES
-from pyraft_fast._server.process.engine import CHILD_STOP_SHARE, STOP_SECONDS, Engine
+from pyraft_fast._server.process.engine import CHILD_STOP_SHARE, STOP_SECONDS
 from pyraft_fast._server.replica.propose import ANSWER_SECONDS
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 from pyraft_fast.node import RaftNode
+from tests.sim.hosts import Program
 from tests.sim.lines import LOST, Line
 from tests.sim.machine import Machine
 from tests.sim.run import Simulation
@@ -47,45 +48,6 @@ SHAPE: Final = Shape(
 T = TypeVar("T")
 
 
-class SimEngine(Engine):
-    """An engine whose serving loop is a simulated process instead of a thread."""
-
-    def attach(self, service: Any) -> None:
-        self._service, self._loop = service, service.loop
-        self._is_started = True
-        self._ended.clear()
-        self.settings.on_change = self._settings_changed
-
-    def in_loop(self) -> bool:
-        process = None if self._loop is None else self._loop.process
-        return process is not None and process.world.current is process
-
-
-class Program(RaftNode):
-    """The `RaftNode` in a simulated serving process."""
-
-    def __init__(self, node: Node) -> None:
-        super().__init__(node.nid, node.addr, dict(node.ensemble), folder=node.folder, **node.flags)
-        self.engine = SimEngine(self, self.settings)
-        self._node = node
-
-    def attach(self, service: Any) -> None:
-        self.engine.attach(service)
-
-    def shutdown(self) -> None:
-        self._node.shut_down()
-
-    def fail(self, text: str, status: int) -> None:
-        self._node.failed(text)
-
-    def log_info(self, msg: str) -> None:
-        self._node.log += f"{msg}\n"
-        self._node.log_event("says: %s", msg)
-        self._node.simulation.diverging.said(self._node, msg)
-
-    log_warn = log_error = log_info
-
-
 class Node(Machine):
     """A machine of a scripted cluster. While it runs, `host` is its `RaftNode`."""
 
@@ -95,7 +57,6 @@ class Node(Machine):
         super().__init__(cluster.simulation, nid, len(cluster.simulation.machines) + 1)
         self.cluster = cluster
         self.flags = flags  # arguments of `RaftNode`, for the next start
-        self.log = ""  # what it has logged, over all starts
         self.may_fail = False  # it may stop itself, with the reason in `fatal`
         self.is_held = True  # only the test restarts it
         self.observes = bool(flags.get("observer"))
@@ -104,7 +65,7 @@ class Node(Machine):
         return f"<node {self.nid} at {self.addr}>"
 
     def make_host(self) -> tuple[Any, Settings]:
-        host = Program(self)
+        host = Program(self, **self.flags)
         host.settings.segment_bytes = SEGMENT_BYTES
         self.ring_bytes = host.settings.ring_bytes
         self.cluster.prepare(host)

@@ -21,6 +21,7 @@ from tests.sim.loop import PowerLoss
 
 SECTOR = 512
 OPERATIONS = ("create", "write", "sync", "rename", "unlink", "sync folder")
+READS = ("open", "read", "read", "size", "stat", "list", "free space")
 BEFORE, DURING, AFTER = "before", "during", "after"
 PHASES = (BEFORE, DURING, AFTER)
 
@@ -95,7 +96,7 @@ class FakeDisk:
 
     def fail(self, operation: str, count: int = 1, error: int = errno.EIO, times: int = 1) -> None:
         """Make `times` calls of `operation` fail, starting with the `count`-th from now."""
-        assert operation in OPERATIONS
+        assert operation in OPERATIONS + READS
         self.failures[operation] = Failure(count, error, times)
 
     def disarm(self) -> None:
@@ -252,6 +253,7 @@ class FakeDisk:
         if not failure.times:
             del self.failures[operation]
         self.count(f"failed {operation}")
+        self.count("failed system call")
         return self._fault(failure.error, file if isinstance(file, str) else self._name(file))
 
     def _begin(self, operation: str, path: str) -> Trap | None:
@@ -260,6 +262,13 @@ class FakeDisk:
         if error := self._failure(operation, path):
             raise error
         return trap
+
+    def _look(self, operation: str, file: File | str) -> None:
+        """Begin an operation that changes nothing."""
+        if self.is_dead:
+            raise PowerLoss
+        if self.failures and (error := self._failure(operation, file)):
+            raise error
 
     def _file(self, fd: int) -> File:
         """Return an open file. Using a descriptor after closing it is a bug, not a fault."""
@@ -290,8 +299,7 @@ class FakeDisk:
         return self._descriptor(file)
 
     def open(self, path: str, *, writable: bool = False) -> int:
-        if self.is_dead:
-            raise PowerLoss
+        self._look("open", path)
         if path not in self.files:
             raise FileNotFoundError(errno.ENOENT, "no such file", path)
         return self._descriptor(self.files[path])
@@ -309,19 +317,18 @@ class FakeDisk:
             assert self.open_files.pop(fd, None), f"descriptor {fd} is closed twice"
 
     def size(self, fd: int) -> int:
+        self._look("size", self._file(fd))
         return len(self._file(fd).live)
 
     def stat(self, file: int | str) -> Stat:
-        if self.is_dead:
-            raise PowerLoss
+        self._look("stat", file if isinstance(file, str) else "")
         found = self._file(file) if isinstance(file, int) else self.files.get(file)
         if found is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), file)
         return Stat((0, id(found)), len(found.live))
 
     def pread(self, fd: int, size: int, offset: int) -> bytes:
-        if self.is_dead:
-            raise PowerLoss
+        self._look("read", self.open_files.get(fd) or "")
         if self.short_writes and size > 1 and self.random.random() < self.short_writes:
             self.count("short read")
             size = self.random.randrange(1, size)
@@ -431,16 +438,14 @@ class FakeDisk:
             raise PowerLoss
 
     def listdir(self, folder: str) -> list[str]:
-        if self.is_dead:
-            raise PowerLoss
+        self._look("list", folder)
         paths = map(os.path.split, [*self.files])  # a copy, because a test's thread may add one
         found = [name for parent, name in paths if parent == folder]
         self.random.shuffle(found)
         return found
 
     def free_bytes(self, folder: str) -> int:
-        if self.is_dead:
-            raise PowerLoss
+        self._look("free space", folder)
         if self.capacity is None:
             return ENDLESS_BYTES
         self.was_short = True

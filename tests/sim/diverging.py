@@ -46,6 +46,7 @@ class Diverging:
         self.random = Random(simulation.seed)
         self.members: list[Machine] = []
         self.victims: list[Machine] = []
+        self.once: list[Machine] = []  # they get other numbers at their next `draw`
         self.drawn: list[int] = []  # the entries that have drawn random numbers
         self.target = 0  # the one that differs
         self.count = 0  # if not 0, it is the one with this number
@@ -61,6 +62,11 @@ class Diverging:
             self.drawn.append(index)
             if len(self.drawn) == self.count:
                 self.target = index
+        if machine in self.once:
+            self.once.remove(machine)
+            machine.log_event("gets another result in entry %d", index)
+            self.struck = self.world.now
+            return Random(self.random.getrandbits(64))
         if machine not in self.victims or index != self.target:
             return None
         self.struck = self.struck or self.world.now
@@ -88,6 +94,11 @@ class Diverging:
     def _follow(self, host: str, command: str) -> None:
         self.advised += 1
         self._send(next(one for one in self.members if one.host_ip == host), command)
+
+    def strike(self, victims: list[Machine]) -> None:
+        """Let these nodes get another result from a handler, while all else goes on."""
+        self.members, self.once = self.simulation.operator.machines(), [*victims]
+        self.simulation.progress.send(self.random.choice(self.members), "draw", "1")
 
     def play(self) -> None:
         """Inject the fault into a healthy cluster, and check what follows."""

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 REST_SECONDS: Final = 3.0  # for blocked clients to receive what is available
 SETTLE_SECONDS: Final = 0.2  # for a node to put back what it popped for a client that left
 END_SECONDS: Final = 10.0  # for all clients to finish on a healthy cluster
+KINDS_MAX: Final = 5  # that slow each other down
 PAUSE_SECONDS: Final = 0.05  # how long a client pauses after a refusal
 
 
@@ -54,6 +55,12 @@ class Client:
             pass
         return answer
 
+    async def read(self, *words: Any) -> Any:
+        """Retry a read until it is answered."""
+        while is_doubtful(answer := await self.insist(*words)):
+            pass
+        return answer
+
     def leave(self) -> None:
         """Close the connection, even with commands in flight."""
         if self.line is not None:
@@ -65,6 +72,7 @@ class Kind:
     """The clients of one kind, and what they have seen. `is_calm` means there are no faults."""
 
     name: ClassVar[str]
+    machine: ClassVar[Any] = None  # a class that every node needs for these clients
 
     def __init__(self, simulation: Simulation, is_calm: bool) -> None:
         self.simulation = simulation
@@ -109,7 +117,7 @@ class Kind:
 
     async def think(self, seconds: float) -> bool:
         """Pause for about `seconds` per kind in the run. Return whether to continue."""
-        seconds *= len(self.simulation.shape.kinds)
+        seconds *= min(len(self.simulation.shape.kinds), KINDS_MAX)
         await asyncio.sleep(self.random.expovariate(1 / seconds))
         return not self.resting.done()
 

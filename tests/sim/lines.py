@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 WIRE_SECONDS: Final = 0.0005  # the longest time in transit
 SILENCE_SECONDS: Final = 1.0  # the longest time until clients notice that a machine is lost
-SURELY_NOT: Final = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "EXECABORT")
+SURELY_NOT: Final = ("TRYAGAIN", "CLUSTERDOWN", "LOADING", "EXECABORT", "OOM")
 ERRORS: Final = (
     *SURELY_NOT,
     "UNCERTAIN",
@@ -33,6 +33,12 @@ ERRORS: Final = (
     "OVERDRAWN",
     "FORGOTTEN",
     "TOOLATE",
+    "DUPLICATE",
+    "WRONGPASS",
+    "NOPERM",
+    "ERR office.misbehave",  # has crashed or hung
+    "ERR 'seats.add' of version",  # the caller is too old
+    "ERR The user executing the script",
 )
 
 
@@ -51,6 +57,11 @@ def is_refused(answer: Any) -> bool:
 def is_doubtful(answer: Any) -> bool:
     """Return whether a reply leaves it unknown if the command happened."""
     return answer is LOST or (isinstance(answer, ReplyError) and str(answer)[:9] == "UNCERTAIN")
+
+
+def is_surprised(answer: Any) -> bool:
+    """Return whether a reply is, or contains, the error of `surprises`."""
+    return "MemoryError" in str(answer) or "out of memory" in str(answer)
 
 
 class Socket:
@@ -194,6 +205,8 @@ class Line:
 
     def receive(self, value: Any) -> None:
         """Take one reply or message."""
+        if self.machine.simulation.faults.get("unexpected exception") and is_surprised(value):
+            value = LOST
         is_error = isinstance(value, ReplyError)
         require(not is_error or str(value).startswith(ERRORS), "an error a client may see",
                 self.machine.nid, value)  # fmt: skip

@@ -90,6 +90,7 @@ class Process:
         self.machine: Any = None
         self.is_dead = False
         self.is_stopped = False  # by SIGSTOP
+        self.is_hung = False  # stopped for good
         self.busy_until = 0.0  # when the current slow callback ends
         self.deferred: list[Handle] = []
         self.tasks: dict[asyncio.Task[Any], None] = {}
@@ -136,7 +137,7 @@ class Process:
 
     def go_on(self) -> None:
         """SIGCONT. Everything that came due in the meantime runs at once."""
-        self.is_stopped = False
+        self.is_stopped = self.is_hung
         self.release()
 
     def take_time(self, seconds: float) -> None:
@@ -378,6 +379,9 @@ class ProcessLoop(asyncio.AbstractEventLoop):
             return
         error = context.get("exception")
         self.process.world.broken(error or RuntimeError(str(context.get("message"))))
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        """Log nothing."""
 
     def get_debug(self) -> bool:
         return False

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections import deque
 from collections.abc import Callable, Sequence
+from random import Random
 from threading import RLock
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -24,13 +26,17 @@ from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.process import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._storage import snapshot as snapshot_module
+from pyraft_fast.errors import StorageError
 from pyraft_fast.machines._commands import Machines
 from tests import SHIPPED_SIZES
+from tests.sim import seats
 from tests.sim.disk import FakeDisk, Trap
+from tests.sim.hosts import Program
 from tests.sim.ledgers import RELEASES
 from tests.sim.loop import Process
 from tests.sim.programs import new_worker, worker_of
 from tests.sim.system import ProcessExit, consensus_system, serving_system
+from tests.sim.znodes import PortlessServer
 
 if TYPE_CHECKING:
     from tests.sim.run import Simulation
@@ -88,6 +94,7 @@ class SimPipe:
     def __init__(self, child: SimChild) -> None:
         self.child = child
         self.arrived: list[bytes] = []
+        self.under_way: deque[bytes] = deque()
         self.at_end = False
 
     def fileno(self) -> int:
@@ -113,14 +120,22 @@ class SimPipe:
             self.arrived[0] = data[count:]
         return count
 
-    def arrive(self, data: bytes) -> None:
-        self.arrived.append(data)
-        reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
-        if reader is not None:
-            reader()
+    def arrive(self) -> None:
+        """Deliver the oldest message. If the process is gone, all are there, and so is the end."""
+        if self.child.process.is_dead:
+            self.end()
+        else:
+            self.arrived.append(self.under_way.popleft())
+            self._call_reader()
 
     def end(self) -> None:
-        self.at_end = True
+        """As with uvloop after a reset, the reader is called only once more."""
+        if not self.at_end:
+            self.at_end = True
+            self.arrived += self.under_way
+            self._call_reader()
+
+    def _call_reader(self) -> None:
         reader = self.child.serving.loop.readers.get(self.child.pipe_fd)
         if reader is not None:
             reader()
@@ -160,7 +175,8 @@ class SimPipeTransport:
 
     def write(self, data: bytes) -> None:
         child = self.child
-        child.serving.after(child.pipe_delay(), child.pipe.arrive, bytes(data))
+        child.pipe.under_way.append(bytes(data))
+        child.serving.after(child.pipe_delay(), child.pipe.arrive)
 
 
 class SimChild:
@@ -314,6 +330,11 @@ class Machine:
         self.program = 0  # its version: see `programs`
         self.child_kills = 0  # since it started
         self.is_told_to_stop = False  # since it started
+        self.log = ""  # what a `Program` has logged, over all starts
+        self.release = simulation.release  # see `seats`
+        self.zookeeper: Any = None  # its server, once that runs
+        self.is_full = False  # its memory
+        self.was_surprised = self.has_failing_calls = False  # since it started
         self.mark: bytearray | None = None  # see `_ipc.call_mark`
         self.sandbox: Any = None  # while a call runs in it
 
@@ -323,6 +344,10 @@ class Machine:
     @property
     def is_up(self) -> bool:
         return self.serving is not None and not self.serving.is_dead
+
+    @property
+    def is_hung(self) -> bool:
+        return self.is_up and self.serving.is_hung
 
     @property
     def raft(self) -> Any:
@@ -342,7 +367,8 @@ class Machine:
         self.fatal = ""
         self.child_kills = 0
         self.is_told_to_stop = False
-        self.port_of_clients = None
+        self.port_of_clients = self.zookeeper = None
+        self.was_surprised = self.has_failing_calls = False
         self.disk.faults.clear()
         if not self.is_of_the_past:
             self.past = self.disk.copy()
@@ -351,28 +377,47 @@ class Machine:
         process.machine = self
         process.loop.host = self.host_ip
         process.loop.network = self.simulation.network
+        process.on_error = self._unhandled
         self.serving = process
         process.soon(self._begin)
 
+    def _unhandled(self, error: BaseException) -> None:
+        """Pass an injected error on to the node, as its loop would. Any other ends the run."""
+        is_injected = self.has_failing_calls and isinstance(error, OSError | StorageError)
+        if not (is_injected or (self.was_surprised and isinstance(error, MemoryError))):
+            self.world.broken(error)
+            return
+        trace = error.__traceback__
+        while trace is not None and trace.tb_frame.f_globals["__name__"].startswith("tests."):
+            trace = trace.tb_next
+        self.serving.loop.call_exception_handler({"exception": error.with_traceback(trace)})
+
     def make_host(self) -> tuple[Any, Settings]:
         """Return the program that a new serving process runs, and its settings."""
-        shape = self.simulation.shape
-        settings = Settings(
-            nid=self.nid,
-            addr=self.addr,
-            folder=self.folder,
-            ensemble=dict(self.ensemble),
-            overwrite_peer=self.overwrites,
-            observer=self.observes,
-            replace_after_seconds=self.simulation.replace_after_seconds,
-            log_max=shape.log_max,
-            digests=shape.digests,
-            memory_bytes_max=shape.memory_bytes,
-            eviction=shape.eviction,
-            **shape.settings(f"{self.simulation.seed} {self.nid}", self.starts),
-        )
+        simulation, shape = self.simulation, self.simulation.shape
+        flags = {
+            "overwrite_peer": self.overwrites, "observer": self.observes,
+            "replace_after_seconds": simulation.replace_after_seconds, "log_max": shape.log_max,
+            "digests": shape.digests, "memory_bytes_max": shape.memory_bytes,
+            "eviction": shape.eviction,
+            **shape.settings(f"{simulation.seed} {self.nid}", self.starts),
+        }  # fmt: skip
+        if "priorities" in shape.features:
+            flags["priority"] = Random(f"{simulation.seed} {self.nid}").choice((0, 1, 1, 2, 3))
+        if shape.features:
+            host = self._make_program(flags)
+            settings = host.settings
+        else:
+            host, ensemble = SimHost(self), dict(self.ensemble)
+            settings = Settings(self.nid, self.addr, ensemble, folder=self.folder, **flags)
         settings.ring_bytes, settings.segment_bytes = self.ring_bytes, shape.segment_bytes
-        return SimHost(self), settings
+        return host, settings
+
+    def _make_program(self, flags: dict[str, Any]) -> Program:
+        features, classes = self.simulation.shape.features, [*self.simulation.classes]
+        classes += [RELEASES[self.program % 2]] if "machines" in features else []
+        classes += [seats.RELEASES[self.release]] if "migrations" in features else []
+        return Program(self, worker=new_worker(self.program), machines=classes, **flags)
 
     def _begin(self) -> None:
         assert self.serving is not None
@@ -395,6 +440,13 @@ class Machine:
     def _started(self, done: Any) -> None:
         if isinstance(done.value, Exception) and not self.service.stopped.done():
             self.failed(str(done.value))
+        elif done.value is True and "zookeeper" in self.simulation.shape.features:
+            self.serving.loop.create_task(self._start_zookeeper())
+
+    async def _start_zookeeper(self) -> None:
+        server = PortlessServer(0)
+        await server.start(self.host)
+        self.zookeeper = server
 
     def _stopped(self) -> None:
         self.log_event("stopped in order")
@@ -408,7 +460,10 @@ class Machine:
         self.log_event("cannot go on: %s", text)
         self.simulation.diverging.said(self, text)
         self.simulation.checks.node_failed(self, text)
-        self._end_processes(silently=False)
+        if self.simulation.shape.features and self.port_of_clients is not None:
+            self.shut_down()  # as a real node does, so that the checks see what it still sends
+        else:
+            self._end_processes(silently=False)
 
     def _end_processes(self, silently: bool) -> None:
         child, serving = self.child, self.serving
@@ -448,6 +503,8 @@ class Machine:
             self.service.shard.turn.consensus = None
             if how == "hang":
                 self.serving.stop()
+                self.serving.is_hung = True
+                self.simulation.nemesis.node_hangs(self)
             else:
                 self._orphan_child()
                 self.kill()

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast.future import Future
-from tests.sim.disk import OPERATIONS, PHASES, Trap
+from tests.sim import surprises
+from tests.sim.disk import OPERATIONS, PHASES, READS, Trap
 from tests.sim.network import Way
 from tests.sim.programs import PROGRAMS
 
@@ -47,6 +49,7 @@ FAULTS = {
     "another program": 3,
 }
 ARMED = ("crash point", "full disk", "failed sync", "short writes")  # counted when they trigger
+ARMED += ("unexpected exception", "failed system call")
 RARE = ("create", "rename", "unlink", "sync folder")  # infrequent disk operations
 MACHINES_MAX = 7
 BEHIND_SECONDS = 0.4  # how long to pause a node so that it needs a snapshot
@@ -63,6 +66,16 @@ class Nemesis:
         self.is_over = False
         self.cuts: dict[tuple[str, str], int] = {}
         self.moves = 0
+        self.is_careless = True  # calls that crash or hang really do so
+
+    @property
+    def may_strike(self) -> bool:
+        """False while a rollback is undetected, since the nodes that know better must stay up."""
+        return not any(machine.is_of_the_past for machine in self.operator.machines())
+
+    @property
+    def allows_bad_calls(self) -> bool:
+        return self.is_careless and self.may_strike
 
     def begin(self) -> None:
         self._later()
@@ -76,8 +89,8 @@ class Nemesis:
             return
         self._later()
         self.operator.settle_members()
-        if any(machine.is_of_the_past for machine in self.operator.machines()):
-            return  # nodes with newer state must stay up until this is detected
+        if not self.may_strike:
+            return
         weights = self.simulation.shape.weights
         if not any(weights.values()):
             return
@@ -288,6 +301,16 @@ class Nemesis:
             delay = 0.05
         self.world.harness.after(delay, self._restart, machine)
 
+    def node_hangs(self, machine: Machine) -> None:
+        """Kill the node after a while, as a liveness probe would."""
+        process = machine.serving
+
+        def probe() -> None:
+            if not (process.is_dead or machine.is_held):
+                machine.kill() if self.may_strike else self.node_hangs(machine)
+
+        self.world.harness.after(self.random.uniform(1.5, 3.0), probe)
+
     def _restart(self, machine: Machine) -> None:
         if machine.is_up or machine.is_gone or machine.is_held:
             return
@@ -311,6 +334,14 @@ class Nemesis:
         for process in machine.pause(which):
             self.world.harness.after(seconds, process.go_on)
         return True
+
+    def _hung_program(self) -> bool:
+        machine = self._running()
+        if machine is not None:
+            machine.log_event("hangs")
+            self.world.harness.after(self.random.uniform(1.5, 5.0), machine.serving.go_on)
+            machine.pause("serving")
+        return machine is not None
 
     def _slow_handler(self) -> bool:
         machine = self._up()
@@ -379,6 +410,39 @@ class Nemesis:
             return False
         machine.log_event("a sync will fail")
         machine.disk.fail("sync")
+        return True
+
+    def _failed_system_call(self) -> bool:
+        machine = self._up()
+        if machine is not None:
+            operation = self.random.choice((*OPERATIONS, *READS))
+            machine.log_event("%s will fail once", operation)
+            machine.disk.fail(operation, self.random.choice((1, 1, 2, 5)))
+            machine.has_failing_calls = True
+            self._ask_snapshot(machine)
+        return machine is not None
+
+    # Programs
+
+    def _unexpected_exception(self) -> bool:
+        machine = self._running()
+        if machine is not None:
+            process = self.random.choice((machine.serving, machine.child.process))
+            surprises.arm(machine, process, self.random.randint(1, 400))
+        return machine is not None
+
+    def _full_memory(self) -> bool:
+        machine = self.random.choice(self.operator.machines())
+        machine.is_full = not machine.is_full
+        machine.log_event("is full" if machine.is_full else "has memory again")
+        return machine.is_full
+
+    def _nodes_differ(self) -> bool:
+        machines = self.operator.machines()
+        if len(machines) < 2 or self.simulation.diverging.struck is not None:
+            return False
+        size = self.random.choice((1, 1, 2, len(machines)))
+        self.simulation.diverging.strike(self.random.sample(machines, size))
         return True
 
     # Data loss
@@ -477,6 +541,7 @@ class Nemesis:
     def heal(self) -> None:
         """Stop injecting faults, and repair everything that can be repaired."""
         self.is_over = True
+        sys.setprofile(None)
         network = self.simulation.network
         for key in list(self.cuts):
             del self.cuts[key]
@@ -487,6 +552,7 @@ class Nemesis:
             way.delay, way.jitter, way.speed = 0.001, 0.001, 0.0
         for machine in self.simulation.machines.values():
             machine.disk.disarm()
+            machine.is_full = False
             machine.disk_delay = (0.0002, 0.001)
             for process in (machine.serving, machine.child and machine.child.process):
                 if process is not None:

@@ -26,7 +26,7 @@ from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
 from pyraft_fast.errors import ClusterDown
 from tests import COMPILED, SHIPPED_SIZES
-from tests.sim import checks
+from tests.sim import checks, seats, znodes
 from tests.sim.loop import Process
 from tests.sim.shape import Shape
 
@@ -59,6 +59,11 @@ def _begin_subscription(connection: Any, words: Any, caught_up: Any) -> None:
     BEGIN_SUBSCRIPTION(connection, words, caught_up)
 
 
+def _used_bytes(_: object) -> int:
+    machine = current().machine
+    return 2 * ACTIVE[-1].shape.memory_bytes if machine is not None and machine.is_full else 1
+
+
 def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     """Yield each replacement as (owner, name, value)."""
     shape = simulation.shape
@@ -71,6 +76,12 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     # The real process's memory says nothing about a simulated node, and is slow to measure.
     yield footprint, "process_bytes", lambda: 0
     yield footprint, "resident_bytes", lambda: (0, 0)
+    if "full memory" in shape.features:
+        yield footprint.Footprint, "used_bytes", _used_bytes
+    if "migrations" in shape.features:
+        yield from seats.small_steps()
+    if "zookeeper" in shape.features:
+        yield from znodes.without_threads()
     yield from (
         (propose, "ANSWER_SECONDS", shape.answer_seconds),
         (reads, "ANSWER_SECONDS", shape.answer_seconds),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import sys
 from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,7 +21,8 @@ from pyraft_fast._native._wire import HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._raft.work import Role
 from tests import COMPILED, SHIPPED_SIZES
-from tests.sim import checks, patches
+from tests.sim import checks, features, patches
+from tests.sim.archives import Archive
 from tests.sim.checks import Checks
 from tests.sim.clients import Clients
 from tests.sim.consumers import Consumers
@@ -29,20 +31,26 @@ from tests.sim.kinds import Kinds
 from tests.sim.ledgers import Ledgers
 from tests.sim.lines import Lines
 from tests.sim.listeners import Listeners
+from tests.sim.logins import Logins
 from tests.sim.loop import EPOCH_MS, Clock, World
 from tests.sim.machine import Machine, SimChild
 from tests.sim.nemesis import BEHIND_SECONDS, FAULTS, Nemesis
 from tests.sim.network import Network, Way
+from tests.sim.office import OFFICE_KINDS
 from tests.sim.operator import Operator
 from tests.sim.programs import WORKERS
+from tests.sim.progress import Progress
 from tests.sim.queues import Queues
-from tests.sim.shape import Options, Shape, draw
+from tests.sim.seats import Buyers
+from tests.sim.shape import Options, Shape, add_features, draw
 from tests.sim.watchers import Watchers
+from tests.sim.znodes import Sessions
 from tests.unit.raft.disk import founding_entry
 from tests.unit.raft.invariants import require
 
 CLUSTER = 0xC1
 KINDS = {kind.name: kind for kind in (Queues, Consumers, Listeners, Watchers, Ledgers)}
+ALL_KINDS = KINDS | {kind.name: kind for kind in (*OFFICE_KINDS, Buyers, Logins, Sessions)}
 SETTLE_SECONDS = 2.0  # most new clusters are serving by then
 FAULT_SECONDS_MIN = 0.5
 CALM_SECONDS = 0.3  # how long clients run without faults
@@ -56,6 +64,8 @@ class Violation(AssertionError):
         tail = "\n".join(trace)
         kinds = "" if options.kinds is None else f" --kinds {','.join(options.kinds) or ','}"
         kinds += " --diverges" if options.diverges else ""
+        if options.features is not None:
+            kinds += f" --features '{','.join(options.features)}'"
         super().__init__(
             f"seed {seed}, step {step}: {text}\n{tail}\n"
             f"replay: python -m tests.sim --replay {seed}{kinds}"
@@ -81,6 +91,7 @@ class Report:
     faults: dict[str, int] = field(default_factory=dict)
     results: dict[str, int] = field(default_factory=dict)
     trace: list[str] = field(default_factory=list)
+    features: frozenset[str] = frozenset()  # without the faults that never struck
 
 
 class Simulation:
@@ -92,6 +103,11 @@ class Simulation:
         self.options = options
         self.world = World(seed)
         self.shape = shape or draw(Random(seed * 7919 + 17), options, FAULTS, KINDS)
+        if options.features != ():
+            add_features(self.shape, Random(f"{seed} features"), options.features)
+        kinds = [ALL_KINDS[name] for name in self.shape.kinds]
+        self.classes = [*dict.fromkeys(kind.machine for kind in kinds if kind.machine)]
+        self.release = 1  # the newest that is deployed; see `seats`
         self.lines: deque[tuple[float, int, str, str, tuple[Any, ...]]] = deque(
             maxlen=None if options.trace else options.lines
         )
@@ -108,10 +124,12 @@ class Simulation:
         self.machines: dict[str, Machine] = {}
         self.clients = Clients(self)
         self.connections = Lines(self)
-        self.kinds = Kinds(self, [KINDS[name] for name in self.shape.kinds])
+        self.kinds = Kinds(self, kinds)
         self.operator = Operator(self)
         self.nemesis = Nemesis(self)
         self.diverging = Diverging(self)
+        self.progress = Progress(self)
+        self.archive = Archive(self)
 
     # Tracing
 
@@ -189,6 +207,7 @@ class Simulation:
             try:
                 yield
             finally:
+                sys.setprofile(None)  # see `surprises`
                 checks.NOW.pop()
                 self.world.harness.die()
                 for machine in self.machines.values():
@@ -202,13 +221,19 @@ class Simulation:
             self.clients.begin(shape.clients, shape.keys, shape.think)
             self.clients.begin_long(shape.value_bytes)
             self.kinds.begin(is_calm=False)
+            if shape.features:
+                self.progress.begin()
             if shape.kinds:
                 self._leave_behind()
+            if "newest level" in shape.features:
+                self.progress.send(self.leader() or self.machines["1"], "raft.upgrade")
             self.nemesis.begin()
-            world.run(max(shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
+            begin = world.now if shape.features else 0.0
+            world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
             self.kinds.end()
+            self.nemesis.is_careless = False
             if shape.planned:
                 self._plan(shape.planned)
                 self._recover()
@@ -217,7 +242,11 @@ class Simulation:
                 world.run(world.now + CALM_SECONDS)
             self.kinds.end()
             self._finish()
-            if (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
+            if shape.features:
+                self.progress.trouble_one_node()
+                self.progress.is_on = False
+                self.archive.check()
+            elif (self.options.diverges or self.seed % 4 == 1) and shape.digests != "off":
                 self.diverging.play()
         return self.report()
 
@@ -239,6 +268,7 @@ class Simulation:
             self.checks.elections, self.checks.rules.commit, len(self.machines),
             self.world.hash, faults, dict(self.clients.results),
             self.trace() if self.options.trace else [],
+            self.shape.features - (features.FAULTS.keys() - faults.keys()),
         )  # fmt: skip
 
     def later_start(self, machine: Machine) -> None:

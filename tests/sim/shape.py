@@ -8,6 +8,7 @@ from random import Random
 from typing import Any
 
 from pyraft_fast._native._entry import HEADER_SIZE
+from tests.sim import features
 
 
 @dataclass
@@ -20,6 +21,8 @@ class Options:
     nodes: int = 0  # 0: the seed decides
     kinds: tuple[str, ...] | None = None  # of clients with connections; None: the seed decides
     diverges: bool = False  # end every run with the fault of `diverging`, not one in four
+    # See `features`. None: the seed decides. Without any, a run is short and tests the core.
+    features: tuple[str, ...] | None = ()
 
 
 ELECTIONS = ((120, 240), (120, 240), (400, 800))  # longer timeouts let clocks drift further apart
@@ -83,8 +86,9 @@ class Shape:
     queue_bytes: int = 96 << 20  # unsent bytes at which a link accepts no more
     value_bytes: int = 0  # the size of the longest value; 0: no long values
     kinds: tuple[str, ...] = ()  # of clients with connections; see `kinds`
-    memory_bytes: int = 0  # a node's memory limit; set by `test_evicting`, never drawn
+    memory_bytes: int = 0  # a node's memory limit
     eviction: str = "noeviction"
+    features: frozenset[str] = frozenset()
     planned: str = ""  # the planned event after healing
     weights: dict[str, int] = field(default_factory=dict)
 
@@ -156,6 +160,20 @@ def draw(rng: Random, options: Options, faults: dict[str, int], kinds: Collectio
             shape.tail_entries = min(shape.tail_entries, 3)  # so that nodes install snapshots
     shape.is_mixed = rng.random() < MIXED_SHARE
     return shape
+
+
+def add_features(shape: Shape, rng: Random, names: Collection[str] | None) -> None:
+    """Give a run these features, or a random half of all."""
+    shape.features = drawn = features.draw(rng) if names is None else frozenset(names)
+    shape.nodes = 1 if "one node" in drawn else rng.choice([2, 3, 3, 3, 3, 3, 3, 3, 4, 5])
+    shape.kinds = tuple(name for name in features.CLIENTS if name in drawn)
+    shape.clients, shape.fault_seconds = min(shape.clients, 2), min(shape.fault_seconds, 3.0)
+    shape.weights.update({name: one * (name in drawn) for name, one in features.FAULTS.items()})
+    shape.chunk_bytes = max(shape.chunk_bytes, 1024)  # the snapshots of machines are larger
+    if "full memory" in drawn:
+        shape.memory_bytes = 1000
+    if "nodes differ" in drawn and shape.digests == "off":
+        shape.digests = "sampled"
 
 
 def _slow_down(shape: Shape, rng: Random) -> None:

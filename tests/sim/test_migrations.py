@@ -4,43 +4,23 @@ from __future__ import annotations
 
 from collections import Counter
 from random import Random
-from types import SimpleNamespace
 from typing import Any
-from uuid import uuid4
 
 import pytest
 
-from pyraft_fast import converts
-from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast.errors import Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._commands import Machines
-from pyraft_fast.machines._versions import driver, migration
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated
+from tests.sim import seats
 from tests.sim.scene import Scene, call
+from tests.sim.seats import RELEASES
 from tests.support.samples import sample
-from tests.unit.machines.seats import EURO, First, OldSeat, Seat, Second, Third
+from tests.unit.machines.seats import EURO
 
 SEATS = 60
-
-
-class Drawing(Second, name="seats", version=2, earlier=[First]):
-    @converts("places", source="seats")
-    @staticmethod
-    def to_cents(old: OldSeat) -> Seat:
-        return Seat(old.euros * 100, uuid4().hex)
-
-
-class Redrawing(Third, name="seats", version=3, earlier=[Drawing]):
-    def migrate(self, version: int) -> None:
-        for id, seat in self.places.items():
-            self.seats[id] = OldSeat(seat.cents // 100, f"{seat.buyer} {uuid4()}")
-        self.places.clear()
-
-
-RELEASES = {1: First, 2: Drawing, 3: Redrawing}
 
 
 class Host(simulated.SimHost):
@@ -54,19 +34,9 @@ class Host(simulated.SimHost):
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     """Migrate one item per step, without the real forks and files that a simulation lacks."""
-
-    def rehearse_here(self: Any, function: Any) -> Any:
-        return SimpleNamespace(is_running=False, results=function, close=list)
-
     monkeypatch.setattr(simulated, "SimHost", Host)
-    monkeypatch.setattr(migration, "SMALL_BYTES_MAX", 0)
-    monkeypatch.setattr(driver, "STEP_SECONDS", 0)
-    monkeypatch.setattr(driver, "SWITCH_ITEMS", 5)
-    monkeypatch.setattr(driver, "ITEMS_MAX", 2)
-    monkeypatch.setattr(driver.MigrationDriver, "_fork", rehearse_here)
-    monkeypatch.setattr(
-        SnapshotScheduler, "save_copy", lambda self, saved, _: self.want(saved, None)
-    )
+    for replacement in seats.small_steps():
+        monkeypatch.setattr(*replacement)
 
 
 def entry(node: simulated.Machine) -> Any:

@@ -1,0 +1,97 @@
+"""Checks that a run's log can be archived, listed and restored, with the product's own tools."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import tempfile
+from collections import Counter
+from random import Random
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import WRAPPED_AT
+from pyraft_fast._commands.state.codes import freeze
+from pyraft_fast._server.divergence.running_digest import OFF, Track
+from pyraft_fast._tools.data import log
+from pyraft_fast._tools.data.archive import entries_name
+from pyraft_fast._tools.data.rewind import NEVER, find_moment
+from pyraft_fast._tools.data.timeline import open_history
+from pyraft_fast._tools.replay.player import Player
+from tests.unit.raft.invariants import require
+
+if TYPE_CHECKING:
+    from tests.sim.run import Simulation
+
+# A restore runs one program, and cannot know what a handler has drawn on a node that differed.
+UNKNOWABLE: Final = ("own", "drawn")
+LISTED: Final = ("append", "office.put")  # only the retries of these calls are alike
+
+
+def state_of(store: Any) -> dict[Any, Any]:
+    """The items and deadlines of all databases and machines."""
+    return {
+        (one.number, key): (repr(freeze(value)), one.deadlines.get(key))
+        for one in store.databases.all()
+        for key, value in one.data.pairs()
+        if key not in UNKNOWABLE and not str(one.number).startswith("repair")
+    }
+
+
+class Archive:
+    """Remembers the state after one random entry, and compares restores with it."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.simulation = simulation
+        self._time = Random(f"{simulation.seed} archive").uniform(0.5, 5.0)
+        self._earlier: tuple[int, dict[Any, Any]] | None = None
+
+    def applied(self, applier: Any) -> None:
+        if self._earlier is None and self.simulation.world.now >= self._time:
+            self._earlier = applier.index, state_of(applier._host.store)
+
+    def check(self) -> None:
+        simulation = self.simulation
+        machine = max(simulation.members(), key=lambda one: one.service.shard.applier.index)
+        last, committed = machine.service.shard.applier.index, simulation.checks.rules.committed
+        name = entries_name(f"{machine.raft.membership.cluster:016x}", 1, last)
+        with tempfile.TemporaryDirectory() as folder:
+            with open(os.path.join(folder, name), "wb") as file:
+                file.writelines(committed[index].record for index in range(1, last + 1))
+            self._list(folder, last)
+            for index, state in filter(None, (self._earlier, (last, state_of(machine.host.store)))):
+                restored = self._restore(folder, index, machine)
+                differing = {*restored.items()} ^ {*state.items()}
+                require(not differing, "a restore gives the cluster's own state", index, differing)
+
+    def _list(self, folder: str, last: int) -> None:
+        lines: list[str] = []
+        log.run([folder, "--json"], lines.append, io.StringIO())
+        listed = Counter(tuple(json.loads(line)["command"][:3]) for line in lines if line)
+        calls = (
+            words[WRAPPED_AT:] if words[0] == ONCE else words
+            for words in self.simulation.checks.effects
+        )
+        effects = Counter(tuple(map(str, words[:3])) for words in calls)
+        wrong = [
+            (words, listed[words], effects[words]) for words in {*listed, *effects}
+            if words[0] in LISTED and not effects[words] <= listed[words] <= max(effects[words], 1)
+            and words[1] not in ("brief", "verdicts")
+        ]  # fmt: skip
+        require(not wrong, "the log lists each write once", wrong)
+
+    def _restore(self, folder: str, index: int, machine: Any) -> dict[Any, Any]:
+        self.simulation.diverging.once = []
+        past = open_history(folder, None)
+        moment = find_moment(past, index + 1, NEVER)
+        host = machine.make_host()[0]
+        player = Player(host, host.settings)
+        host.engine, player.past = player, past
+        try:
+            summary = player._play(moment.start, moment.last, Track(OFF, host.store))
+        finally:
+            if player._service is not None:
+                player._service.loop.close()
+        require(summary["index"] == index, "a restore reaches its entry", index, summary)
+        return state_of(host.store)

@@ -1,0 +1,60 @@
+"""Clients that log in at any node, while an operator keeps changing their password."""
+
+from __future__ import annotations
+
+from tests.sim.kinds import Client, Kind
+from tests.sim.lines import is_refused
+
+
+class Logins(Kind):
+    """A node that lags may accept an old password, so revocations are checked at the end."""
+
+    name = "users"
+
+    def begin(self) -> None:
+        self.user = self.key("clerk").replace(" ", "-")
+        self.passwords: list[str] = []  # that may have been set, in order
+        self.refused: list[str] = []
+        self.acknowledged: list[str] = []
+        self.spawn(self._change())
+        self.spawn(self._work())
+
+    async def _change(self) -> None:
+        client = Client(self.lines)
+        while await self.think(0.1):
+            password = self.next_name().replace(" ", "-")
+            self.passwords.append(password)
+            rules = "reset", "on", f">{password}", "~clerk:*", "+incr", "+eval"
+            answer = await client.ask("acl", "setuser", self.user, *rules)
+            if is_refused(answer):
+                self.refused.append(password)
+            elif answer == "OK":
+                self.acknowledged.append(password)
+
+    async def _work(self) -> None:
+        while await self.think(0.05):
+            client = Client(self.lines)
+            line, password = await client.dial(), self.random.choice(self.passwords[-2:] or ["-"])
+            was_refused = password in self.refused
+            if await line.send("auth", self.user, password) == "OK":
+                self.require(not was_refused, "a refused change to a user has no effect", password)
+                script = "return redis.call('incr', 'forbidden')"
+                for words in (["incr", "clerk:count"], ["incr", "forbidden"], ["eval", script, 0]):
+                    await line.send(*words)
+            client.leave()
+
+    async def settle(self) -> None:
+        # A change without an answer may still take effect after a later one.
+        revoked = {*self.acknowledged[:-1], *self.refused}
+        for machine in self.simulation.members():
+            line = self.lines.dial(machine)
+            await line.send("get", "clerk:count")  # it has caught up
+            accepted = [
+                one for one in self.passwords if await line.send("auth", self.user, one) == "OK"
+            ]
+            line.leave()
+            self.require(accepted or not self.acknowledged, "a user is not lost", machine.nid)
+            self.require(not revoked & {*accepted}, "a revoked password fails", machine.nid)
+
+    def judge(self) -> None:
+        self.require("forbidden" not in self.data(), "a user's rules hold, also in scripts")

@@ -1,0 +1,151 @@
+"""Checks that one node cannot stop writes, and that `status` admits it when they are stuck.
+
+A probe writes through one node after another. If none has succeeded for a while, all nodes are
+asked for their INFO, as `pyraft-fast status` does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from random import Random
+from typing import TYPE_CHECKING, Any, Final
+
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._tools.console import status
+from pyraft_fast.future import Future
+from tests.sim.office import Office
+from tests.unit.raft.invariants import require
+
+if TYPE_CHECKING:
+    from tests.sim.machine import Machine
+    from tests.sim.run import Simulation
+
+PROBE_SECONDS: Final = 0.2
+STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readiness is fresh
+HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
+TROUBLE_SECONDS: Final = 5.0
+
+
+class Progress:
+    """The probe of one run."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self.simulation, self.world = simulation, simulation.world
+        self.random = Random(f"{simulation.seed} progress")
+        self.answered_at = 0.0  # when the probe last succeeded
+        self.spared: Machine | None = None  # the node that is in trouble
+        self.is_on = False
+
+    def begin(self) -> None:
+        self.is_on = True
+        self.simulation.connections.spawn(self._probe())
+
+    def send(self, machine: Machine, *words: Any) -> Future:
+        """Send a command as the node's own program does."""
+        future, service = Future(words), machine.service
+        if machine.is_up and machine.port_of_clients is not None:
+            machine.serving.soon(service.call, Call([*words], 0, future))
+            machine.serving.soon(service.shard.settle)
+        return future
+
+    async def _probe(self) -> None:
+        healthy = 0
+        while self.is_on:
+            machines = [
+                one for one in self.simulation.operator.machines() if one is not self.spared
+            ]
+            self._write(self.random.choice(machines or [self.spared]))
+            is_stuck = self.world.now - self.answered_at > STUCK_SECONDS
+            infos = {one: self.send(one, "info") for one in self._machines() if is_stuck}
+            await asyncio.sleep(PROBE_SECONDS)
+            healthy = healthy + 1 if is_stuck and _health(infos) == "healthy" else 0
+            require(healthy < HEALTHY_PROBES_MAX, "status is not healthy while writes are stuck")
+
+    def _machines(self) -> list[Machine]:
+        return self.simulation.operator.machines()
+
+    def _write(self, machine: Machine) -> None:
+        """A plain write, and then a machine's, which has to pass the leader's program."""
+
+        def answered(done: Future) -> None:
+            if not isinstance(done.value, Exception):
+                self.answered_at = self.world.now
+
+        def counted(done: Future) -> None:
+            if Office in self.simulation.classes and not isinstance(done.value, Exception):
+                self.send(machine, "office.beat").add_done_callback(answered)
+            else:
+                answered(done)
+
+        self.send(machine, "incr", "beats").add_done_callback(counted)
+
+    # One trouble on a healthy cluster
+
+    def trouble_one_node(self) -> None:
+        """Whatever befalls one node of three or more, the others stay up and take writes."""
+        simulation, world = self.simulation, self.world
+        leader, features = simulation.leader(), simulation.shape.features
+        voters = {one.nid for one in leader.raft.membership.voters}
+        others = [one for one in simulation.members() if one is not leader and one.nid in voters]
+        troubles: dict[str, Callable[[Machine, Machine], None]] = {
+            "hung program": self._hang, "full memory": self._fill, "bad calls": self._misbehave,
+            "nodes differ": self._differ, "timers": self._plan_slow_timers,
+        }  # fmt: skip
+        names = [name for name in troubles if name in features]
+        if len(others) < 2 or not names:
+            return
+        name = self.random.choice(names)
+        simulation.log_event("", "one trouble: %s", name)
+        simulation.count(f"{name} on a healthy cluster")
+        starts = {one: one.starts for one in simulation.members()}
+        simulation.nemesis.is_careless = True
+        troubles[name](leader, self.random.choice(others))
+        began = self.answered_at = world.now
+        while world.now < began + TROUBLE_SECONDS:
+            world.run(world.now + PROBE_SECONDS)
+            waited = world.now - self.answered_at
+            require(waited < STUCK_SECONDS, "one node's trouble does not stop the others", name)
+        lost = sum(
+            one.starts - before + (not one.is_up or one.is_hung) for one, before in starts.items()
+        )
+        require(
+            lost <= (name == "bad calls"), "a bad call costs one node, and nothing else any", name
+        )
+        simulation.nemesis.is_careless, self.spared = False, None
+        simulation.nemesis.heal()
+        simulation.finish_again()
+
+    def _hang(self, leader: Machine, follower: Machine) -> None:
+        self.spared = leader
+        leader.pause("serving")
+
+    def _fill(self, leader: Machine, follower: Machine) -> None:
+        self.spared, follower.is_full = follower, True
+        if "priorities" in self.simulation.shape.features:
+            self.send(follower, "config", "set", "raft-priority", "9")
+
+    def _misbehave(self, leader: Machine, follower: Machine) -> None:
+        how = self.random.choice(("crash", "hang"))
+        words = self.random.choice((["misbehave", how, "x"], ["misbehave_later", how, "x", "1"]))
+        for seconds in (0, 1.5, 3):
+            self.world.harness.after(seconds, self.send, follower, f"office.{words[0]}", *words[1:])
+
+    def _plan_slow_timers(self, leader: Machine, follower: Machine) -> None:
+        self.send(follower, "office.misbehave_later", "slow", "slow", "20")
+
+    def _differ(self, leader: Machine, follower: Machine) -> None:
+        self.simulation.diverging.strike(self.random.choice(([follower], self._machines())))
+        self.world.harness.after(2.5, self.simulation.diverging.strike, [follower])
+
+
+def _health(answers: dict[Machine, Future]) -> str:
+    """What `pyraft-fast status` makes of the nodes that have answered."""
+    texts = {one.addr: done.value for one, done in answers.items() if isinstance(done.value, str)}
+    infos = {address: status._parse(text) for address, text in texts.items()}
+    if not infos:
+        return "unavailable"
+    address = max(infos, key=lambda at: infos[at]["raft_role"] == "leader")
+    found = status.summarize(infos[address], address, [])
+    status.add_problems(found, infos)
+    return found["health"]
