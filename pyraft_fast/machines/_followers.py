@@ -17,7 +17,7 @@ from types import SimpleNamespace
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from pyraft_fast._commands.blocking import PendingRead
-from pyraft_fast.errors import SURELY_NOT, ConfigError
+from pyraft_fast.errors import ConfigError, Unavailable
 from pyraft_fast.future import AwaitableCall, Future, in_thread
 from pyraft_fast.machines._commands import Machines, changed_key
 from pyraft_fast.machines._dict_changes import DictChanges
@@ -192,10 +192,9 @@ class Changes(Generic[M]):
             yield read
         finally:
             read.leave()
-        if isinstance(read.value, SURELY_NOT) and not self._feed.has_ended:
-            yield AGAIN_SECONDS
-            return None
-        if isinstance(read.value, SURELY_NOT):
+        if isinstance(read.value, Unavailable):  # even if uncertain, since it is only a read
+            if not self._feed.has_ended:
+                yield AGAIN_SECONDS
             return None
         whole: StateCopy = read.get(0)
         state = whole.values

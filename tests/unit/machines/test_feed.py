@@ -16,7 +16,7 @@ from pyraft_fast import Machine, Node, write
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.spec import declared
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
-from pyraft_fast.errors import ConfigError, TryAgain
+from pyraft_fast.errors import ConfigError, TryAgain, Uncertain
 from pyraft_fast.machines import _feed as feeds
 from pyraft_fast.machines._feed import Feed, Position, read_position
 from pyraft_fast.machines._followers import Change, Changes
@@ -79,7 +79,8 @@ class World:
         """Run a read, as an engine would."""
         look = PendingRead(name)
         self.refusals -= 1
-        look.set(TryAgain("not now") if self.refusals >= 0 else function())
+        refusal = (TryAgain, Uncertain)[self.refusals % 2]("not now")
+        look.set(refusal if self.refusals >= 0 else function())
         return look
 
     def changes(self, since: Position | str | None = None) -> Changes:
@@ -210,7 +211,7 @@ def test_readers_of_any_pace_come_to_the_same_state(
                 world("flags.set", name, *[1] * rng.randrange(3))
         for number, (changes, pace) in enumerate(readers):
             if rng.random() < pace:
-                world.refusals = rng.randrange(2)
+                world.refusals = rng.randrange(3)
                 take(number, changes)
         assert len(world.feed._records) <= 20
     world.refusals = 0
