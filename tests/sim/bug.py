@@ -24,6 +24,7 @@ class Bug:
     edits: tuple[Edit, ...]
     seeds: int = 0
     kinds: tuple[str, ...] | None = None  # clients that every run must have
+    has_features: bool = False  # each seed draws its `features`, instead of making a short run
 
     @property
     def where(self) -> str:
@@ -41,6 +42,7 @@ def bug(
     *edits: tuple[str, str, str],
     seeds: int = 0,
     kinds: tuple[str, ...] | None = None,
+    has_features: bool = False,
 ) -> Bug:
     """Build a bug from edits given as (function, old text, new text)."""
-    return Bug(name, text, tuple(Edit(*edit) for edit in edits), seeds, kinds)
+    return Bug(name, text, tuple(Edit(*edit) for edit in edits), seeds, kinds, has_features)

@@ -26,13 +26,14 @@ from tests.sim import Options, Violation, simulate
 from tests.sim.bug import Bug
 from tests.sim.bugs_core import CORE
 from tests.sim.bugs_machines import MACHINES
+from tests.sim.bugs_released import RELEASED
 from tests.sim.bugs_serving import SERVING
 from tests.sim.bugs_storage import STORAGE
 from tests.sim.bugs_waiting import MESSAGES, STREAMS, TRANSACTIONS, WAITING
 from tests.sim.checks import STOPPED
 
 BUGS: Final[list[Bug]] = [*CORE, *STORAGE, *SERVING, *WAITING, *MESSAGES, *TRANSACTIONS, *STREAMS]
-BUGS += MACHINES
+BUGS += [*MACHINES, *RELEASED]
 QUICK: Final[list[Bug]] = [bug for bug in BUGS if 0 < bug.seeds <= 40]
 SEEDS_MAX: Final = 600
 TEXT_MAX: Final = 100  # characters of a violation in the table
@@ -74,7 +75,7 @@ def hunt(name: str, seeds_max: int, first: int = 1) -> Hunt:
 def _seen(seed: int, bug: Bug) -> str:
     """Return the violation that `seed` finds as one line, or "" if it passes."""
     try:
-        simulate(seed, Options(kinds=bug.kinds))
+        simulate(seed, Options(kinds=bug.kinds, features=None if bug.has_features else ()))
     except Violation as violation:
         return " ".join(violation.text.split())
     return ""

@@ -94,7 +94,8 @@ class Socket:
     # Called by the connection
 
     def write(self, data: Any) -> None:
-        if not self.is_closed:
+        process = self.line.process  # its turn goes on after `fail_in_call`
+        if not (self.is_closed or process.is_dead or process.is_hung):
             self.line.to_client(bytes(data))
 
     def close(self) -> None:

@@ -39,8 +39,9 @@ class Office(Machine):
     promised_ms: int = 0
     done: dict[str, int]
 
-    @write(grows=False)
-    def beat(self) -> None:
+    @write
+    def beat(self, seconds: float = 0) -> None:
+        asyncio.get_running_loop().process.take_time(seconds)
         self.beats += 1
 
     @read

@@ -25,6 +25,8 @@ PROBE_SECONDS: Final = 0.2
 STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readiness is fresh
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
+BUSY_SECONDS: Final = 1.0  # in which each node always has a slow write under way
+TAKEOVER_SECONDS: Final = 2.5  # from a program that hangs, including two rounds of the probe
 
 
 class Progress:
@@ -101,11 +103,14 @@ class Progress:
         starts = {one: one.starts for one in simulation.members()}
         simulation.nemesis.is_careless = True
         troubles[name](leader, self.random.choice(others))
+        for machine in (leader, *others) if Office in simulation.classes else ():
+            self._keep_busy(machine, world.now + BUSY_SECONDS)
         began = self.answered_at = world.now
         while world.now < began + TROUBLE_SECONDS:
             world.run(world.now + PROBE_SECONDS)
             waited = world.now - self.answered_at
-            require(waited < STUCK_SECONDS, "one node's trouble does not stop the others", name)
+            seconds_max = TAKEOVER_SECONDS if name == "hung program" else STUCK_SECONDS
+            require(waited < seconds_max, "one node's trouble does not stop the others", name)
         lost = sum(
             one.starts - before + (not one.is_up or one.is_hung) for one, before in starts.items()
         )
@@ -116,6 +121,13 @@ class Progress:
         simulation.nemesis.heal()
         simulation.finish_again()
 
+    def _keep_busy(self, machine: Machine, until: float) -> None:
+        def answered(done: Future) -> None:
+            if self.world.now < until and not isinstance(done.value, Exception):
+                self._keep_busy(machine, until)
+
+        self.send(machine, "office.beat", "0.02").add_done_callback(answered)
+
     def _hang(self, leader: Machine, follower: Machine) -> None:
         self.spared = leader
         leader.pause("serving")
@@ -123,7 +135,7 @@ class Progress:
     def _fill(self, leader: Machine, follower: Machine) -> None:
         self.spared, follower.is_full = follower, True
         if "priorities" in self.simulation.shape.features:
-            self.send(follower, "config", "set", "raft-priority", "9")
+            self.simulation.connections.dial(follower).send("config", "set", "raft-priority", "9")
 
     def _misbehave(self, leader: Machine, follower: Machine) -> None:
         how = self.random.choice(("crash", "hang"))

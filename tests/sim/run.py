@@ -232,8 +232,10 @@ class Simulation:
             world.run(max(begin + shape.fault_seconds, world.now + FAULT_SECONDS_MIN))
             self.nemesis.heal()
             self._recover()
-            self.kinds.end()
             self.nemesis.is_careless = False
+            if "bad calls" in shape.features:
+                self._recover()  # the last of them may have struck just now
+            self.kinds.end()
             if shape.planned:
                 self._plan(shape.planned)
                 self._recover()

@@ -1,0 +1,121 @@
+"""Faults of release 0.5, put back. Runs with random features must find them without a scenario."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+import tests.sim.bug
+from tests.sim.bug import Bug
+
+bug = partial(tests.sim.bug.bug, has_features=True)
+SUPERVISOR: Final = "_server.replica.call_supervisor:CallSupervisor"
+
+RELEASED: Final[list[Bug]] = [
+    bug(
+        "ack-after-fatal-error",
+        "consensus goes on for 100 ms after an unexpected exception",
+        (
+            "_consensus.parent:ParentPipe.fatal",
+            "self._exit(pipe.EXIT_FATAL)",
+            "asyncio.get_running_loop().call_later(0.1, self._exit, pipe.EXIT_FATAL)",
+        ),
+        ("_consensus.driver:Driver._send_synced", "message.index > stable", "False"),
+    ),
+    bug(
+        "swallowed-os-error",
+        "consensus ignores an OSError that nothing has caught",
+        (
+            "_consensus.__main__:ConsensusProcess._unhandled",
+            '"socket" in context',
+            "isinstance(error, OSError)",
+        ),
+        (
+            "_consensus.transport.snapshots:SnapshotSender.start",
+            'raise failed("read", snapshot.path, error) from error',
+            "raise",
+        ),
+    ),
+    bug(
+        "consensus-death-unseen",
+        "serving reads the pipe only once when consensus has died",
+        (
+            "_server.process.child:ConsensusChild._readable",
+            "self._receive_all()",
+            "return self._receive_all()",
+        ),
+    ),
+    bug(
+        "wait-drops-answer",
+        "a worker's time runs out while its write takes a job",
+        ("_server.clients.waiters:Waits.dismiss", "waiter.is_trying and waiter.row.write", "False"),
+    ),
+    bug(
+        "restore-after-a-failover",
+        "a restore takes the entries without a session for its own",
+        ("_tools.replay.player:Player._set_up", "return applier", "applier.incarnation = 0\n    return applier"),
+    ),
+    bug(
+        "key-set-in-a-write",
+        "a machine's write may change the leader's `node.data`",
+        ("machines._computer:MachineComputer.run", "work.notes.seal(copied)", "pass"),
+    ),
+    bug(
+        "repair-behind-a-machine-write",
+        "the declaration of a repair waits behind the writes of its node",
+        (
+            "_server.divergence.repair:Repair._declare",
+            "self._link.propose_control([REPAIR, *declaration])",
+            "self._host.engine._service.shard.proposer.write_ahead([REPAIR, *declaration], "
+            "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
+        ),
+    ),
+    bug(
+        "preferred-leader-hangs",
+        "leadership returns to a node whose program hangs",
+        ("_raft.transfer:is_fit", " and said.applied >= raft.term_start", ""),
+        ("_raft.placement:Placement.on_heartbeat_due", "raft.fitness[peer.nid].tick", "raft.ticks"),
+        (
+            "_raft.transfer:_chosen",
+            "return peer",
+            "if raft.settings_of(nid).priority < raft.config.priority:\n"
+            "        raise MembershipError('leadership would return')\n    return peer",
+        ),
+    ),
+    bug(
+        "full-node-takes-the-lead",
+        "priority gives the leadership to a node that refuses writes",
+        ("_raft.transfer:is_fit", " and said.takes_writes", ""),
+        ("_raft.transfer:_rank", "raft.fitness.get(nid, UNREPORTED).takes_writes, ", ""),
+        (
+            "_raft.placement:Placement.on_heartbeat_due",
+            "NOBODY if self._is_stopgap else raft.config.priority",
+            "raft.config.priority",
+        ),
+    ),
+    bug(
+        "clock-in-a-handler-costs-a-node",
+        "a node stops when a handler has differed on it twice",
+        ("_server.divergence.repair:Repair._applied", " and not declaration.culprit", ""),
+    ),
+    bug(
+        "crash-travels",
+        "a write that has crashed its node runs unguarded on the next",
+        (f"{SUPERVISOR}._id_of", "name, crc32(packb(words[1:]))", "'', 0"),
+    ),
+    bug(
+        "timer-crashes-for-ever",
+        "a timer that has crashed its node runs unguarded on the next",
+        (f"{SUPERVISOR}._id_of", 'f"the timer for {name}", crc32(packb(words[:2]))', "'', 0"),
+    ),
+    bug(
+        "endless-write",
+        "the other nodes do not hear of a write that hangs",
+        ("_consensus.call_watch:CallWatch._poll", "self._send(call.encode())", "pass"),
+    ),
+    bug(
+        "slow-timers-hold-all",
+        "all due timers run before any other write",
+        ("_server.replica.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
+    ),
+]
