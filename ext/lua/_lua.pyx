@@ -320,7 +320,7 @@ cdef int serve(lua_State* lua, bint is_function) noexcept:
         if is_function:
             count = push_all(lua, (<object> lua_touserdata(lua, LUA_FIRST_UPVALUE))(*given(lua)))
         else:
-            reply = state.journal.next(words_of(lua), state.protocol)
+            reply = state.journal.next(words_of(lua, state.journal), state.protocol)
             if state.bounds.is_metered:
                 charge(&state.bounds, state.journal.steps)
             push(lua, reply, state.protocol)

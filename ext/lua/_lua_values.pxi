@@ -131,7 +131,7 @@ cdef object simple(lua_State* lua, int place):
     return lua_toboolean(lua, place) != 0 if kind == LUA_TBOOLEAN else None
 
 
-cdef list words_of(lua_State* lua):
+cdef list words_of(lua_State* lua, object journal):
     """Return the words of a command, or None unless all are strings or numbers."""
     cdef int place, kind
     cdef size_t size
@@ -148,7 +148,7 @@ cdef list words_of(lua_State* lua):
             if -DIGITS_END < number < DIGITS_END and floor(number) == number:
                 words.append(str(<long long> number))
             else:
-                words.append("%.17g" % number)
+                words.append(journal.number_word(number))
         else:
             return None
     return words

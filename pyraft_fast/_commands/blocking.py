@@ -29,7 +29,7 @@ SECONDS_MAX: Final = 2**63 / 1000
 
 
 class Unblocked(RaftException):
-    """A wait was ended by CLIENT UNBLOCK id ERROR, or because its stream was deleted."""
+    """A wait was ended by CLIENT UNBLOCK id ERROR."""
 
     code = "UNBLOCKED"
 

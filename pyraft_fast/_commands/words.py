@@ -32,6 +32,8 @@ NOVALUES: Final = "NOVALUES"
 _SCAN_COUNT: Final = 10
 # The sign and the digits are optional. Bounded repeats keep a very long word from being scanned.
 _CURSOR: Final = re.compile(r"(|([-+]?0{0,20}[0-9]{1,20}))(?=\0|\Z)", re.ASCII)
+# Redis 7.4 skips blanks, and refuses an empty cursor and a plain negative one.
+_NEWER_CURSOR: Final = re.compile(r"(?!-[1-9])\s*(([-+]?0{0,20}[0-9]{1,20}))(?=\0|\Z)", re.ASCII)
 
 NOT_INTEGER: Final = "value is not an integer or out of range"
 NOT_FLOAT: Final = "value is not a valid float"
@@ -194,15 +196,17 @@ def glob(pattern: str) -> Callable[[object], bool]:
     return lambda word: fits(word if isinstance(word, str) else str(word))
 
 
-def read_cursor(word: object) -> int:
+def read_cursor(word: object, is_newer: bool) -> int:
     """Read a SCAN cursor: an unsigned 64-bit integer, parsed like C's `strtoul`."""
-    found = _CURSOR.match(str(word))
+    found = (_NEWER_CURSOR if is_newer else _CURSOR).match(str(word))
     if found is None or int(found[2] or "0") >= 2**64:
         raise CommandError("invalid cursor")
-    return int(found[0] or "0") % 2**64
+    return int(found[1] or "0") % 2**64
 
 
-def read_scan(words: Words, at: int, extra: str = "") -> tuple[str, int, str | None]:
+def read_scan(
+    words: Words, at: int, extra: str = "", is_newer: bool = False
+) -> tuple[str, int, str | None]:
     """Read the options of a SCAN command from word `at` on. `extra` may be TYPE or NOVALUES.
 
     Returns the pattern, the count, and the argument of the extra option or None if it is absent.
@@ -213,6 +217,8 @@ def read_scan(words: Words, at: int, extra: str = "") -> tuple[str, int, str | N
         if name == extra == NOVALUES:
             kind, at = "", at + 1
             continue
+        if name == NOVALUES and is_newer:
+            raise CommandError("NOVALUES option can only be used in HSCAN")
         if at + 1 >= len(words):
             raise syntax_error()
         value, at = words[at + 1], at + 2

@@ -198,7 +198,7 @@ class AclAdmin:
         if not self.catalogue.fits(command):
             raise arity_error(str(command[0]).lower())
         denial = user.denial(spec, command)
-        return Status("OK") if denial is None else tried(denial)
+        return Status("OK") if denial is None else tried(denial, user.name)
 
     def setuser(self, words: Words) -> Future:
         name, rules = str(words[2]), merged([str(word) for word in words[3:]])

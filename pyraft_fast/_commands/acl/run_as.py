@@ -55,16 +55,16 @@ def _signed_by(signature: str) -> User:
     return User(*signature.split("\n", 1))
 
 
-def denial_in_script(users: Users, user: User, words: Words) -> RaftException | None:
+def denial_in_script(users: Users, user: User, level: int, words: Words) -> RaftException | None:
     """Return the error for a command that the user of the running script may not call."""
     spec = built_in(words)
     denial = user.denial(spec, words)
     if denial is not None:
         users.on_denied(user, denial)
-        return refused_in_script(denial)
+        return refused_in_script(denial, user.name, level)
     option = spec.pattern_option and spec.pattern_option(words)
     if option and not user.may_read_all(spec, words):
-        return refused(Denial(OPTION, 0, option))
+        return refused(Denial(OPTION, 0, option), user.name)
     return None
 
 
@@ -95,7 +95,7 @@ def _run(context: Context, words: Words, wrapper: str) -> object:
         raise NoPerm(f"user '{name[:128]}' no longer exists")
     denial = user.denial(command, wrapped)
     if denial is not None:
-        raise refused(denial)
+        raise refused(denial, user.name, context.store.level)
     return command.function(context, wrapped, user)
 
 

@@ -186,8 +186,8 @@ SUBCOMMANDS: Final = (
     sub("INFO [command ...]", "Returns the flags and keys of commands.", _info),
     sub("DOCS [command ...]", "Returns the syntax of commands.", _docs),
     sub("LIST [FILTERBY kind value]", "Lists the names of commands.", _list),
-    sub("GETKEYS command argument ...", "Returns the keys of a call.", _getkeys),
-    sub("GETKEYSANDFLAGS command argument ...", "Also returns their use.", _getkeysandflags),
+    sub("GETKEYS command [argument ...]", "Returns the keys of a call.", _getkeys),
+    sub("GETKEYSANDFLAGS command [argument ...]", "Also returns their use.", _getkeysandflags),
     sub("HELP", "Lists the subcommands.", _help),
 )  # fmt: skip
 

@@ -77,6 +77,8 @@ PARAMETERS: Final[dict[str, ConfigParameter]] = {
     "zset-max-listpack-entries": ConfigParameter("128", _number(0)),
     "zset-max-listpack-value": ConfigParameter("64", _bytes),
     "set-max-intset-entries": ConfigParameter("512", _number(0)),
+    "set-max-listpack-entries": ConfigParameter("128", _number(0)),
+    "set-max-listpack-value": ConfigParameter("64", _number(0)),
     "list-max-listpack-size": ConfigParameter("-2", _number(-(2**31), 2**31 - 1)),
     "list-compress-depth": ConfigParameter("0", _number(0, 2**31 - 1)),
     "stream-node-max-bytes": ConfigParameter("4096", _bytes),

@@ -13,6 +13,7 @@ from pyraft_fast._commands.data.strings import find_string, overwrite, shown, si
 from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
@@ -107,6 +108,16 @@ def _span(words: Words, at: int, size: int) -> _Span:
     return _Span(first * unit, (last + 1) * unit) if first <= last else _Span(0, 0)
 
 
+def _check_span(store: Store, words: Words, at: int) -> None:
+    """Refuse a malformed range before the key is looked up, as Redis 7.4 does."""
+    if len(words) > at and store.allows(rules.NEWER_ERRORS):
+        if len(words) > at + 3 or len(words) == at + 1 == _COUNTED_AT + 1:
+            raise syntax_error()
+        if at == _COUNTED_AT:
+            integer(words[at + 1])  # BITCOUNT reads the end before the unit
+        _span(words, at, 0)
+
+
 def _number(data: StringView, span: _Span) -> int:
     """The bits of a span as one integer."""
     part = data.part(span.start >> 3, (span.stop + 7) >> 3)
@@ -119,6 +130,7 @@ def _number(data: StringView, span: _Span) -> int:
     complexity=LINEAR, price=costs.bit_range,
 )  # fmt: skip
 def do_bitcount(context: Context, words: Words) -> int:
+    _check_span(context.store, words, _COUNTED_AT)
     if not context.store.has(words[1]):
         return 0
     data = find_string(context.store, words[1])
@@ -136,6 +148,7 @@ def do_bitpos(context: Context, words: Words) -> int:
     bit = integer(words[2])
     if bit not in (0, 1):
         raise CommandError("The bit argument must be 1 or 0.")
+    _check_span(context.store, words, 3)
     if not context.store.has(words[1]):
         return -1 if bit else 0
     data = find_string(context.store, words[1])

@@ -255,7 +255,7 @@ def do_hincrbyfloat(context: Context, words: Words) -> str:
 )  # fmt: skip
 def do_hscan(context: Context, words: Words) -> list[object]:
     store = context.store
-    cursor = read_cursor(words[2])
+    cursor = read_cursor(words[2], context.store.allows(rules.NEWER_ERRORS))
     value = hash_of(store.find(words[1]))
     if not value:
         return ["0", []]

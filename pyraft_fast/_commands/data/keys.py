@@ -267,8 +267,9 @@ def do_flushall(context: Context, words: Words) -> bool:
 )  # fmt: skip
 def do_scan(context: Context, words: Words) -> list[object]:
     store = context.store
-    cursor = read_cursor(words[1])
-    pattern, count, kind = read_scan(words, 2, "TYPE")
+    is_newer = context.store.allows(rules.NEWER_ERRORS)
+    cursor = read_cursor(words[1], is_newer)
+    pattern, count, kind = read_scan(words, 2, "TYPE", is_newer)
     after, keys = store.scans.keys(cursor, count)
     if pattern != "*":
         matches = glob(pattern)

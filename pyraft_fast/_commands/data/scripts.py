@@ -17,6 +17,7 @@ from typing import Any, Final
 from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.run_as import may_call
 from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data import pubsub
 from pyraft_fast._commands.data.data_commands import MODULES
 from pyraft_fast._commands.gate import signature_of
@@ -86,7 +87,7 @@ class ScriptRun(ReplyJournal):
         self._gate: Any = self._store.databases.gate
         self._caller: Any = WRITER if may_write else READER
         if user is not None:
-            self._caller = ScriptCaller(may_write, (self._store.databases.users, user))
+            self._caller = ScriptCaller(may_write, (self._store.databases.users, user, self.level))
         self._has_subscribers: bool = self._store.changes.has_subscribers
         router: Any = self._gate.router
         self._is_moving: bool = router is not None and router.touched is not None
@@ -162,8 +163,10 @@ class ScriptRun(ReplyJournal):
         if self._is_moving and row.signature.write:
             function = functools.partial(self._gate.router.run_write, row.name, function)
         if self._context is not self._own and self._may_write:
-            return run_apart(self._context, function, words)
-        return function(self._context, words)
+            reply = run_apart(self._context, function, words)
+        else:
+            reply = function(self._context, words)
+        return reply.at_once if isinstance(reply, Wait) else reply
 
     def may_call(self, words: list[str]) -> bool:
         """See `ReplyJournal`."""
@@ -204,10 +207,10 @@ def _publish(handler: Handler) -> Handler:
 
 
 def _at_once(spec: CommandSpec, blocks: Callable[[Words], bool]) -> CommandSpec:
-    """The same command, but it refuses its BLOCK option."""
+    """The same command, but it refuses its BLOCK option at older levels."""
 
     def run(context: Context, words: Words) -> object:
-        if blocks(words):
+        if blocks(words) and not context.store.allows(rules.SCRIPTED_WAITS):
             raise CommandError(f"{words[0]} command is not allowed with BLOCK option from scripts")
         return spec.function(context, words)
 
@@ -219,6 +222,11 @@ def _callable() -> list[CommandSpec]:
     data = [spec for module in MODULES for spec in module.COMMANDS.values()]
     return [
         *(spec for spec in data if not spec.is_blocking),
+        *(
+            replace(spec, level=rules.SCRIPTED_WAITS)
+            for spec in data
+            if spec.is_blocking and spec.waits_if is None
+        ),
         *(_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None),
         CommandSpec("ping", _do_ping, READ, 0, 1),
         CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),

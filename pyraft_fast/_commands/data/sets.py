@@ -18,6 +18,7 @@ from pyraft_fast._commands.noop import has_none, missing, nothing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first
 from pyraft_fast._commands.spec import ITERATION, LINEAR, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import RedisSet, SetReply
 from pyraft_fast._commands.words import (
@@ -334,11 +335,12 @@ def do_sintercard(context: Context, words: Words) -> int:
 )  # fmt: skip
 def do_sscan(context: Context, words: Words) -> list[object]:
     store = context.store
-    cursor = read_cursor(words[2])
+    is_newer = context.store.allows(rules.NEWER_ERRORS)
+    cursor = read_cursor(words[2], is_newer)
     value = _set(store.find(words[1]))
     if value is None:
         return ["0", []]
-    pattern, count, _ = read_scan(words, 3)
+    pattern, count, _ = read_scan(words, 3, "", is_newer)
     after, members = store.scans.elements(words[1], value, cursor, count)
     matches = glob(pattern)
     return [str(after), [member for member in members if matches(member)]]

@@ -73,6 +73,12 @@ def consumer_of(
     return consumer
 
 
+def note_attempt(value: Stream, group: ConsumerGroup, name: Any, store: Store) -> None:
+    """Record that a consumer has asked for entries, whether or not it gets any."""
+    if store.level >= rules.IDLE_CONSUMERS:
+        consumer_of(value, group, name, store, is_active=False)
+
+
 # XGROUP
 
 
@@ -342,6 +348,7 @@ def do_xclaim(context: Context, words: Words) -> list[object]:
     if claim.last_id > group.last_id:
         group.last_id = claim.last_id
         value.record_change(words[2], claim.last_id)
+    note_attempt(value, group, words[3], store)
     found: list[Any] = []
     for entry_id in ids:
         entry, known = value.entry(entry_id), group.deliveries.get(entry_id)
@@ -386,6 +393,7 @@ def do_xautoclaim(context: Context, words: Words) -> list[object]:
     group = group_of(value, words[2])
     if value is None or group is None:
         raise no_group(words[1], words[2])
+    note_attempt(value, group, words[3], store)
     found: list[Any] = []
     gone: list[str] = []
     next_id = 0

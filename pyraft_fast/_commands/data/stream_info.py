@@ -83,7 +83,7 @@ def _whole_group(store: Store, value: Stream, name: str, group: ConsumerGroup, c
             "name": name,
             "last-delivered-id": shown_id(group.last_id),
             "entries-read": None if group.read == UNKNOWN else group.read,
-            "lag": value.lag(group),
+            "lag": value.lag(group, store.allows(rules.TRIMMED_LAG)),
             "pel-count": group.pending.size,
             "pending": pending,
             "consumers": [
@@ -125,7 +125,7 @@ def _of_groups(store: Store, value: Stream, words: Words) -> list[Map]:
                 "pending": group.pending.size,
                 "last-delivered-id": shown_id(group.last_id),
                 "entries-read": None if group.read == UNKNOWN else group.read,
-                "lag": value.lag(group),
+                "lag": value.lag(group, store.allows(rules.TRIMMED_LAG)),
             }
         )
         for name, group in _sorted(value.groups)

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Hashable
+from collections.abc import Hashable
 from typing import Any, Final
 
 from pyraft_fast._commands import effects
-from pyraft_fast._commands.blocking import Unblocked, Wait
-from pyraft_fast._commands.data.stream_groups import consumer_of, group_of, no_group
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.data.stream_groups import consumer_of, group_of, no_group, note_attempt
 from pyraft_fast._commands.data.stream_ids import read_id, shown_id
 from pyraft_fast._commands.data.streams import shown, stream
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import element
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.types import ByKey, Stream
@@ -27,6 +28,7 @@ COMMANDS: Final = Commands("stream")
 _NEW: Final = ID_MAX  # `>`: entries that the group has not read yet
 _SAMPLES: Final = 4  # entries sampled to estimate the size of a reply
 _WOKEN_MAX: Final = 1000  # waiting clients that one change to a stream can wake
+_SEEN_MS: Final = 10_000  # a consumer that finds nothing is recorded as seen only this often
 
 
 class StreamRead:
@@ -65,7 +67,7 @@ def _blocks(words: Words) -> bool:
     return _place("BLOCK", words) < len(words)
 
 
-def _asked(words: Words, is_group: bool) -> StreamRead:
+def _asked(store: Store, words: Words, is_group: bool) -> StreamRead:
     asked, at, size = StreamRead(), 1, len(words)
     while True:
         if at == size:
@@ -87,8 +89,12 @@ def _asked(words: Words, is_group: bool) -> StreamRead:
             raise syntax_error()
         at = _next(word, at)
     if (size - at) % 2 == 0:
+        name, sign = "XREAD", "$"
+        if store.allows(rules.NEWER_ERRORS):
+            name, sign = ("'xreadgroup'", ">") if is_group else ("'xread'", "$")
         raise CommandError(
-            "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
+            f"Unbalanced {name} list of streams: for each stream key an ID or '{sign}' must be "
+            "specified."
         )
     if is_group and asked.group is None:
         raise CommandError("Missing GROUP option for XREADGROUP")
@@ -117,8 +123,10 @@ _KEYS: Final = Keys(behind=lambda words: _place("STREAMS", words))
 # XREAD
 
 
-def _last_id(value: Stream | None, word: Any) -> int:
-    """The id after which XREAD reads. `$` means the current last id."""
+def _last_id(store: Store, value: Stream | None, word: Any) -> int:
+    """The id after which XREAD reads. `$` means the current last id, and `+` the last entry."""
+    if word == "+" and store.allows(rules.LAST_ENTRY):
+        return int(value.entries.blocks[-1][-1][0]) - 1 if value else 0
     if word == "$":
         return 0 if value is None else value.last_id
     if word == ">":
@@ -134,11 +142,11 @@ def _last_id(value: Stream | None, word: Any) -> int:
     "Returns the entries after an id, or waits for new ones.", keys=_KEYS, waits_if=_blocks,
 )  # fmt: skip
 def do_xread(context: Context, words: Words) -> ByKey | NilArray | Wait:
-    asked = _asked(words, False)
+    asked = _asked(context.store, words, False)
     values, ids = [], []
     for key, word in zip(asked.keys, asked.ids, strict=True):
         values.append(stream(context.store.find(key)))
-        ids.append(_last_id(values[-1], word))
+        ids.append(_last_id(context.store, values[-1], word))
     found = ByKey()
     for key, value, last_id in zip(asked.keys, values, ids, strict=True):
         entries = [] if value is None else value.behind(last_id, asked.most)
@@ -155,22 +163,23 @@ def do_xread(context: Context, words: Words) -> ByKey | NilArray | Wait:
     def room(key: Hashable, value: object) -> int:
         return 1 if type(value) is Stream and value.behind(last_ids[key], 1) else 0
 
-    again = [*words[: -len(ids)], *map(shown_id, ids)]  # pin `$` to its current value
+    pinned = [shown_id(ids[at]) if word == "$" else word for at, word in enumerate(asked.ids)]
+    again = [*words[: -len(ids)], *pinned]
     return Wait(asked.keys, asked.seconds or None, NIL_ARRAY, room=room, words=again)
 
 
 # XREADGROUP
 
 
-def _from_id(word: Any) -> int:
+def _from_id(store: Store, word: Any) -> int:
     """The id after which to read the consumer's pending entries, or _NEW."""
     if word == ">":
         return _NEW
-    if word == "$":
+    if word == "$" or (word == "+" and store.allows(rules.NEWER_ERRORS)):
         raise CommandError(
-            "The $ ID is meaningless in the context of XREADGROUP: you want to read the history "
-            "of this consumer by specifying a proper ID, or use the > ID to get new messages. The "
-            "$ ID would just return an empty result set."
+            f"The {word} ID is meaningless in the context of XREADGROUP: you want to read the "
+            "history of this consumer by specifying a proper ID, or use the > ID to get new "
+            f"messages. The {word} ID would just return an empty result set."
         )
     return read_id(word)
 
@@ -184,7 +193,7 @@ def _groups(store: Store, asked: StreamRead) -> list[tuple[Hashable, Stream, Con
         group = group_of(value, asked.group)
         if value is None or group is None:
             raise no_group(key, asked.group, " in XREADGROUP with GROUP option")
-        found.append((key, value, group, _from_id(asked.ids[at])))
+        found.append((key, value, group, _from_id(store, asked.ids[at])))
     return found
 
 
@@ -200,22 +209,18 @@ def _wait(asked: StreamRead) -> NilArray | Wait:
         new = len(value.behind(group.last_id, _WOKEN_MAX))
         return -(-new // asked.most)  # each client takes up to COUNT entries
 
-    def revise(words: Words, peek: Callable[[Hashable], object]) -> Words:
-        for key in asked.keys:
-            if type(peek(key)) is not Stream:
-                raise Unblocked("the stream key no longer exists")
-        return words
-
-    wait = Wait(asked.keys, asked.seconds or None, NIL_ARRAY, takes=True, room=room, share=name)
-    wait.revise = revise
-    return wait
+    return Wait(asked.keys, asked.seconds or None, NIL_ARRAY, takes=True, room=room, share=name)
 
 
 def _nothing_new(context: Context, words: Words) -> object:
-    """Answer without the log if there are no new entries."""
-    asked = _asked(words, True)
-    for _, value, group, from_id in _groups(context.store, asked):
+    """Answer without the log if there are no new entries, and the consumer was seen recently."""
+    asked, store = _asked(context.store, words, True), context.store
+    for _, value, group, from_id in _groups(store, asked):
         if from_id != _NEW or value.behind(group.last_id, 1):
+            return NotImplemented
+        known = group.consumers.get(asked.consumer)
+        is_recent = known is not None and store.now_ms - known.seen_ms < _SEEN_MS
+        if not is_recent and store.level >= rules.IDLE_CONSUMERS:
             return NotImplemented
     return _wait(asked)
 
@@ -228,7 +233,7 @@ def _estimate(context: Context, words: Words) -> int:
     if len(words) > 6 and option(words[4]) == "COUNT" and len(str(words[5])) == 1:
         return 0
     try:
-        asked = _asked(words, True)
+        asked = _asked(context.store, words, True)
     except CommandError:
         return 0
     total = 0
@@ -253,7 +258,7 @@ def _estimate(context: Context, words: Words) -> int:
     waits_if=_blocks, events=events.new_consumers,
 )  # fmt: skip
 def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
-    asked, store = _asked(words, True), context.store
+    asked, store = _asked(context.store, words, True), context.store
     found = ByKey()
     for key, value, group, from_id in _groups(store, asked):
         if from_id != _NEW:
@@ -263,6 +268,8 @@ def do_xreadgroup(context: Context, words: Words) -> ByKey | NilArray | Wait:
         if entries:
             _deliver(store, value, group, entries, asked)
             found.append([key, [shown(entry) for entry in entries]])
+        else:
+            note_attempt(value, group, asked.consumer, store)
     return found or _wait(asked)
 
 
@@ -270,8 +277,9 @@ def _deliver(
     store: Store, value: Stream, group: ConsumerGroup, entries: list[Entry], asked: StreamRead
 ) -> None:
     now_ms = store.now_ms
-    consumer = consumer_of(value, group, asked.consumer, store, is_active=True)
-    value.read_up_to(group, entries)
+    is_active = asked.is_pending or store.level < rules.IDLE_CONSUMERS
+    consumer = consumer_of(value, group, asked.consumer, store, is_active)
+    value.read_up_to(group, entries, store.level >= rules.TRIMMED_LAG)
     value.record_change(consumer.name, group.last_id)
     if asked.is_pending:
         for entry in entries:

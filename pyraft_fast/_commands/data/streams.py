@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from pyraft_fast._commands.data.stream_ids import read_end, read_id, read_start, shown_id
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import Stream
 from pyraft_fast._commands.types.streams import (
@@ -225,6 +226,10 @@ def do_xsetid(context: Context, words: Words) -> bool:
     value = stream(context.store.find_for_write(words[1]))
     if value is None:
         raise CommandError("no such key")
+    if last_id < value.deleted_id and context.store.level >= rules.NEWER_ERRORS:
+        raise CommandError(
+            "The ID specified in XSETID is smaller than current max_deleted_entry_id"
+        )
     if len(value) and last_id < value.entries.blocks[-1][-1][0]:
         raise CommandError("The ID specified in XSETID is smaller than the target stream top item")
     if -1 < added < len(value):

@@ -14,6 +14,7 @@ from pyraft_fast._commands.noop import has_none, missing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_highest, of_lowest
 from pyraft_fast._commands.spec import ITERATION, Commands
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.types import Pairs, SortedSet
 from pyraft_fast._commands.words import (
@@ -279,11 +280,12 @@ def do_zrandmember(context: Context, words: Words) -> Reply:
 )  # fmt: skip
 def do_zscan(context: Context, words: Words) -> list[object]:
     store = context.store
-    cursor = read_cursor(words[2])
+    is_newer = context.store.allows(rules.NEWER_ERRORS)
+    cursor = read_cursor(words[2], is_newer)
     value = zset(store.find(words[1]))
     if value is None:
         return ["0", []]
-    pattern, count, _ = read_scan(words, 3)
+    pattern, count, _ = read_scan(words, 3, "", is_newer)
     after, members = store.scans.elements(words[1], value, cursor, count)
     matches = glob(pattern)
     reply: list[Any] = []

@@ -16,9 +16,9 @@ UNKNOWN: Final = "Unknown Redis command called from script"
 
 
 class ScriptCaller(Caller):
-    """The sender of `redis.call`. `acting` is the restricted user who runs the script, if any."""
+    """The sender of `redis.call`. A restricted user's script has `acting`: users, user, level."""
 
-    def __init__(self, may_write: bool, acting: tuple[Users, User] | None = None) -> None:
+    def __init__(self, may_write: bool, acting: tuple[Users, User, int] | None = None) -> None:
         super().__init__(is_nested=True)
         self.is_restricted = acting is not None or not may_write
         self._may_write = may_write

@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import math
 import re
 import threading
+from decimal import Context, Decimal
 from functools import cache, partial
 from importlib import resources
 from typing import Any, Final
@@ -41,6 +43,7 @@ IMAGES_BYTES_MAX: Final = 8 * MIB  # of recent scripts; others are compiled agai
 OUT_OF_MEMORY: Final = "not enough memory"  # Lua's own message
 BAD_WORDS: Final = "Lua redis lib command arguments must be strings or integers"
 NO_WORDS: Final = "Please specify at least one argument for this redis lib call"
+DIGITS: Final = Context(17, Emin=-999, Emax=999)  # a program may have changed the default context
 ERROR_STEPS: Final = 200  # for a command that fails
 FLAGS: Final = frozenset(
     {"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
@@ -236,6 +239,18 @@ class ReplyJournal:
     def draw(self) -> int:
         """48 random bits."""
         raise NotImplementedError
+
+    def number_word(self, number: float) -> str:
+        """The argument that a command gets for a Lua number, other than a small integer."""
+        if self.level < rules.SHORT_NUMBERS or not math.isfinite(number):
+            return f"{number:.17g}"
+        if number.is_integer() and abs(number) <= 2**62:
+            return str(int(number))
+        # Redis' choice of notation: 0.00001 and 123456789012345670000, but 1.5e-6 and 1e+19.
+        short = Decimal(repr(number)).normalize(DIGITS)
+        power = short.adjusted()
+        zeros = power + 1 - len(short.as_tuple().digits)
+        return format(short, "f" if -7 < zeros < 8 or abs(power) < 4 else "e")
 
     def begin_anew(self) -> None:
         """Replay the recorded replies before running any further command."""

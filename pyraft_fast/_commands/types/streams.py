@@ -252,25 +252,28 @@ class Stream:
             return self.added - self.entries.size + (entry_id == first_id)
         return UNKNOWN
 
-    def lag(self, group: ConsumerGroup) -> int | None:
-        """The number of entries that a group has yet to read, or None if that is unknown."""
-        read = group.read
+    def lag(self, group: ConsumerGroup, sees_trims: bool) -> int | None:
+        """The number of entries that a group has yet to read, or None if that is unknown.
+
+        Without `sees_trims`, entries count even if they were trimmed before the group read them.
+        """
+        read, size = group.read, self.entries.size
         if not self.added:
             return 0
+        if sees_trims and (not size or max(group.last_id, self.deleted_id) < self.first_id):
+            return size
         if read == UNKNOWN or self.has_gap_behind(group.last_id):
             read = self.count_up_to(group.last_id)
         return None if read == UNKNOWN else self.added - read
 
-    def read_up_to(self, group: ConsumerGroup, entries: list[Entry]) -> None:
+    def read_up_to(self, group: ConsumerGroup, entries: list[Entry], sees_trims: bool) -> None:
         """Record that a group has received these entries, which follow its `last_id`."""
-        if group.read != UNKNOWN and not self.has_gap_behind(entries[0][0]):
-            group.read += len(entries)
-        else:
-            for entry in entries:
-                if group.read != UNKNOWN and not self.has_gap_behind(entry[0]):
-                    group.read += 1
-                else:
-                    group.read = self.count_up_to(entry[0])
+        for at, entry in enumerate(entries):
+            start = group.last_id if sees_trims else entry[0]
+            if group.read != UNKNOWN and start >= self.first_id and not self.has_gap_behind(start):
+                group.read += len(entries) - at  # no gap follows, so the rest can be counted
+                break
+            group.read, group.last_id = self.count_up_to(entry[0]), entry[0]
         group.last_id = entries[-1][0]
 
     # Copies

@@ -19,7 +19,7 @@ from pyraft_fast._commands.blocking import Unblocked
 from pyraft_fast._commands.spec import ADMIN, INDIRECT, Commands, sub
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.syntax import ANY
-from pyraft_fast._commands.words import Reply, integer, positive
+from pyraft_fast._commands.words import Reply, integer
 from pyraft_fast._config.address import address_of
 from pyraft_fast._server.clients import (
     monitor,
@@ -346,7 +346,9 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
         elif option == "LADDR":
             clients = [one for one in clients if local_address(one) == value]
         elif option == "MAXAGE":
-            born_max = connection.front.clock - positive(value)
+            if (age := integer(value, "maxage is not an integer or out of range")) <= 0:
+                raise CommandError("maxage should be greater than 0")
+            born_max = connection.front.clock - age
             clients = [one for one in clients if one.info.born <= born_max]
         else:
             raise CommandError("syntax error")

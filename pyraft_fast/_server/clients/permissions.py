@@ -169,7 +169,9 @@ class Permissions:
         if denial.about != OPTION:
             where, shown = MULTI if in_multi else TOPLEVEL, describe(connection)
             self.users.denials.record(denial.about, where, denial.name, caller.user.name, shown)
-        return refused_at_exec(denial) if in_multi and not caller.is_queueing else refused(denial)
+        if in_multi and not caller.is_queueing:
+            return refused_at_exec(denial)
+        return refused(denial, caller.user.name)
 
     def _plan(self, user: User, command: Signature) -> Plan | None:
         version = self._front.rows.version
@@ -218,7 +220,7 @@ class Permissions:
             return row.failing(error), words
         words = [*words[:at], wrapper, signature, *words[at:]]
         found = connection.rows.find(words[0], row.offset)
-        return found or row.failing(refused(Denial(COMMAND, 0, row.name))), words
+        return found or row.failing(refused(Denial(COMMAND, 0, row.name), user.name)), words
 
     # Changes from the log
 
@@ -254,7 +256,7 @@ class Permissions:
         if parked is not None and parked.cmd:
             denial = self._denial(user, [str(word) for word in parked.cmd])
             if denial is not None:
-                self._front.loop.call_soon(parked.leave, refused(denial))
+                self._front.loop.call_soon(parked.leave, refused(denial, user.name))
 
     def _close(self, connection: Connection) -> None:
         connection.close()
