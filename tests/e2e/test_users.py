@@ -35,7 +35,7 @@ def test_users_are_on_every_node_and_outlast_a_start(three: Cluster, tmp_path: P
                     with pytest.raises(redis.exceptions.NoPermissionError):
                         client.get("other")
                     script = "redis.call('incr', 'app:n'); return redis.pcall('incr', 'other')"
-                    with pytest.raises(redis.ResponseError, match="can't access at least one"):
+                    with pytest.raises(redis.ResponseError, match="ACL failure in script"):
                         client.eval(script, 0)
         staying = third.client(username="gone", password="pa55word", single_connection_client=True)
         assert staying.ping()

@@ -6,6 +6,7 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +16,7 @@ import pytest
 import redis
 
 from tests.unit.commands.fake_node import FakeNode
+from tests.unit.commands.redis_versions import is_7_4
 
 
 @pytest.fixture
@@ -34,6 +36,27 @@ def redis_client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     if program is None:
         pytest.fail("redis-server is not installed (Debian: apt-get install redis-server)")
     yield from _serving(program, tmp_path_factory.mktemp("redis"))
+
+
+@pytest.fixture(scope="session")
+def redis_7_4(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+    """The version that a node reports. `make test-long` installs it in the virtual environment."""
+    program = os.environ.get("REDIS_7_4") or f"{sys.prefix}/redis-7.4/bin/redis-server"
+    if not os.path.exists(program):
+        pytest.fail(f"{program} is missing; run `make test-long`, or name Redis 7.4 in REDIS_7_4")
+    for client in _serving(program, tmp_path_factory.mktemp("redis-7.4")):
+        assert is_7_4(client), f"{program} is not Redis 7.4"
+        yield client
+
+
+@pytest.fixture(
+    scope="session",
+    params=["redis_client", pytest.param("redis_7_4", marks=pytest.mark.long)],
+    ids=["7.0", "7.4"],
+)
+def reference(request: pytest.FixtureRequest) -> Any:
+    """Redis 7.0, and in the long run also 7.4. `node_like` makes the node that must match it."""
+    return request.getfixturevalue(request.param)
 
 
 @pytest.fixture(scope="session")

@@ -22,6 +22,7 @@ from pyraft_fast.errors import RaftException
 from pyraft_fast.machines._commands import Machines
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
+from tests.unit.commands.redis_versions import reworded
 
 RULES = (
     """
@@ -134,7 +135,7 @@ def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
         for _ in range(12):
             words = ["acl", "dryrun", "u", *tried(rng)]
             said = plain(node.ask(*words))
-            assert said == answer(their, *words), (one, words)
+            assert said == reworded(words, answer(their, *words)), (one, words)
             if is_plain(node, words[3:]):
                 assert said == "OK" or said.startswith("wrong number"), (one, words)
     copy = User("copy", node.store.databases.users.find("u").encode())
@@ -340,4 +341,4 @@ def test_command_info_has_the_flags_and_key_specs_of_redis(their: Any, node: Fak
 def test_keys_and_their_flags_are_those_of_redis(line: str, their: Any, node: FakeNode) -> None:
     for subcommand in ("getkeys", "getkeysandflags"):
         words = ["command", subcommand, *line.split()]
-        assert plain(node.ask(*words)) == answer(their, *words)
+        assert plain(node.ask(*words)) == reworded(words, answer(their, *words))

@@ -155,7 +155,7 @@ def test_a_programs_own_command_is_described_by_its_docstring(node: FakeNode) ->
         ("ping x", "-ERR The command has no key arguments"),
         ("nosuch x", "-ERR Invalid command specified"),
         ("get a b", "-ERR Invalid number of arguments specified for command"),
-        ("get", "-ERR wrong number of arguments for 'command|getkeys' command"),
+        ("get", "-ERR Invalid number of arguments specified for command"),
     ],
 )
 def test_command_getkeys_finds_the_keys(node: FakeNode, line: str, keys: Any) -> None:

@@ -17,12 +17,12 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._resp import encode_command, encode_into
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.random_commands import FAMILIES, KEYS, MEMBERS, Command, Dealer
 from tests.unit.commands.redis_replies import UNORDERED
+from tests.unit.commands.redis_versions import is_7_4, node_like
 
 TURNS = 900
 NUMBERS = (
@@ -210,8 +210,8 @@ def numeric(tree: Tree) -> Tree:
 
 
 @pytest.fixture(params=[2, 3], ids=["resp2", "resp3"])
-def server(request: pytest.FixtureRequest, redis_client: Any) -> Iterator[tuple[Server, int]]:
-    port = redis_client.connection_pool.connection_kwargs["port"]
+def server(request: pytest.FixtureRequest, reference: Any) -> Iterator[tuple[Server, int]]:
+    port = reference.connection_pool.connection_kwargs["port"]
     one = Server(port, request.param)
     one.ask(["flushall"])
     yield one, request.param
@@ -219,14 +219,16 @@ def server(request: pytest.FixtureRequest, redis_client: Any) -> Iterator[tuple[
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_odd_commands_get_the_replies_of_redis(server: tuple[Server, int], seed: int) -> None:
+def test_odd_commands_get_the_replies_of_redis(
+    server: tuple[Server, int], reference: Any, seed: int
+) -> None:
     theirs, proto = server
-    node, oddity = FakeNode(), Oddity(seed)
-    node.store.agree(Agreement(level=2))  # so that there are other databases
+    node, oddity = node_like(reference, 2), Oddity(seed)  # level 1 has no other databases
+    has_withscore = is_7_4(reference)
     history: list[Command] = []
     for turn in range(TURNS):
         words = oddity.command()
-        if words[0].lower() in ("zrank", "zrevrank"):
+        if words[0].lower() in ("zrank", "zrevrank") and not has_withscore:
             del words[3:]  # Redis 7.2 gave them an option
         history.append(words)
         node.clock_ms = time.time_ns() // 1_000_000

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.spec import SPECS, WRITE
-from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.words import text
 from pyraft_fast._rdb.payload import dump_value
 from pyraft_fast.errors import RaftException
 from tests.unit.commands.random_commands import FAMILIES, Command, Dealer, popping
 from tests.unit.commands.random_data_commands import FAMILIES as MORE
 from tests.unit.commands.redis_replies import of_redis
+from tests.unit.commands.redis_versions import node_like
 from tests.unit.commands.subscribers import Ear, Telling, heard_of, listen
 
 CALL = "return redis.pcall(unpack(ARGV))"
@@ -22,16 +22,15 @@ SILENT = {"tree", "pubsub", "scripting", "server", "cluster"}  # groups without 
 
 
 @pytest.mark.parametrize("family", [*FAMILIES, *MORE, popping, None])
-def test_notifications_match_those_of_redis(redis_client: Any, family: Any) -> None:
-    dealer, node = Dealer(3), Telling()
-    node.clock_ms = redis_client.time()[0] * 1000
-    node.store.agree(Agreement(level=2))
+def test_notifications_match_those_of_redis(reference: Any, family: Any) -> None:
+    dealer, node = Dealer(3), node_like(reference, 2, Telling)
+    node.clock_ms = reference.time()[0] * 1000
     node.store.changes.choose_events("AnKE")
     ear = Ear(node)
-    redis_client.flushall()
-    redis_client.config_set("notify-keyspace-events", "AnKE")
+    reference.flushall()
+    reference.config_set("notify-keyspace-events", "AnKE")
     history: list[Command] = []
-    with redis_client.pubsub(ignore_subscribe_messages=True) as pubsub:
+    with reference.pubsub(ignore_subscribe_messages=True) as pubsub:
         listen(pubsub)
         for turn in range(300):
             deal = family or dealer.rng.choice([*FAMILIES, *MORE, popping])
@@ -43,11 +42,11 @@ def test_notifications_match_those_of_redis(redis_client: Any, family: Any) -> N
             if command[0] == "zadd" and len(set(command)) < len(command) and len(command) > 4:
                 continue  # for a repeated member, Redis may report a score that did not last
             history.append(command)
-            of_redis(redis_client, command)
+            of_redis(reference, command)
             node.ask(*command)
-            theirs, ours = heard_of(pubsub, redis_client), ear.take()
+            theirs, ours = heard_of(pubsub, reference), ear.take()
             assert ours == theirs, f"turn {turn}: {command}\nbefore: {history[-12:-1]}"
-    redis_client.config_set("notify-keyspace-events", "")
+    reference.config_set("notify-keyspace-events", "")
 
 
 @pytest.mark.parametrize(
@@ -69,21 +68,20 @@ def test_notifications_match_those_of_redis(redis_client: Any, family: Any) -> N
     ],
 )
 def test_notifications_of_streams_and_databases_match_those_of_redis(
-    redis_client: Any, commands: str
+    reference: Any, commands: str
 ) -> None:
-    node = Telling()
-    node.store.agree(Agreement(level=2))
+    node = node_like(reference, 2, Telling)
     node.store.changes.choose_events("AnKE")
     ear = Ear(node)
-    redis_client.flushall()
-    redis_client.config_set("notify-keyspace-events", "AnKE")
-    with redis_client.pubsub(ignore_subscribe_messages=True) as pubsub:
+    reference.flushall()
+    reference.config_set("notify-keyspace-events", "AnKE")
+    with reference.pubsub(ignore_subscribe_messages=True) as pubsub:
         listen(pubsub)
         for command in commands.split(";"):
-            answer = of_redis(redis_client, command.split())
+            answer = of_redis(reference, command.split())
             assert (type(answer) is tuple) == isinstance(node.ask(*command.split()), RaftException)
-            assert ear.take() == heard_of(pubsub, redis_client), command
-    redis_client.config_set("notify-keyspace-events", "")
+            assert ear.take() == heard_of(pubsub, reference), command
+    reference.config_set("notify-keyspace-events", "")
 
 
 def test_every_write_has_its_events() -> None:

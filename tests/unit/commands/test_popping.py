@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.random_commands import Dealer, lists, popping, zsets
 from tests.unit.commands.redis_replies import numeric, of_redis, ours
+from tests.unit.commands.redis_versions import node_like
 
 
 def deep(reply: Any) -> Any:
@@ -16,12 +16,12 @@ def deep(reply: Any) -> Any:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_match_those_of_redis(redis_client: Any, seed: int) -> None:
-    dealer, node = Dealer(seed), FakeNode()
-    redis_client.flushall()
+def test_replies_match_those_of_redis(reference: Any, seed: int) -> None:
+    dealer, node = Dealer(seed), node_like(reference)
+    reference.flushall()
     for turn in range(600):
         command = dealer.rng.choice([popping, popping, lists, zsets])(dealer)
-        theirs = deep(of_redis(redis_client, command))
+        theirs = deep(of_redis(reference, command))
         mine = ours(node, command)
         if command[0] not in ("zscan", "zrandmember"):
             assert deep(mine) == theirs, f"turn {turn}: {command}"

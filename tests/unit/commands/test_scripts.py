@@ -18,6 +18,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
 from tests.unit.commands.fake_node import FakeNode
+from tests.unit.commands.redis_versions import node_like
 
 LOCK = (
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
@@ -235,6 +236,18 @@ def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire, level: int
     assert not differing, "\n".join(
         f"{script}\n   here  {mine!r}\n   redis {theirs!r}" for script, mine, theirs in differing
     )
+
+
+@pytest.mark.long
+def test_scripts_answer_as_those_of_redis_7_4(redis_7_4) -> None:
+    redis_7_4.flushall()
+    node, wire, differing = node_like(redis_7_4), Wire(redis_7_4), []
+    with wire.socket:
+        for script in SCRIPTS:
+            words = ["eval", script, "2", "k1", "k2", "v1", "v2"]
+            if PLACE.sub(b"", encode(node.ask(*words))) != PLACE.sub(b"", wire.ask(*words)):
+                differing.append(script)
+    assert differing == ["return redis.log(9, 'x')"]  # "Invalid debug level", as in 7.0
 
 
 def test_a_loaded_script_is_found_by_its_name(node: FakeNode) -> None:

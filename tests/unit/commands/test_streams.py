@@ -13,6 +13,7 @@ from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import ReplyError
 from tests.unit.commands.fake_node import START_MS, FakeNode, reloaded, shown
 from tests.unit.commands.random_commands import Command, Dealer
+from tests.unit.commands.redis_versions import node_like
 
 KEYS = ["s", "t", "u"]
 NUMBERS = ["0", "1", "2", "5", "-1", "x", "100"]
@@ -135,7 +136,7 @@ def reads(d: Streams) -> Command:
             lambda: ["xreadgroup", *group, *count, "STREAMS", k(), d.pick("0", "$", d.known())],
             lambda: ["xreadgroup", *odd, "STREAMS", k(), "t", "5", *d.maybe([">"])],
             lambda: ["xread", *options, "STREAMS", *keys, *[d.known() for _ in keys]],
-            lambda: ["xread", *odd, "STREAMS", k(), d.pick("0", ">", "$")],
+            lambda: ["xread", *odd, "STREAMS", k(), d.pick("0", ">", "$", "+")],
             lambda: ["xread", "STREAMS", "s", *d.maybe(["t"]), "0", *d.maybe(["0"])],
         ]
     )()
@@ -178,6 +179,9 @@ def timeless(reply: Any, name: str) -> Any:
         return "a date" if isinstance(reply, int) and reply > 10**12 else reply
     if name == "xpending" and len(reply) == 4 and isinstance(reply[2], int):
         return [*reply[:2], reply[3]]
+    reply = [
+        part == -1 if at and reply[at - 1] == "inactive" else part for at, part in enumerate(reply)
+    ]
     hidden = {at + 1 for at, part in enumerate(reply) if part in (*CLOCKS, "radix-tree-nodes")}
     return [timeless(part, name) for at, part in enumerate(reply) if at not in hidden]
 
@@ -197,15 +201,15 @@ def hold(
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_entries_come_and_go_as_in_redis(redis_client: Any, seed: int) -> None:
-    hold(FakeNode(), redis_client, Streams(seed), [entries], 1500)
+def test_entries_come_and_go_as_in_redis(reference: Any, seed: int) -> None:
+    hold(node_like(reference), reference, Streams(seed), [entries], 1500)
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_groups_share_entries_out_as_in_redis(redis_client: Any, seed: int) -> None:
-    node = FakeNode()
-    node.clock_ms = redis_client.time()[0] * 1000
-    hold(node, redis_client, Streams(seed), [entries, groups, reads], 1500, 2 + seed % 2)
+def test_groups_share_entries_out_as_in_redis(reference: Any, seed: int) -> None:
+    node = node_like(reference)
+    node.clock_ms = reference.time()[0] * 1000
+    hold(node, reference, Streams(seed), [entries, groups, reads], 1500, 2 + seed % 2)
 
 
 def crowds(d: Streams) -> Command:
@@ -227,8 +231,8 @@ def crowds(d: Streams) -> Command:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_whole_blocks_are_trimmed_where_redis_trims_them(redis_client: Any, seed: int) -> None:
-    hold(FakeNode(), redis_client, Streams(seed), [crowds], 2000)
+def test_whole_blocks_are_trimmed_where_redis_trims_them(reference: Any, seed: int) -> None:
+    hold(node_like(reference), reference, Streams(seed), [crowds], 2000)
 
 
 @pytest.mark.parametrize("seed", range(2))

@@ -41,6 +41,7 @@ def test_a_monitor_is_not_idle_but_can_be_too_old(tmp_path):
         node.in_loop(lambda: front.second_passed(10))
         assert not connection.closing
         with node.client() as other:
+            assert other.ask("CLIENT KILL MAXAGE 0") == "-ERR maxage should be greater than 0"
             assert other.ask("CLIENT KILL MAXAGE 2000", "CLIENT KILL MAXAGE 500") == [0, 1]
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.unit.commands.conftest import redis_client
+from tests.unit.commands.redis_versions import reworded
 from tests.unit.server.fake import Client, running
 
 __all__ = ["redis_client"]
@@ -63,7 +64,7 @@ def test_subcommands_answer_as_redis_does(tmp_path: Path, redis_client: Any) -> 
     port = redis_client.connection_pool.connection_kwargs["port"]
     with running(tmp_path) as node:
         found = {line: answer(node.engine.port, line) for line in LINES}
-    assert found == {line: answer(port, line) for line in LINES}
+    assert found == {line: reworded(line.split(), answer(port, line)) for line in LINES}
 
 
 def test_unsupported_commands_say_so(tmp_path: Path) -> None:

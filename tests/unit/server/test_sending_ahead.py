@@ -86,13 +86,16 @@ def test_a_key_that_changes_its_type_does_not_end_a_wait(node, command):
         assert "job" in str(worker.reply())
 
 
-@pytest.mark.parametrize("command", ["del s", "set s text", "flushall"])
-def test_a_consumer_learns_that_its_stream_is_gone(node, command):
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [("del s", "-NOGROUP"), ("set s text", "-WRONGTYPE"), ("flushall", "-NOGROUP")],
+)
+def test_a_consumer_learns_that_its_stream_is_gone(node, command, code):
     with node.client() as worker, node.client() as client:
         client.ask("xgroup create s g $ mkstream")
         parked(node, worker, "xreadgroup group g c block 0 streams s >")
         client.ask(command)
-        assert worker.reply().startswith("-UNBLOCKED")
+        assert worker.reply().startswith(code)
 
 
 @pytest.mark.parametrize("first", ["get k", "set k 1"])

@@ -15,12 +15,12 @@ from tests.unit.server.fake import Client, FakeNode, eventually, running, servic
 
 PAGE = ROOT / "docs" / "users.md"
 OPEN: list[Client] = []
-KEY = "-NOPERM this user has no permissions to access one of the keys used as arguments"
-CHANNEL = "-NOPERM this user has no permissions to access one of the channels used as arguments"
+KEY = "-NOPERM No permissions to access a key"
+CHANNEL = "-NOPERM No permissions to access a channel"
 
 
-def refused(name: str) -> str:
-    return f"-NOPERM this user has no permissions to run the '{name}' command"
+def refused(name: str, user: str = "app") -> str:
+    return f"-NOPERM User {user} has no permissions to run the '{name}' command"
 
 
 @pytest.fixture(autouse=True)
@@ -205,8 +205,8 @@ def test_only_the_users_own_name_goes_with_a_script(node: FakeNode) -> None:
 def test_the_default_user_may_be_restricted(node: FakeNode) -> None:
     before, admin = client_of(node), user_of(node, "~* &* +@all", "admin")
     assert admin.ask("ACL SETUSER default -@all +get") == "OK"
-    assert before.ask("GET k", "SET k 1") == [None, refused("set")]
-    assert client_of(node).ask("SET k 1") == refused("set")
+    assert before.ask("GET k", "SET k 1") == [None, refused("set", "default")]
+    assert client_of(node).ask("SET k 1") == refused("set", "default")
     assert admin.ask("ACL SETUSER default off") == "OK"
     assert before.ask("GET k") is None
     late = client_of(node)
@@ -283,14 +283,15 @@ def test_the_users_of_the_manual_do_what_it_says(node: FakeNode) -> None:
         assert client_of(node, *known).ask(" ".join(words[words.index("acl") :])) == "OK"
     asked: dict[str, dict[str, Any]] = {
         "shop": {
-            "SET shop:1 a": "OK", "SET other 1": KEY, "FLUSHALL": refused("flushall"),
-            "PUBLISH shop:a 1": 0, "PUBLISH a 1": CHANNEL, "RAFT INFO": refused("raft|info"),
+            "SET shop:1 a": "OK", "SET other 1": KEY, "FLUSHALL": refused("flushall", "shop"),
+            "PUBLISH shop:a 1": 0, "PUBLISH a 1": CHANNEL,
+            "RAFT INFO": refused("raft|info", "shop"),
         },
         "dashboard": {
-            "GET shop:1": "a", "SET shop:1 b": refused("set"), "PING": "PONG", "GETDEL shop:1":
-            refused("getdel"), "KEYS *": refused("keys"),
+            "GET shop:1": "a", "SET shop:1 b": refused("set", "dashboard"), "PING": "PONG",
+            "GETDEL shop:1": refused("getdel", "dashboard"), "KEYS *": refused("keys", "dashboard"),
         },
-        "operator": {"GET shop:1": refused("get"), "ACL DELUSER nobody": 0},
+        "operator": {"GET shop:1": refused("get", "operator"), "ACL DELUSER nobody": 0},
     }  # fmt: skip
     for name, lines_of in asked.items():
         client = client_of(node, f"AUTH {name} PASSWORD")
