@@ -95,9 +95,26 @@ if [ -n "$missing" ]; then
     fi
 fi
 
+# The long tests also compare with the version of Redis that a node reports, which Debian lacks.
+redis=$venv/redis-7.4
+conda=""
+if [ "$purpose" = test ] && [ -n "${PYRAFT_FAST_TEST_LONG:-}" ] && [ -z "${REDIS_7_4:-}" ] &&
+    [ ! -x "$redis/bin/redis-server" ]; then
+    conda=$(command -v micromamba || command -v mamba || command -v conda) || {
+        echo "the long tests need Redis 7.4. Install micromamba, mamba or conda, which can fetch it," \
+            "or set REDIS_7_4=/path/to/redis-server" >&2
+        exit 1
+    }
+fi
+
 echo "preparing $venv (Python $short) to $purpose; the first build takes a few minutes"
 export PIP_COMPILE=0 # Python caches what it imports, which is far less
 [ -x "$venv/bin/python" ] || "$python" -m venv "$venv"
+if [ -n "$conda" ]; then
+    echo "installing Redis 7.4 from conda-forge"
+    "$conda" create --yes --quiet --prefix "$(cd "$venv" && pwd)/redis-7.4" \
+        --override-channels --channel conda-forge redis-server=7.4 >/dev/null
+fi
 if [ "$purpose" = test ]; then
     install '.[test]'
     # Every redis-py that people have, each beside the others. 3.4.1 wants distutils, which

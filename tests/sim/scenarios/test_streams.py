@@ -37,7 +37,7 @@ def test_all_readers_get_the_next_entry(cluster: Cluster, writer: Client) -> Non
 
 def test_the_longest_waiting_consumer_gets_the_next_entry(cluster: Cluster, writer: Client) -> None:
     replies = [consume(cluster, cluster.follower(), name, "count", 1) for name in "abc"]
-    assert writer.call("xinfo", "consumers", "jobs", "group") == []
+    assert [one[1] for one in writer.call("xinfo", "consumers", "jobs", "group")] == list("abc")
     for number, reply in enumerate(replies, 1):
         writer.call("xadd", "jobs", f"{number}-1", "n", 0)
         assert ids(reply) == [f"{number}-1"]
@@ -55,7 +55,12 @@ def test_each_entry_goes_to_one_consumer_on_any_node(cluster: Cluster, writer: C
 
 
 @pytest.mark.parametrize(
-    "command, code", [("xgroup destroy jobs group", "NOGROUP"), ("del jobs", "UNBLOCKED")]
+    "command, code",
+    [
+        ("xgroup destroy jobs group", "NOGROUP"),
+        ("del jobs", "NOGROUP"),
+        ("set jobs x", "WRONGTYPE"),
+    ],
 )
 def test_consumers_are_told_when_their_group_goes(
     cluster: Cluster, writer: Client, command: str, code: str
@@ -67,6 +72,7 @@ def test_consumers_are_told_when_their_group_goes(
 
 def test_reads_that_find_nothing_add_no_log_entry(cluster: Cluster, writer: Client) -> None:
     client, log = cluster.client(cluster.follower()), cluster.leader().raft.log
+    writer.call("xgroup", "createconsumer", "jobs", "group", "ann")
     last = log.last
     for _ in range(3):
         assert client.call("xread", "block", 10, "streams", "jobs", "$") is None
