@@ -14,6 +14,7 @@ _REPLICATION: Final = "_raft.replication:"
 _FOLLOWING: Final = "_raft.follower:"
 _READS: Final = "_raft.reads:Reads."
 _LEASE: Final = "_raft.leases:LeaderLease."
+_PROMISES: Final = "_consensus.promise_file:PromiseFile."
 _LENDER: Final = "_raft.loans:Lender."
 _BORROWER: Final = "_raft.loans:Borrower."
 _CHANGE: Final = "_raft.membership_change:"
@@ -287,6 +288,16 @@ DELEGATION: Final[list[Bug]] = [
         seeds=40,
     ),
     bug(
+        "delegated-during-change",
+        "a follower commits by itself under a membership that is not committed",
+        (f"{_REPLICATION}_delegate", "max(raft.term_start, log.config_index)", "raft.term_start"),
+    ),
+    bug(
+        "delegated-during-loan",
+        "a follower commits by itself an entry that the holder of a loan lacks",
+        (f"{_REPLICATION}_delegate", "raft.lender.loans or ", ""),
+    ),
+    bug(
         "read-behind-follower",
         "a read gets the leader's commit index although a follower has committed more",
         ("_raft.reads:_read_index", "raft.delegated", "0"),
@@ -430,6 +441,16 @@ LEASES: Final[list[Bug]] = [
         "former-timeout-forgotten",
         "a node that restarts with a shorter election timeout breaks its longer promise",
         (f"{_LEASE}__init__", "config.former_promise_ticks", "0"),
+    ),
+    bug(
+        "promise-not-written",
+        "leases rest on a long election timeout that the node's next start will not know of",
+        (f"{_PROMISES}__init__", "self._write(wanted_ms)", "True"),
+    ),
+    bug(
+        "promise-lowered-at-once",
+        "a shorter election timeout is recorded while leases still rest on the longer one",
+        (f"{_PROMISES}lower", "self.former_ms / 1000", "0"),
     ),
     bug(
         "lease-promise-broken",

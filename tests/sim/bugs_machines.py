@@ -1,4 +1,4 @@
-"""Bugs in computed writes. Those without a number of seeds are caught by `test_computed`."""
+"""Bugs in computed writes and timers. Scenarios catch those without a number of seeds."""
 
 from __future__ import annotations
 
@@ -20,6 +20,21 @@ MACHINES: Final[list[Bug]] = [
         "computed-outlives-item",
         "an entry takes effect after an item that it saw has expired",
         (_FITS, "not 0 < heading.until_ms <= head.time_ms", "True"),
+    ),
+    bug(
+        "computed-in-another-term",
+        "an entry takes effect although a new term has extended a lease that it saw expire",
+        (_FITS, "heading.term != head.term", "False"),
+    ),
+    bug(
+        "computed-ahead-of-time",
+        "an entry takes effect before the end of an item that it saw as expired",
+        (_FITS, "heading.since_ms <= head.time_ms", "True"),
+    ),
+    bug(
+        "replaced-timer-runs",
+        "the call for a timer runs the later timer that has replaced it",
+        ("machines._timers:TimerTable.fire", "_ms(timer.due) != due_ms or ", ""),
     ),
     bug(
         "blind-to-flight",

@@ -244,4 +244,16 @@ ANSWERS: Final[list[Bug]] = [
     ),
 ]
 
-SERVING: Final[list[Bug]] = [*SESSIONS, *RING, *READS, *ANSWERS]
+REPAIRS: Final[list[Bug]] = [
+    bug(
+        "repair-without-stuck-majority",
+        "a node that differs alone declares that its data count",
+        (
+            "_server.divergence.repair:Repair._is_deadlocked",
+            "1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2",
+            "True",
+        ),
+    ),
+]
+
+SERVING: Final[list[Bug]] = [*SESSIONS, *RING, *READS, *ANSWERS, *REPAIRS]
