@@ -13,7 +13,7 @@ from random import Random
 from pyraft_fast._native import _rdb
 from pyraft_fast._rdb.reader import RdbReader
 from pyraft_fast._rdb.values import read_value
-from pyraft_fast._rdb.writer import FORMS, write_value
+from pyraft_fast._rdb.writer import EXPIRING_FORM, FORMS, write_value
 from pyraft_fast.errors import BadPayload
 from tests.fuzz.command import run
 from tests.support.twins import rdb_twin
@@ -52,7 +52,7 @@ def encoded(rng: Random) -> str:
         size = rng.choice((0, 1, 63, 64, 125, 126, 4095, 4096, 16377, 16378, 16384))
         return rng.choice("aa\u00fc\udcff") * size if rng.random() < 0.2 else "f"
 
-    halves = (0, 1, 127, 128, 2**63, 2**64 - 1)
+    halves = (0, 1, 127, 128, 4095, 4096, 4097, 2**63, 2**64 - 1)
     ids = [rng.choice(halves) << 64 | rng.choice(halves) for _ in range(rng.randint(1, 3))]
     block = [(one, *(word() for _ in range(rng.choice((2, 4))))) for one in ids]
     if _rdb.encode_stream_node(block) != rdb_twin.encode_stream_node(block):
@@ -74,7 +74,8 @@ def damaged(rng: Random, data: bytes) -> str:
     if reader.trouble:
         return ""
     again = RdbReader(write_value(value))
-    if again.byte() != FORMS[value[0]] or read_value(again, FORMS[value[0]]) != value:
+    written = again.byte()
+    if written not in (FORMS[value[0]], EXPIRING_FORM) or read_value(again, written) != value:
         return f"form {form} of {data!r}: {value!r}"
     return ""
 

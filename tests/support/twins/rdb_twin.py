@@ -103,6 +103,8 @@ def _number(value: int) -> bytes:
         value -= 2**64
     elif value < -(2**63):
         value += 2**64
+    if -4096 <= value < 4096:  # 13 bits with a sign
+        return (0xC000 | value % 8192).to_bytes(2, "big")
     return b"\xf4" + value.to_bytes(8, "little", signed=True)
 
 
