@@ -15,7 +15,7 @@ PACKAGES = _commands _commands/* _consensus _consensus/* _ipc _native _raft _rdb
 COMPILED = pyraft_fast/_limits.py $(wildcard $(PACKAGES:%=pyraft_fast/%/*.py) $(PACKAGES:%=pyraft_fast/%/*.pxd))
 SOURCES = setup.py pyproject.toml pyraft_fast/_version.py ext/mypyc.ini $(wildcard ext/*/*) $(COMPILED)
 
-.PHONY: run wheel wheels release test test-long test-lowest test-posix coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
+.PHONY: run wheel wheels release test test-long test-lowest test-posix sanitize coverage check check-quietly pytest docs fix clean bench crash fuzz hunt soak
 
 ## Start one node on 127.0.0.1:$(PORT), its files in ./$(DIR); stop it with Ctrl-C.
 run: $(VENV)/.ready-run
@@ -59,8 +59,8 @@ PYTEST = env -u PYTHONDONTWRITEBYTECODE -u MAKEFLAGS $(BIN)/python -m pytest
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 
 ## All tests with all their cases, on each of PYTHONS. Each gets its own environment inside VENV.
-## Then the two variants below.
-VARIANTS ?= test-posix test-lowest
+## Then the three variants below.
+VARIANTS ?= test-posix sanitize test-lowest
 test-long:
 	@failed=; for python in $(or $(PYTHONS),python3); do \
 	    version=$$($$python -c 'import sysconfig; print(sysconfig.get_config_var("LDVERSION"))') && \
@@ -70,12 +70,25 @@ test-long:
 	for variant in $(VARIANTS); do $(MAKE) $$variant || failed="$$failed $$variant"; done; \
 	[ -z "$$failed" ] || { echo "tests failed on:$$failed" >&2; exit 1; }
 
-## `make test` without the calls that only Linux has, built with clang. It runs in a copy of the tree,
-## because extensions are built in place.
+# Extensions are built in place, so another kind of build needs a copy of the tree.
+define copy-tree
+rm -rf $(1) && mkdir -p $(1)
+git ls-files -zco --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C $(1)
+endef
+
+## `make test` without the calls that only Linux has, built with clang.
 test-posix:
-	rm -rf build/posix && mkdir -p build/posix
-	git ls-files -zco --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C build/posix
+	$(call copy-tree,build/posix)
 	CC=clang PYRAFT_FAST_POSIX=1 PYRAFT_FAST_OBJECTS=$(CURDIR)/build/objects $(MAKE) -C build/posix test VENV=.venv
+
+## The tests of ext/, the fuzzers and loaded clusters under gcc's ASan and UBSan. Any report fails it.
+SANITIZED_TESTS ?= tests/unit/native tests/e2e/test_redis_benchmark.py tests/e2e/test_crash_rounds.py
+sanitize: COUNT = 20000
+sanitize:
+	$(call copy-tree,build/sanitize)
+	PYRAFT_FAST_SANITIZE=1 PYRAFT_FAST_OBJECTS=$(CURDIR)/build/objects $(MAKE) -C build/sanitize .venv/.ready-test VENV=.venv
+	cd build/sanitize && tools/sanitized.sh $(subst $(BIN),.venv/bin,$(PYTEST)) $(SANITIZED_TESTS) $(ARGS)
+	cd build/sanitize && tools/sanitized.sh $(MAKE) fuzz VENV=.venv COUNT=$(COUNT)
 
 ## The quick tests on the oldest of PYTHONS, with the lowest versions that pyproject.toml allows.
 LOWEST = $(VENV)/lowest

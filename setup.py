@@ -65,6 +65,10 @@ QUIET = (
 FLAGS += [] if TRACE else [f"-Wno-{name}" for name in QUIET]
 # The build switch: use the portable calls of ext/platform/platform.h on Linux too.
 FLAGS += ["-DPYRAFT_FAST_POSIX"] if os.environ.get("PYRAFT_FAST_POSIX") else []
+# For `make sanitize`. Only the modules of `ext` get these flags, so the rest come from the cache.
+SANITIZERS = ["-fsanitize=address,undefined", "-fno-omit-frame-pointer", "-Og", "-g1"]
+SANITIZERS = SANITIZERS if os.environ.get("PYRAFT_FAST_SANITIZE") else []
+OWN_UBSAN = ["-static-libubsan", "-Wl,--exclude-libs,ALL"]  # a shared one ignores its `log_path`
 HEADERS = sorted(glob("ext/*/*.h"))
 SHARED = sorted(HEADERS + glob("ext/*/*.pxi") + glob("pyraft_fast/**/*.pxd", recursive=True))
 # Each of these modules has a .pxd file that declares its C types. Those in _native belong to `ext`.
@@ -130,6 +134,9 @@ def extension(name: str, source: str) -> Extension:
 def hot_path() -> list[Extension]:
     """Codecs, shared memory and sockets, in Cython; the classes of both processes, in Python."""
     extensions = [extension(f"pyraft_fast._native.{path.stem}", str(path)) for path in EXTENSIONS]
+    for one in extensions:
+        one.extra_compile_args += SANITIZERS
+        one.extra_link_args += [*SANITIZERS, *OWN_UBSAN] if SANITIZERS else []
     directives = {"boundscheck": TRACE, "wraparound": False}
     made = translated(extensions, directives)
     extensions = [extension(path.replace("/", "."), f"{path}.py") for path in TYPED]
@@ -172,7 +179,7 @@ def compiled(name: str, sources: list[str]) -> list[Extension]:
 def made_before() -> Path:
     """The cache folder for the finished extensions, keyed by all their inputs."""
     tools = sys.version, version("cython"), version("mypy"), os.environ.get("CC"), LEVEL, TRACE
-    key = hashlib.sha256(repr((tools, FLAGS, os.environ.get("CFLAGS"))).encode())
+    key = hashlib.sha256(repr((tools, FLAGS, SANITIZERS, os.environ.get("CFLAGS"))).encode())
     package = [path for path in Path("pyraft_fast").rglob("*.p*") if path.suffix != ".pyc"]
     for path in sorted([Path("setup.py"), *Path("ext").rglob("*.*"), *package]):
         key.update(repr((path, path.read_bytes())).encode())

@@ -17,6 +17,13 @@ from libc.stdlib cimport calloc, free
 
 
 cdef extern from "arenas.h":
+    """
+    #ifdef __SANITIZE_ADDRESS__ /* the probe reads where a pool's header would be, on purpose */
+    __attribute__((no_sanitize_address)) static __typeof__(pools_match) pools_match;
+    __attribute__((no_sanitize_address)) static __typeof__(pool_is_sound) pool_is_sound;
+    __attribute__((no_sanitize_address)) static __typeof__(pool_block_bytes) pool_block_bytes;
+    #endif
+    """
     ctypedef struct usage:
         size_t used_bytes
         size_t free_bytes
