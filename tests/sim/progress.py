@@ -26,7 +26,8 @@ STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readi
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
 BUSY_SECONDS: Final = 1.0  # in which each node always has a slow write under way
-TAKEOVER_SECONDS: Final = 2.5  # from a program that hangs, including two rounds of the probe
+# The longest time without a successful probe, where that is less than STUCK_SECONDS.
+OUTAGE_SECONDS: Final = {"hung program": 2.5, "full memory": 1.5}
 
 
 class Progress:
@@ -109,7 +110,7 @@ class Progress:
         while world.now < began + TROUBLE_SECONDS:
             world.run(world.now + PROBE_SECONDS)
             waited = world.now - self.answered_at
-            seconds_max = TAKEOVER_SECONDS if name == "hung program" else STUCK_SECONDS
+            seconds_max = OUTAGE_SECONDS.get(name, STUCK_SECONDS)
             require(waited < seconds_max, "one node's trouble does not stop the others", name)
         lost = sum(
             one.starts - before + (not one.is_up or one.is_hung) for one, before in starts.items()
