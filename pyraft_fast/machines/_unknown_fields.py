@@ -22,6 +22,7 @@ from pyraft_fast.machines._codecs import (
     MapCodec,
     Purpose,
     RecordCodec,
+    Tagged,
     TupleCodec,
 )
 from pyraft_fast.machines._forms import Form
@@ -113,7 +114,10 @@ def _records(
 ) -> Iterator[tuple[Path, RecordCodec, Any, Any]]:
     """Walk decoded data and their value side by side, and yield each object with fields."""
     inner: Any = ()
-    if isinstance(codec, Choice):
+    if isinstance(codec, Tagged):  # only the data are a pair of name and value
+        if isinstance(pair := codec.member(data), TupleCodec):
+            inner = [("", pair.items[1], data[1], value)]
+    elif isinstance(codec, Choice):
         inner = [("", codec.member(data), data, value)]
     elif isinstance(codec, RecordCodec):
         yield path, codec, data, value
