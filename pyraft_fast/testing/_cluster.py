@@ -22,6 +22,7 @@ from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, A
 from pyraft_fast._native import _entry
 from pyraft_fast.errors import (
     ClusterDown,
+    CommandError,
     ConfigError,
     MembershipError,
     NoAnswer,
@@ -315,7 +316,8 @@ class Cluster:
         CommandError for a change that a real cluster would refuse.
         """
         with self._working():
-            self._migrate()
+            with contextlib.suppress(CommandError):  # an earlier upgrade was refused, and said so
+                self._migrate()
             self.check()
             names = {kind.machine_name: kind for kind in machines}
             known = [names.pop(one.machine_name, one) for one in self._program.machines]

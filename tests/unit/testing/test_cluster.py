@@ -300,6 +300,18 @@ class Lazy(Euros, name="prices", version=2, earlier=[Cents]):
 made: list[int] = []
 
 
+def test_another_version_can_follow_one_that_was_refused(cluster: Cluster) -> None:
+    class Forgetful(Machine, name=Cents.machine_name, version=2, earlier=[Cents]):
+        @read
+        def get(self) -> None: ...
+
+    cluster[Cents].set("pen", 250)
+    with pytest.raises(CommandError, match="no longer declared"):
+        cluster.upgrade(Forgetful)
+    cluster.upgrade(Euros)
+    assert cluster[Euros].get("pen") == 2.5
+
+
 def test_a_migration_may_be_any_python(cluster: Cluster) -> None:
     cluster[Cents].set("pen", 250)
     cluster.upgrade(Lazy)
