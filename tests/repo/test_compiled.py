@@ -71,6 +71,7 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
     "storage": [f"tests/unit/storage/test_{name}.py" for name in ("wal", "wal_crash")],
     "consensus": ["tests/unit/consensus/test_ticking.py"],
     "handlers": ["tests/unit/commands"],
+    "machines": ["tests/unit/machines/test_programs.py"] * IS_LONG,
     "scenarios": ["tests/sim/scenarios"],
     "serving": [
         "tests/unit/server/test_turn.py",

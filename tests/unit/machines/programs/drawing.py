@@ -1,0 +1,159 @@
+"""Draws a whole program from a seed."""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from tests.unit.machines.programs import kinds, statements
+from tests.unit.machines.programs.kinds import NONE, SORTABLE, Kind, collection, union, value
+from tests.unit.machines.programs.known import KNOWN, Call, KnownFault, Rollback
+from tests.unit.machines.programs.player import Step
+
+
+class Drawing:
+    """One program. It stays clear of the `known` faults."""
+
+    def __init__(self, seed: int, known: Sequence[KnownFault] = KNOWN) -> None:
+        rng = self._rng = random.Random(seed)
+        self._known = known
+        self._kinds = kinds.Kinds(rng, lambda kind: any(one.in_type(kind) for one in known))
+        self._key = self._kinds.allowed(self._kinds.key, self._is_avoided_key)
+        self._item = self._kinds.any(rng.randint(1, 3))
+        self._entry = collection("pair", self._key, self._item)
+        self._row = self._kinds.allowed(
+            self._draw_row, lambda row: any(one.in_row(row) for one in known)
+        )
+        self._indexes = self._draw_indexes()
+        self._index = 0  # that the statement which is being drawn uses
+        keys = [value(rng, self._key, is_key=True) for _ in range(4)]
+        self._statements = statements.Statements(rng, self._item, self._row, {
+            "K": lambda: rng.choice(keys), "I": lambda: str(rng.choice([1, 2, 3, 4, 5, 10])),
+            "X": lambda: f"m.by{self._index}", "B": self._bound,
+        })  # fmt: skip
+        self._has_new_fields = False  # whether release 2 has run
+        self.source = self._source()
+        self.steps = [*self._steps()]
+
+    def _is_avoided_key(self, key: Kind) -> bool:
+        is_refused = key.form in ("pair", "frozenset", "frozen") and key.has("path", "address")
+        return is_refused or any(one.in_key(key) for one in self._known)
+
+    def _draw_row(self) -> Kind:
+        """f0 to f2 can be indexed, f3 is anything, and the last release loses f4."""
+        rng, draw = self._rng, self._kinds
+        simple = [draw.simple(SORTABLE) for _ in range(3)]
+        styles = [*kinds.RECORDS, "dataclass", "model"]
+        inner = draw.record(rng.choice(styles), simple[2:])
+        several = [collection(form, simple[2]) for form in ("list", "tuple")]
+        third = rng.choice([inner, collection("list", inner), *several])
+        parts = [simple[0], union(simple[1], NONE), third, draw.any(2), Kind("int", "int")]
+        return draw.record(rng.choice(styles), parts)
+
+    def _draw_indexes(self) -> list[dict[str, Kind]]:
+        third = self._row.parts[2]
+        path = "f2.f0" if third.has(*kinds.RECORDS) else "f2"
+        fields = [("f0", self._row.parts[0]), ("f1", self._row.parts[1].parts[0])]
+        fields.append((path, [*third.walk()][-1]))
+        return [dict(self._rng.sample(fields, count)) for count in (1, 2, self._rng.randint(1, 3))]
+
+    def _bound(self) -> str:
+        rng, fields = self._rng, [*self._indexes[self._index].values()]
+        parts = [value(rng, kind, is_key=True) for kind in fields[: rng.randint(0, len(fields))]]
+        if len(parts) > 1 and rng.random() < 0.1:
+            parts[-1] = "None"
+        return f"({', '.join(parts)})" if len(parts) > 1 else "".join(parts) or "None"
+
+    def _source(self) -> str:
+        is_unique = self._rng.random() < 0.4
+        indexes = [
+            f"by{at}=Index('rows', {repr([*fields])[1:-1]}, unique={is_unique and at == 2})"
+            for at, fields in enumerate(self._indexes)
+        ]
+        return (
+            kinds.declarations(self._key, self._item, self._row)
+            + f"Key, Value, Row = {self._key.text}, {self._item.text}, {self._row.text}\n"
+            + f"INDEXES = dict({', '.join(indexes)})\n"
+        )
+
+    def _steps(self) -> Iterator[Step]:
+        rng = self._rng
+        for release in (1, 2, 1, 2):
+            if self._has_new_fields or release == 2:
+                yield "release", release
+            self._statements.is_new = release == 2
+            self._has_new_fields |= release == 2
+            steps = [self._adding(), *(self._step() for _ in range(5))]
+            if self._is_mixed:
+                steps.append(self._adding())
+                steps = [step for step in steps if not self._is_avoided(step, step is steps[-1])]
+            yield from steps
+        if rng.random() < 0.5:
+            yield "break", self._changed_row()
+
+    @property
+    def _is_mixed(self) -> bool:
+        return self._has_new_fields and not self._statements.is_new
+
+    def _makes_records(self, text: str) -> bool:
+        grown = [one.text for one in (*self._item.walk(), *self._row.walk()) if one.grows]
+        return any(f"{name}(" in text for name in grown)
+
+    def _is_avoided(self, step: Step, is_last: bool) -> bool:
+        place = Rollback(step, self._item, self._makes_records(repr(step)), is_last)
+        return any(one.in_rollback(place) for one in self._known)
+
+    def _adding(self) -> Step:
+        """Writes that only add values, so that later steps find some."""
+        return "write", *([self._line([template])] for template in statements.ADDING * 2)
+
+    def _step(self) -> Step:
+        rng, choice = self._rng, self._rng.random()
+        if choice < 0.58:
+            return "write", *(self._write() for _ in range(rng.randint(1, 4)))
+        if choice < 0.66:
+            return "read", [self._line(statements.QUERIES) for _ in range(4)]
+        if choice < 0.8:
+            call = Call(rng.choice(["put", "send"]), self._statements.fill("K, V"), self._entry)
+            if not any(one.in_call(call) for one in self._known):
+                return call.way, call.entry
+        return rng.choice([*[("wait", 10)] * 4, ("wait", 20), ("restart",), ("failover",)])
+
+    def _write(self) -> list[str]:
+        rng = self._rng
+        groups = [statements.DICTS] * 6 + [statements.ROWS, statements.QUERIES] * 2
+        groups += [statements.ADDING, statements.TIMERS]
+        lines = [self._line(rng.choice(groups)) for _ in range(rng.randint(1, 7))]
+        if self._is_mixed:
+            # Release 1 gives unknown fields to a new object that takes the place of an old one,
+            # and cannot compare them. Plain objects have no such rules.
+            lines = [line for line in lines if not re.search("deepcopy| == ", line)]
+            lines = [line for line in lines if not self._makes_records(line)]
+        return lines + ["raise Undo"] * (rng.random() < 0.12)
+
+    def _line(self, templates: list[str]) -> str:
+        while True:
+            self._index = self._rng.randrange(len(self._indexes))
+            template = self._rng.choice(templates)
+            if " == " in template and self._item.has("float", "zoned"):
+                continue  # Python compares NaN and an ambiguous time by the object's identity
+            line = self._statements.fill(template)
+            if not any(one.in_line(line) for one in self._known):
+                return line
+
+    def _changed_row(self) -> str:
+        """A row whose last field is removed, renamed or retyped, and its converter."""
+        row = self._row
+        text = kinds.declaration(replace(row, text="Changed")).replace(kinds.NEW, "")
+        line, argument = self._rng.choice([
+            ("", ""), ("    renamed: int\n", "renamed=0"), ("    f4: list[str]\n", "f4=[]"),
+        ])  # fmt: skip
+        names = ["f0", "f1", "f2", "f3", *["added"] * row.grows]
+        get = "row[name]" if row.form in kinds.KEYED else "getattr(row, name)"
+        return (
+            text.replace("    f4: int\n", line)
+            + f"def surviving(row): return {{name: {get} for name in {names}}}\n"
+            + f"def changed(row): return Changed(**surviving(row), {argument})\n"
+        )

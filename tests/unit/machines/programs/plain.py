@@ -1,0 +1,177 @@
+"""A machine's state as plain Python objects. Indexes filter and sort, and undoing is a copy."""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from copy import copy, deepcopy
+from datetime import datetime, timezone
+from ipaddress import IPv4Address
+from itertools import product
+from pathlib import PurePath
+from types import SimpleNamespace
+from typing import Any, Final
+
+from pyraft_fast import Index, Page
+from pyraft_fast.errors import CommandError, Duplicate
+
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
+
+
+class Forgetful(dict[int, Any]):
+    """A memo with which `deepcopy` makes two copies of an object that it meets twice."""
+
+    def __setitem__(self, key: int, value: Any) -> None:
+        pass
+
+
+def apart(value: Any) -> Any:
+    """A copy in which no two places share an object, as between two commands."""
+    return deepcopy(value, Forgetful())
+
+
+class PlainTable(dict[Any, Any]):
+    """A dict whose items can expire. `left` has their remaining seconds."""
+
+    def __init__(self) -> None:
+        self.left: dict[Any, float] = {}
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        self.left.pop(key, None)
+        super().__setitem__(key, value)
+
+    def __delitem__(self, key: Any) -> None:
+        self.left.pop(key, None)
+        super().__delitem__(key)
+
+    def __deepcopy__(self, memo: Any) -> PlainTable:
+        made = PlainTable()
+        made.update(deepcopy(dict(self), memo))
+        made.left = dict(self.left)
+        return made
+
+    def expire(self, key: Any, seconds: float | None) -> None:
+        self[key] = self[key]
+        if seconds is not None:
+            self.left[key] = seconds
+
+    def seconds_left(self, key: Any) -> float | None:
+        if key not in self:
+            raise KeyError(key)
+        return self.left.get(key)
+
+
+def rank(value: Any) -> Any:
+    """What an index sorts a value by."""
+    if isinstance(value, datetime) and value.tzinfo is not None:
+        return value - EPOCH
+    if isinstance(value, PurePath | IPv4Address):
+        return str(value)
+    return value.value if isinstance(value, enum.Enum) else value
+
+
+def reach(value: Any, path: list[str]) -> set[Any]:
+    """The distinct values of an indexed field, without None and NaN."""
+    if value is None or value != value:
+        return set()
+    if type(value) in (list, tuple, set):
+        return {found for one in value for found in reach(one, path)}
+    if not path:
+        return {rank(value)}
+    return reach(value[path[0]] if isinstance(value, dict) else getattr(value, path[0]), path[1:])
+
+
+class PlainIndex:
+    """The queries of an index. Items with equal fields are in the order of their keys."""
+
+    def __init__(self, table: dict[Any, Any], index: Index[Any]) -> None:
+        self._table, self._paths = table, [field.split(".") for field in index.fields]
+
+    def entries(self) -> list[tuple[Any, Any]]:
+        return sorted(
+            (fields, key)
+            for key, row in self._table.items()
+            for fields in product(*(reach(row, path) for path in self._paths))
+        )
+
+    def keys(
+        self, low: Any = None, high: Any = None, limit: int | None = None, reverse: bool = False
+    ) -> list[Any]:
+        low, high = (
+            tuple(rank(part) for part in (one if type(one) is tuple else [one]) if part is not None)
+            for one in (low, high)
+        )
+        keys = [key for at, key in self.entries() if low <= at and at[: len(high)] <= high]
+        return (keys[::-1] if reverse else keys)[:limit]
+
+    def values(self, *bounds: Any, **options: Any) -> list[Any]:
+        return [self._table[key] for key in self.keys(*bounds, **options)]
+
+    def items(self, *bounds: Any, **options: Any) -> list[Any]:
+        return [(key, self._table[key]) for key in self.keys(*bounds, **options)]
+
+    def count(self, *bounds: Any) -> int:
+        return len(self.keys(*bounds))
+
+    def get(self, value: Any) -> Any:
+        return None if value is None else next(iter(self.values(value, value)), None)
+
+    def page_items(self, *bounds: Any, limit: int, reverse: bool) -> Page[Any]:
+        """Everything on one page."""
+        return Page(self.items(*bounds, reverse=reverse), None)
+
+
+class PlainTimers(dict[str, tuple[float, Any, Any]]):
+    """For each key, the remaining seconds and the arguments of `put`."""
+
+    def after(self, seconds: float, key: str) -> Any:
+        return SimpleNamespace(put=lambda *args: self.update({key: (seconds, *deepcopy(args))}))
+
+    def cancel(self, key: str) -> bool:
+        return self.pop(key, None) is not None
+
+
+class Plain:
+    """What the machine of a generated program should do."""
+
+    def __init__(self, machine: type) -> None:
+        self._indexes = {name: one for name, one in vars(machine).items() if isinstance(one, Index)}
+        self._state = SimpleNamespace(
+            a={}, b={}, all={}, n=Counter(), lists=defaultdict(list), rows=PlainTable(), log=[],
+            timers=PlainTimers(),
+        )  # fmt: skip
+
+    def _with_indexes(self, m: Any) -> Any:
+        vars(m).update((name, PlainIndex(m.rows, one)) for name, one in self._indexes.items())
+        return m
+
+    def read(self, function: Callable[[Any], Any]) -> Any:
+        """Run a function that changes nothing."""
+        return function(self._with_indexes(copy(self._state)))
+
+    def write(self, function: Callable[[Any], Any]) -> Any:
+        """Run a function, and keep its changes unless it raises or breaks a rule."""
+        m = self._with_indexes(apart(self._state))
+        answer = function(m)
+        if m.a is m.b:
+            raise CommandError("two fields cannot be the same dict")
+        for name, index in self._indexes.items():
+            fields = [entry[0] for entry in vars(m).pop(name).entries()]
+            if index.unique and len(set(fields)) < len(fields):
+                raise Duplicate(name)
+        self._state = m
+        return answer
+
+    def pass_time(self, seconds: float) -> None:
+        """Remove the items that expire, and run the timers that come due."""
+        rows, timers = self._state.rows, self._state.timers
+        for key in [*rows.left]:
+            rows.left[key] -= seconds
+            if rows.left[key] <= 0:
+                del rows[key]
+        for name, (left, key, item) in sorted(timers.items(), key=lambda pair: pair[1][0]):
+            timers[name] = left - seconds, key, item
+            if left <= seconds:
+                del timers[name]
+                self._state.a[key] = item
