@@ -16,7 +16,7 @@ from pyraft_fast.client._typed import asking
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Waiting
-from tests.unit.machines.log_runner import Bench
+from tests.unit.legacy.log_runner import Bench
 
 
 class Part(NamedTuple):

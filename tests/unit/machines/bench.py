@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast import Machine, RaftNode, read
+from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
@@ -36,7 +38,31 @@ class Bench:
                 self.store.databases.enter(store.number).load_item(*item)
 
     def __call__(self, function: Callable[[Any], Any]) -> Any:
-        """Run a function on the machine as one write."""
+        """Run a function on the machine as one write.
+
+        From level 5 on, its changes are computed and packed as on the stage, and then applied.
+        """
+        if self.store.level < rules.COMPUTED_WRITES:
+            return self.directly(function)
+        computer, answers, errors = self.versions.computer, [], []
+
+        def write(*_: Any) -> None:
+            try:
+                answers.append(self.directly(function))
+            except BaseException as error:
+                errors.append(error)
+
+        computer.writes["test"] = lambda _: SimpleNamespace(write=write)
+        computer.begin([])
+        result = computer.run(["test"], lambda _, error: errors.append(error))
+        computer.end()
+        if errors:
+            raise errors[0]
+        computer.apply(["test"], result[0], None, False)
+        return answers[0]
+
+    def directly(self, function: Callable[[Any], Any]) -> Any:
+        """Run a function on the stored data, as reads do, and as writes did below level 5."""
         work, release = self.lineage.work, self.lineage.releases[self.lineage.active]
         work.begin("test", True, False)
         try:

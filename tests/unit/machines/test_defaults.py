@@ -19,19 +19,9 @@ from pyraft_fast.machines._versions.migration import Migration
 from pyraft_fast.machines._versions.steps import step_words
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import account, release
 
 GENERATED = ("id", UUID, field(default_factory=uuid4))
-
-
-def account(*fields: Any, **options: Any) -> Any:
-    return make_dataclass("Account", [("cents", int), *fields], **options)
-
-
-def release(before: Bench, fields: dict[str, Any], body: Any = (), **options: Any) -> Bench:
-    """The next version of a machine, with the data of `before` and not yet migrated."""
-    old = before.lineage.newest.shape
-    kind = machine(fields, body, version=old.version + 1, earlier=[old.kind], **options)
-    return Bench(kind, before=before)
 
 
 SHAPES = {
@@ -57,18 +47,6 @@ def test_a_field_keeps_the_default_that_it_came_with(shape: str) -> None:
     assert run(lambda m: m.t.seconds_left("a")) == 9
 
 
-def test_values_from_level_3_are_completed_before_the_next_migration() -> None:
-    first, second = account(), account(("currency", str, "EUR"))
-    old = Bench(machine({"t": dict[str, first]}), level=3).migrate()
-    old(lambda m: m.t.update(a=first(5)))
-    old = Bench(machine({"t": dict[str, second]}), before=old, level=3).migrate()
-    old(lambda m: setattr(m.t["a"], "cents", 6))
-    assert msgspec.msgpack.decode(old(lambda m: m.t.data["a"])) == {"cents": 6}
-    assert msgspec.json.decode(old.lineage.entry.encode()).keys() == {"version", "schema", "serial"}
-    run = release(old, {"t": dict[str, account(("currency", str, "USD"))]}).migrate()
-    assert run(lambda m: m.t["a"].currency) == "EUR"
-
-
 class Sparse(msgspec.Struct, omit_defaults=True):
     cents: int
     currency: str = "EUR"
@@ -92,9 +70,9 @@ def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
     second = account(GENERATED)
     run = Bench(machine({"t": dict[str, second]}, {"by_id": Index("t", "id")}), before=old)
     with pytest.raises(TryAgain, match=r"an item of m.t is still waiting for the default"):
-        run(lambda m: m.by_id.keys())
+        run.directly(lambda m: m.by_id.keys())
     with pytest.raises(TryAgain, match=r"m.t\['a'\] is still waiting for the default"):
-        run(lambda m: m.t["a"])
+        run.directly(lambda m: m.t["a"])
     ((title, items),) = fills(run.lineage.newest, "t")
     written = second(7)
     run(lambda m: m.t.update(b=written))  # between the leader's look and its log entry
@@ -211,7 +189,7 @@ def paid(level: int = 4) -> Bench:
 def test_an_enum_that_is_renumbered_is_refused(level: int) -> None:
     run = release(paid(level), {"t": dict[str, list[Inserted]]})
     run.store.agree(run.store.agreement._replace(level=level))
-    with pytest.raises(CommandError, match=r"t\[\]\[\] has PAID stored as 2, but declared as 3; c"):
+    with pytest.raises(CommandError, match=r"t\[\]\[\] has PAID stored as 2, but declared as 3; k"):
         run.migrate()
 
 

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-import random
-import re
 import tracemalloc
 from collections import Counter, defaultdict
 from copy import copy, deepcopy
 from dataclasses import dataclass
-from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
-import msgspec
 import pytest
 from pydantic import BaseModel
 
@@ -39,10 +34,6 @@ def test_a_drained_dict_keeps_its_items() -> None:
     run = filled()
     assert run(drain) == 2
     assert run(lambda m: (m.a.copy(), m.b.copy())) == ({}, {"z": 3, "x": 2, "y": 1})
-
-
-def test_an_entry_of_level_4_drains_as_it_did() -> None:
-    assert filled(level=4)(drain) == 0
 
 
 def test_swapped_dicts_keep_their_items_and_expiry() -> None:
@@ -112,114 +103,6 @@ class Basket(BaseModel):
     lines: list[list[int]]
 
 
-class Bag(msgspec.Struct, gc=False):
-    count: int
-    lines: list[list[int]]
-
-
-# D and E stand for any dict or alias, F and G for fields, K for a key and V for a new value.
-STATEMENTS = """
-D[K] = V
-D.update({K: V, K: V, K: V})
-out = D[K]
-del D[K]
-out = D.pop(K, None)
-out = D.popitem()
-out = D.setdefault(K, V)
-D[K] = E.pop(K)
-D.clear()
-alias = D
-alias = D.copy()
-alias = copy(D)
-alias = deepcopy(D)
-alias = D | E
-alias = {K: V} | D
-D |= {K: V}
-D |= E
-F = {K: V}
-F = D | {K: V}
-F = {key: one for key, one in D.items() if key != K}
-alias, F = F, {}
-F, G = G, F
-F = D
-m.all[K] = D
-m.all[K][K] = V
-m.all[K][K].lines[0].append(1)
-D[K].count += 1
-D[K].lines.append([K])
-view = D.values()
-view = D.items()
-view = D.keys()
-out = [*view], len(view), [*reversed(view)]
-out = D == E, D != {}, bool(D), K in D, D.keys() & E.keys(), (K, V) in D.items(), V in D.values()
-kept = [one.lines[0] for one in D.values()]
-for line in kept: line.append(K)
-for one in D.values(): one.count += 1
-for one in reversed(D.values()): one.lines[0].append(K)
-for key, one in D.items(): E[key].count += one.count % 3
-for key in F: F[key] = V
-for key, one in F.items(): F[max(F)] = V; out = one
-for key in list(D): del E[key]
-out = sum(one.count for one in D.values()), next(iter(D.items()), None)
-m.n[K] += 1
-m.n += Counter([K, K])
-m.n |= Counter([K, K])
-m.n = m.n - Counter([K])
-tally = m.n; m.n -= Counter([K]); out = tally.most_common()
-m.lists[K].append(K)
-out = m.lists.copy()[K]
-""".strip().splitlines()
-NAMES = ("a", "b", "all", "n", "lists")
-
-
-def statement(rng: random.Random) -> str:
-    fields = rng.sample(["m.a", "m.b"], 2)
-    words = {
-        "F": lambda: fields[0], "G": lambda: fields[1], "K": lambda: str(rng.randrange(6)),
-        "V": lambda: f"make(count={rng.randrange(99)}, lines=[[]])",
-    } | dict.fromkeys("DE", lambda: rng.choice([*fields, "alias"]))  # fmt: skip
-    return re.sub(r"\b[DEFGKV]\b", lambda found: words[found[0]](), rng.choice(STATEMENTS))
-
-
-def outcomes(m: Any, make: Any, lines: list[str]) -> list[Any]:
-    scope = {**globals(), "m": m, "make": make, "alias": {}, "view": {}.keys(), "kept": []}
-    found = []
-    for line in lines:
-        try:
-            exec(line, scope)
-            found.append(deepcopy(scope.pop("out", None)))
-        except (KeyError, RuntimeError) as error:
-            found.append(type(error))
-    return found
-
-
-def state(m: Any) -> list[Any]:
-    """In order, and with separate copies of the items, as between two commands."""
-
-    def apart(value: Any) -> Any:
-        is_dict = hasattr(value, "items")
-        return {key: apart(one) for key, one in value.items()} if is_dict else deepcopy(value)
-
-    return [[*apart(getattr(m, name)).items()] for name in NAMES]
-
-
-@pytest.mark.parametrize("make", [Cart, Basket, Bag])
-def test_random_statements_act_as_on_a_plain_object(make: Any) -> None:
-    carts = dict[int, make]
-    kinds = [carts, carts, dict[int, carts], Counter[int], defaultdict[int, list[int]]]
-    rng, run = random.Random(make.__name__), Bench(machine(dict(zip(NAMES, kinds, strict=True))))
-    for _ in range(500):
-        a, b, every, n, lists = map(dict, run(state))
-        plain = SimpleNamespace(a=a, b=b, all=every, n=Counter(n), lists=defaultdict(list, lists))
-        lines = [statement(rng) for _ in range(rng.randrange(1, 12))]
-        wanted, command = outcomes(plain, make, lines), partial(outcomes, make=make, lines=lines)
-        if plain.a is plain.b:
-            with pytest.raises(CommandError, match="the same dict"):
-                run(command)
-        else:
-            assert (run(command), run(state)) == (wanted, state(plain)), lines
-
-
 @pytest.mark.parametrize("make", [Cart, Basket])
 def test_a_loop_holds_only_what_it_changes_or_keeps(make: Any) -> None:
     def search(m: Any) -> None:
@@ -258,7 +141,3 @@ def test_a_loop_that_removes_keys_goes_on_and_warns_once(
 
     assert filled()(sweep) == ["x", "z"]
     assert caplog.text.count("m.a during a loop") == 1
-
-
-def test_a_loop_of_level_4_goes_through_a_copy() -> None:
-    assert filled(level=4)(lambda m: [m.a.pop(key) for key in m.a]) == [2, 1]

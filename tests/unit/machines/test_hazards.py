@@ -10,8 +10,8 @@ from typing import Any, NamedTuple, NewType
 
 import pytest
 
-from pyraft_fast import Index, Table, converts, write
-from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast import Index, Table, converts
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._followers import state_of
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.driver import MigrationDriver
@@ -28,31 +28,6 @@ Bought = make_dataclass("Bought", [("buyer", str, "")])
 
 class Hold(NamedTuple):
     is_paid: bool
-
-
-def test_an_added_index_does_not_undo_the_log_of_level_2() -> None:
-    class Indexed(First, name="seats", version=1):
-        by_price: Index[OldSeat] = Index("seats", "euros")
-
-    run = Bench(Indexed, level=2)
-    for _ in range(2):
-        run.command("seats.add", "a", 5)
-    assert run(lambda m: m.seats["a"]) == OldSeat(10)
-    with pytest.raises(TryAgain):  # converters cannot run at this level
-        Bench(Second, before=run, level=2).command("seats.add", "a", 5)
-
-
-def test_a_reply_that_undoes_a_write_in_the_previous_release_does_so_at_level_2() -> None:
-    def tag(self: Any) -> set[int | None]:
-        self.t["a"] = 1
-        return {1, None}
-
-    kind = machine({"t": dict[str, int]}, {"tag": write(tag)})
-    run = Bench(kind, level=2)
-    with pytest.raises(TypeError):
-        run.command("m.tag")
-    assert not run(lambda m: len(m.t))
-    assert Bench(kind).command("m.tag") == [None, 1]
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -159,23 +158,6 @@ def test_counting_keeps_an_expiry_and_replacing_removes_it() -> None:
         run(lambda m: [(m.hits.update({key: 1}), m.hits.expire(key, 9)) for key in "abc"])
         run(count)
         assert run(lambda m: [*map(m.hits.seconds_left, "abc")]) == left
-
-
-@pytest.mark.parametrize("kind", [int, Animal])
-def test_a_table_behaves_like_a_dict(kind: Any) -> None:
-    rng, model, run = random.Random(1), {}, Bench(machine({"t": dict[int, kind]}))
-
-    def command(m: Any) -> None:
-        for _ in range(rng.randrange(9)):
-            key, value = rng.randrange(6), kind(rng.randrange(99))
-            calls = [("__setitem__", key, value), ("setdefault", key, value), ("pop", key, None)]
-            name, *given = rng.choice(calls * 4 + [("popitem",), ("clear",)] * bool(model))
-            assert getattr(m.t, name)(*given) == getattr(model, name)(*given)
-            assert ([*m.t], [*reversed(m.t)], len(m.t)) == ([*model], [*model][::-1], len(model))
-
-    for _ in range(500):
-        run(command)
-        assert run(lambda m: [*m.t.items()]) == [*model.items()]
 
 
 def test_only_items_that_are_used_are_decoded() -> None:

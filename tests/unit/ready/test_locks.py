@@ -11,19 +11,18 @@ from typing import Any
 import pytest
 
 from pyraft_fast import RaftNode
-from pyraft_fast._commands.blocking import Wait
 from pyraft_fast.client import AsyncClient, Client
 from pyraft_fast.errors import ClusterDown
 from pyraft_fast.ready import Lock, LockLost, Locks, NotFree
 from pyraft_fast.testing import Cluster
-from tests.unit.machines.log_runner import Bench
+from tests.unit.machines.staged import Staged
 from tests.unit.ready.started import started
 from tests.unit.server.fake import service
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Bench:
-    return Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Locks]))
+def run() -> Staged:
+    return Staged(Locks)
 
 
 async def until_parked(node: RaftNode, count: int) -> None:
@@ -37,10 +36,10 @@ async def until_parked(node: RaftNode, count: int) -> None:
     await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(look(), waits.loop))
 
 
-def test_a_lock_has_one_owner_and_a_higher_token_each_time(run: Bench) -> None:
+def test_a_lock_has_one_owner_and_a_higher_token_each_time(run: Staged) -> None:
     assert run("locks.take", "a", "ann") == 1
     assert run("locks.take", "a", "ann") == 1, "the same command once more"
-    assert isinstance(run("locks.take", "a", "bob"), Wait)
+    assert run("locks.take", "a", "bob") is None
     assert run("locks.take", "b", "bob") == 2
     assert run("locks.holder", "a") == {"owner": "ann", "token": 1}
     assert run("locks.release", "a", "bob") == 0
@@ -49,24 +48,25 @@ def test_a_lock_has_one_owner_and_a_higher_token_each_time(run: Bench) -> None:
     assert run("locks.take", "a", "bob") == 3
 
 
-def test_a_lease_ends_unless_it_is_renewed(run: Bench) -> None:
+def test_a_lease_ends_unless_it_is_renewed(run: Staged) -> None:
     run("locks.take", "a", "ann", "5")
-    run.time_ms += 4_000
+    run.cluster.pass_time(4)
     assert run("locks.renew", "a", "ann", "5") == 1
-    run.time_ms += 4_000
-    assert isinstance(run("locks.take", "a", "bob"), Wait)
-    run.time_ms += 1_000
+    run.cluster.pass_time(4)
+    assert run("locks.take", "a", "bob") is None
+    run.cluster.pass_time(1)
     assert run("locks.take", "a", "bob") == 2
     assert run("locks.renew", "a", "ann", "5") == 0
 
 
-def test_an_election_awaits_the_next_leader(run: Bench) -> None:
+def test_an_election_awaits_the_next_leader(run: Staged) -> None:
     run("locks.take", "leader", "ann")
-    assert isinstance(run("locks.holder", "leader", "1", "60"), Wait)
+    election = run.cluster.later[Locks].holder("leader", 1, 60)
+    assert not election.done()
     run("locks.release", "leader", "ann")
-    assert isinstance(run("locks.holder", "leader", "1", "60"), Wait)
+    assert not election.done()
     run("locks.take", "leader", "bob")
-    assert run("locks.holder", "leader", "1", "60") == {"owner": "bob", "token": 2}
+    assert vars(election.get()) == {"owner": "bob", "token": 2}
 
 
 def test_threads_hold_a_lock_one_after_the_other(tmp_path: Path) -> None:

@@ -1,17 +1,14 @@
-"""Queue, schedule, limits and configuration, run as they would be from the log."""
+"""Queue, schedule, limits and configuration, as a Redis client uses them."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
-from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
 
-from pyraft_fast import RaftNode
-from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
@@ -20,7 +17,7 @@ from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule, TypedQue
 from pyraft_fast.ready.schedule import Run
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench as Writer
-from tests.unit.machines.log_runner import Bench
+from tests.unit.machines.staged import Staged
 
 
 class Mail(Queue):
@@ -28,81 +25,80 @@ class Mail(Queue):
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Bench:
-    machines = [Queue, Mail, Schedule, Limits, Config]
-    return Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=machines))
+def run() -> Staged:
+    return Staged(Queue, Mail, Schedule, Limits, Config)
 
 
-def taken(run: Bench, *words: Any) -> tuple[int, int]:
+def taken(run: Staged, *words: Any) -> tuple[int, int]:
     job = run("mail.take", *words)
     return job["id"], job["attempt"]
 
 
-def test_jobs_come_in_turn_and_each_queue_is_its_own(run: Bench) -> None:
+def test_jobs_come_in_turn_and_each_queue_is_its_own(run: Staged) -> None:
     assert [run("mail.put", body) for body in "abc"] == [1, 2, 3]
-    assert isinstance(run("queue.take"), Wait)
+    assert run("queue.take") is None
     assert run("mail.take")["body"] == "a"
     assert run("mail.take")["body"] == "b"
     assert run("mail.done", 1, 1) == 1
     assert run("mail.done", 1, 1) == 0
     assert run("mail.waiting") == 1
     assert taken(run) == (3, 1)
-    assert isinstance(run("mail.take"), Wait)
+    assert run("mail.take") is None
 
 
-def test_a_job_whose_lease_ends_comes_again_before_newer_ones(run: Bench) -> None:
+def test_a_job_whose_lease_ends_comes_again_before_newer_ones(run: Staged) -> None:
     for body in "abc":
         run("mail.put", body)
     assert taken(run, "5") == (1, 1)
     assert taken(run, "60") == (2, 1)
     assert run("mail.renew", 1, 1, "10") == 1
-    run.time_ms += 9_000
+    run.cluster.pass_time(9)
     assert taken(run, "60") == (3, 1)
-    assert isinstance(run("mail.take"), Wait)
-    run.time_ms += 1_000
+    assert run("mail.take") is None
+    run.cluster.pass_time(1)
     assert run("mail.renew", 1, 1, "10") == 0
     assert taken(run, "60") == (1, 2)
     assert run("mail.done", 1, 1) == 0, "it is somebody else's"
     assert run("mail.done", 1, 2) == 1
 
 
-def test_a_job_that_is_done_late_is_not_done_again(run: Bench) -> None:
+def test_a_job_that_is_done_late_is_not_done_again(run: Staged) -> None:
     run("mail.put", "a")
     run("mail.put", "b")
     assert taken(run, "5") == (1, 1)
-    run.time_ms += 5_000
+    run.cluster.pass_time(5)
     assert run("mail.done", 1, 1) == 1
     assert taken(run) == (2, 1)
 
 
-def test_a_job_has_as_many_attempts_as_it_was_given(run: Bench) -> None:
+def test_a_job_has_as_many_attempts_as_it_was_given(run: Staged) -> None:
     run("mail.put", "a", "2")
     assert taken(run) == (1, 1)
     assert run("mail.give_back", 1, 1) == 1
     assert run("mail.give_back", 1, 1) == 0
     assert taken(run, "5") == (1, 2)
     assert run("mail.failures") == []
-    run.time_ms += 5_000
-    assert isinstance(run("mail.take"), Wait)
+    run.cluster.pass_time(5)
+    assert run("mail.take") is None
     assert [job["body"] for job in run("mail.failures")] == ["a"]
     assert run("mail.retry", 1) == 1
     assert run("mail.retry", 1) == 0
     assert taken(run) == (1, 1)
 
 
-def test_a_job_runs_every_so_often_and_missed_runs_are_one(run: Bench) -> None:
+def test_a_job_runs_every_so_often_and_missed_runs_are_one(run: Staged) -> None:
     assert run("schedule.every", "report", "10", "x") == 1
     assert run("schedule.every", "report", "10", "x") == 0, "the next start of the program"
-    assert isinstance(run("schedule.claim"), Wait)
-    run.time_ms += 10_100
+    assert run("schedule.claim") is None
+    run.cluster.pass_time(10.1)
     first = run("schedule.claim")
     assert (first["name"], first["body"]) == ("report", "x")
-    assert isinstance(run("schedule.claim"), Wait), "it is claimed"
-    run.time_ms += 34_900
+    assert run("schedule.claim") is None, "it is claimed"
+    run.cluster.pass_time(34.9)
     assert run("schedule.done", "report", first["due"]) == 1
     assert run("schedule.done", "report", first["due"]) == 0
-    assert isinstance(run("schedule.claim"), Wait)
-    run.time_ms += 5_100
+    assert run("schedule.claim") is None
+    run.cluster.pass_time(5.1)
     gap = datetime.fromisoformat(run("schedule.claim")["due"].replace("Z", "+00:00"))
     gap -= datetime.fromisoformat(first["due"].replace("Z", "+00:00"))
     assert gap == timedelta(seconds=40)
@@ -153,34 +149,34 @@ def test_the_writes_of_a_schedule_keep_their_released_code() -> None:
     }
 
 
-def test_a_run_that_nobody_finishes_comes_again(run: Bench) -> None:
-    at = datetime.fromtimestamp(run.time_ms / 1000 + 5, timezone.utc).isoformat()
+def test_a_run_that_nobody_finishes_comes_again(run: Staged) -> None:
+    at = (run.cluster.now + timedelta(seconds=5)).isoformat()
     run("schedule.at", "once", at)
-    run.time_ms += 5_100
+    run.cluster.pass_time(5.1)
     due = run("schedule.claim", "3")["due"]
-    run.time_ms += 3_100
+    run.cluster.pass_time(3.1)
     assert run("schedule.claim", "3")["due"] == due
     assert run("schedule.done", "once", due) == 1
-    run.time_ms += 3_100
-    assert isinstance(run("schedule.claim"), Wait)
+    run.cluster.pass_time(3.1)
+    assert run("schedule.claim") is None
     assert run("schedule.all") == []
     with pytest.raises(CommandError, match=r"cannot run every 0.0 s"):
         run("schedule.every", "x", "0")
 
 
-def test_jobs_of_a_schedule_are_changed_and_cancelled(run: Bench) -> None:
+def test_jobs_of_a_schedule_are_changed_and_cancelled(run: Staged) -> None:
     run("schedule.every", "a", "10")
     assert run("schedule.every", "a", "20") == 1
     run("schedule.every", "b", "10")
     assert run("schedule.cancel", "b") == 1
     assert run("schedule.cancel", "b") == 0
-    run.time_ms += 10_100
-    assert isinstance(run("schedule.claim"), Wait)
-    run.time_ms += 10_100
+    run.cluster.pass_time(10.1)
+    assert run("schedule.claim") is None
+    run.cluster.pass_time(10.1)
     assert run("schedule.claim")["name"] == "a"
 
 
-def test_a_limit_begins_anew_after_its_time(run: Bench) -> None:
+def test_a_limit_begins_anew_after_its_time(run: Staged) -> None:
     for left in (2, 1, 0):
         use = run("limits.use", "ann", 3, "60")
         assert (use["is_granted"], use["left"]) == (1, left)
@@ -190,11 +186,11 @@ def test_a_limit_begins_anew_after_its_time(run: Bench) -> None:
     assert run("limits.amount", "bob") == 0
     look = declared(run.node.get_handler_func("limits.use")).idle
     assert look(run.node, ["limits.use", "ann", 3, "60"])["left"] == 0, "it needs no entry"
-    run.time_ms += 60_000
+    run.cluster.pass_time(60)
     assert run("limits.use", "ann", 3, "60")["left"] == 2
 
 
-def test_a_quota_is_given_back(run: Bench) -> None:
+def test_a_quota_is_given_back(run: Staged) -> None:
     assert run("limits.use", "disk", 10, None, 8)["seconds"] is None
     assert run("limits.use", "disk", 10, None, 3)["is_granted"] == 0
     assert run("limits.give_back", "disk", 5) == 3
@@ -202,14 +198,14 @@ def test_a_quota_is_given_back(run: Bench) -> None:
     assert run("limits.give_back", "other", 5) == 0
 
 
-def test_watchers_are_told_what_changed_since_they_looked(run: Bench) -> None:
-    assert isinstance(run("config.newer"), Wait)
+def test_watchers_are_told_what_changed_since_they_looked(run: Staged) -> None:
+    assert run("config.newer") == {"version": 0, "values": {}}
     run("config.set", "a", "1")
     run("config.set", "b", "2")
     assert run("config.newer") == {"version": 2, "values": {"a": "1", "b": "2"}}
-    nothing = run("config.newer", 2, "5")
-    assert isinstance(nothing, Wait)
-    assert nothing.otherwise == {"version": 2, "values": {}}
+    before = run.cluster.now
+    assert run("config.newer", 2, "5") == {"version": 2, "values": {}}
+    assert run.cluster.now - before >= timedelta(seconds=5)
     for value in range(5):
         run("config.set", "a", str(value))
     run("config.remove", "b")
@@ -218,7 +214,7 @@ def test_watchers_are_told_what_changed_since_they_looked(run: Bench) -> None:
     assert run("config.newer", 7) == {"version": 8, "values": {"b": None}}
 
 
-def test_a_value_is_set_only_if_nobody_else_has(run: Bench) -> None:
+def test_a_value_is_set_only_if_nobody_else_has(run: Staged) -> None:
     assert run("config.set", "a", "1", 0) == 1
     with pytest.raises(Changed, match="'a' is of version 1, not 0"):
         run("config.set", "a", "2", 0)

@@ -1,0 +1,30 @@
+"""A machine's dicts at level 4, before they acted like Python's."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyraft_fast import Index, Table
+from tests.unit.machines.bench import Bench, machine
+
+FIELDS = {"a": Table[str, int], "b": dict[str, int], "all": dict[str, dict[str, int]]}
+
+
+def filled(**options: Any) -> Bench:
+    run = Bench(machine(FIELDS, {"order": Index("a")}), **options)
+    run(lambda m: (m.a.update(x=2, y=1), m.b.update(z=3)))
+    return run
+
+
+def drain(m: Any) -> int:
+    batch, m.a = m.a, {}
+    m.b.update(batch)
+    return len(batch)
+
+
+def test_an_entry_of_level_4_drains_as_it_did() -> None:
+    assert filled(level=4)(drain) == 0
+
+
+def test_a_loop_of_level_4_goes_through_a_copy() -> None:
+    assert filled(level=4)(lambda m: [m.a.pop(key) for key in m.a]) == [2, 1]

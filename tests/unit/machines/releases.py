@@ -1,0 +1,19 @@
+"""Records and machines that change from one release to the next."""
+
+from __future__ import annotations
+
+from dataclasses import make_dataclass
+from typing import Any
+
+from tests.unit.machines.bench import Bench, machine
+
+
+def account(*fields: Any, **options: Any) -> Any:
+    return make_dataclass("Account", [("cents", int), *fields], **options)
+
+
+def release(before: Bench, fields: dict[str, Any], body: Any = (), **options: Any) -> Bench:
+    """The next version of a machine, with the data of `before` and not yet migrated."""
+    old = before.lineage.newest.shape
+    kind = machine(fields, body, version=old.version + 1, earlier=[old.kind], **options)
+    return Bench(kind, before=before)
