@@ -1,4 +1,4 @@
-"""Changes to a program whose data or log are of level 2 or 3."""
+"""Changes to a program whose data or log are of levels 2 to 4."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ import msgspec
 import pytest
 
 from pyraft_fast import Index, write
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._views import END
 from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.migrations import filled, step, switch
 from tests.unit.machines.releases import account, release
 from tests.unit.machines.seats import First, OldSeat, Second
 
@@ -49,3 +51,15 @@ def test_values_from_level_3_are_completed_before_the_next_migration() -> None:
     assert msgspec.json.decode(old.lineage.entry.encode()).keys() == {"version", "schema", "serial"}
     run = release(old, {"t": dict[str, account(("currency", str, "USD"))]}).migrate()
     assert run(lambda m: m.t["a"].currency) == "EUR"
+
+
+def test_an_item_that_cannot_be_converted_holds_up_only_itself() -> None:
+    run = Bench(Second, before=filled(4), level=4)
+    run(lambda m: m.seats.update(odd=OldSeat(-1)))  # after the rehearsal
+    switch(run)
+    step(run, "convert", "places", END)
+    assert run.command("seats.cents", "s2") == [200]
+    with pytest.raises(CommandError, match=r"to_cents cannot convert seats.places\['odd'\]"):
+        run.command("seats.cents", "odd")
+    run(lambda m: m.places.__delitem__("odd"))
+    assert not run.migrate().lineage.entry.converting

@@ -2,65 +2,22 @@
 
 from __future__ import annotations
 
-import re
 import sys
 import threading
 from collections import Counter, defaultdict, deque
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache, cached_property
 from typing import Any
 
 import pytest
 
-from pyraft_fast import Machine, read, write
+from pyraft_fast import Machine, write
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.library import Library, Stats
-
-
-class Tickets(Machine):
-    sold: dict[str, int]
-    issued = 0
-    last = None
-    _pattern = None
-    FEE = 3
-
-    @write
-    def next(self, name: str) -> Any:
-        before, self.last = self.last, name
-        self.issued += 1
-        self.sold[name] = self.FEE
-        return [self.issued, before]
-
-    @write
-    def fail(self) -> None:
-        self.issued += 1
-        raise ValueError
-
-    @write
-    def stamp(self) -> None:
-        self.last = self.now
-
-    @write
-    def matches(self, text: str) -> bool:
-        if self._pattern is None:
-            self._pattern = re.compile("a+")
-        return bool(self._pattern.match(text))
-
-    @cached_property
-    def total(self) -> int:
-        return sum(self.sold.values())
-
-    @cache  # noqa: B019
-    def count(self) -> int:
-        return len(self.sold)
-
-    @read
-    def sums(self) -> list[int]:
-        return [self.total, self.count()]
+from tests.unit.machines.tickets import Tickets
 
 
 def test_an_attribute_without_an_annotation_is_replicated() -> None:
@@ -70,15 +27,6 @@ def test_an_attribute_without_an_annotation_is_replicated() -> None:
         run.command("tickets.fail")
     assert Bench(Tickets, before=run).command("tickets.next", "b") == [2, "a"]
     assert (Tickets.issued, Tickets.last) == (0, None)
-
-
-def test_an_attribute_stays_in_its_process_below_level_4(caplog: pytest.LogCaptureFixture) -> None:
-    run = Bench(Tickets, level=3)
-    assert [run.command("tickets.next", "a")[0] for _ in range(2)] == [1, 2]
-    assert not run(lambda m: m._fields.data)
-    assert "tickets.next sets Tickets.issued, which is not replicated" in caplog.text
-    run.store.agree(run.store.agreement._replace(level=4))
-    assert run.command("tickets.next", "a") == [1, None]  # as on a node that has restarted
 
 
 def test_an_attribute_that_cannot_be_replicated_is_refused_unless_it_is_private() -> None:

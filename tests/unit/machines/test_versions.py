@@ -21,7 +21,7 @@ from pyraft_fast.testing import Cluster
 from tests import ROOT
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch, text
-from tests.unit.machines.seats import First, OldSeat, Second, Third
+from tests.unit.machines.seats import First, Second, Third
 
 
 def record(*fields: Any) -> Any:
@@ -131,18 +131,6 @@ def test_each_item_is_converted_once_between_commands_and_restarts(level: int) -
         assert run(lambda m: [one.cents for one in m.by_price.values()]) == sorted(model.values())
     assert not run.lineage.entry.converting
     assert run(lambda m: m.places.seconds_left("s0")) == 60
-
-
-def test_an_item_that_cannot_be_converted_holds_up_only_itself() -> None:
-    run = Bench(Second, before=filled(4), level=4)
-    run(lambda m: m.seats.update(odd=OldSeat(-1)))  # after the rehearsal
-    switch(run)
-    step(run, "convert", "places", END)
-    assert run.command("seats.cents", "s2") == [200]
-    with pytest.raises(CommandError, match=r"to_cents cannot convert seats.places\['odd'\]"):
-        run.command("seats.cents", "odd")
-    run(lambda m: m.places.__delitem__("odd"))
-    assert not run.migrate().lineage.entry.converting
 
 
 def test_a_caller_gets_its_own_meaning_or_is_refused() -> None:
