@@ -9,6 +9,7 @@ from copy import copy, deepcopy
 from datetime import datetime, timezone
 from ipaddress import IPv4Address
 from itertools import product
+from math import isnan
 from pathlib import PurePath
 from types import SimpleNamespace
 from typing import Any, Final
@@ -73,7 +74,7 @@ def rank(value: Any) -> Any:
 
 def reach(value: Any, path: list[str]) -> set[Any]:
     """The distinct values of an indexed field, without None and NaN."""
-    if value is None or value != value:
+    if value is None or (type(value) is float and isnan(value)):
         return set()
     if type(value) in (list, tuple, set):
         return {found for one in value for found in reach(one, path)}
@@ -165,6 +166,7 @@ class Plain:
 
     def pass_time(self, seconds: float) -> None:
         """Remove the items that expire, and run the timers that come due."""
+        self._state = apart(self._state)
         rows, timers = self._state.rows, self._state.timers
         for key in [*rows.left]:
             rows.left[key] -= seconds
