@@ -107,6 +107,11 @@ KNOWN: Final = [
         in_key=_is_optional_text,
     ),
     KnownFault(
+        "optional-bytes-key", f"a key of type bytes | None cannot be read back; {VALUES}", "base64",
+        program("bytes | None"), [("write", ["m.a[b'1'] = 1"])],
+        in_key=lambda key: key.form == "union" and key.has("bytes"),
+    ),
+    KnownFault(
         "infinity-inside-a-key", f"infinity in a part of a key becomes null; {VALUES}", "null",
         program("tuple[float, int]"), [("write", ["m.a[inf, 1] = 1"])],
         in_key=_has_float_part,
