@@ -61,4 +61,4 @@ class CallWatch:
             self._send(call._replace(has_crashed=True).encode())
             text = f"pyraft-fast: node {self._driver.raft.nid} died while it ran {call.command}"
             with contextlib.suppress(OSError):
-                print(text, file=sys.stderr, flush=True)
+                sys.stderr.write(f"{text}\n")  # the log went through the serving process

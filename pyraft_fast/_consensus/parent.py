@@ -215,7 +215,7 @@ class ParentPipe(asyncio.BufferedProtocol):
             text = f"{text} [{self._describe()}]"
         self._send(pipe.Fatal(status, text))
         if self._transport is None or self._transport.get_write_buffer_size():
-            print(f"pyraft-fast: {text}", file=sys.stderr, flush=True)  # the pipe is full
+            sys.stderr.write(f"pyraft-fast: {text}\n")  # the pipe is full
 
 
 def _proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:

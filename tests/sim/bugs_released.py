@@ -53,7 +53,11 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "restore-after-a-failover",
         "a restore takes the entries without a session for its own",
-        ("_tools.replay.player:Player._set_up", "return applier", "applier.incarnation = 0\n    return applier"),
+        (
+            "_tools.replay.player:Player._set_up",
+            "track)\n",
+            "track)\n    applier.incarnation = 0\n",
+        ),
     ),
     bug(
         "key-set-in-a-write",

@@ -13,7 +13,7 @@ import pytest
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast.errors import InvariantError, StorageError
 from tests import ROOT
-from tests.sim import Options, Violation, checks, clients, simulate
+from tests.sim import Options, Violation, checks, clients, features, simulate
 from tests.sim.consumers import Consumers
 from tests.sim.disk import PHASES
 from tests.sim.listeners import Listeners
@@ -26,7 +26,7 @@ from tests.sim.watchers import Watchers
 from tests.support.samples import IS_LONG
 from tests.unit.raft.invariants import Broken
 
-SEEDS = 200 if IS_LONG else 15
+SEEDS = 200 if IS_LONG else 10
 CRASHES = {
     *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),
     *(f"power loss {phase} rename" for phase in PHASES),
@@ -49,12 +49,22 @@ def command(*arguments: str, hash_seed: str = "0") -> subprocess.CompletedProces
 
 @pytest.mark.timeout(600)
 def test_seeds_are_clean() -> None:
-    found = command("-m", "tests.sim", "--seeds", str(SEEDS), "--jobs", "2")
+    found = command("-m", "tests.sim", "--seeds", str(SEEDS), "--jobs", "2", "--features", "")
     assert found.returncode == 0, found.stderr
     assert any(line.startswith(f"{SEEDS} seeds, ") for line in found.stdout.splitlines())
     if IS_LONG:  # that many seeds must also draw every kind of fault
         counted = {line[12:] for line in found.stdout.splitlines() if line[:10].strip().isdigit()}
         assert set(FAULTS) | CRASHES <= counted
+
+
+@pytest.mark.parametrize("seed", range(1, 101 if IS_LONG else 5))
+def test_seeds_with_random_features_are_clean(seed: int) -> None:
+    assert simulate(seed, Options(features=None)).features
+
+
+def test_pairs_that_never_met_are_named() -> None:
+    seen = features.pairs(features.FEATURES) - {frozenset(("timers", "users"))}
+    assert features.unseen(seen - features.EXCLUSIVE) == ["timers + users"]
 
 
 def faults_missed(fault: str, wanted: set[str], seeds: int) -> set[str]:

@@ -87,6 +87,7 @@ def _snapshots(service: NodeService) -> dict[str, object]:
     writer = service.saving.writer
     return {
         "saving": writer.busy,
+        "last_save_seconds": service.saving.seconds,
         "last_save_ok": not writer.last_error,
         "last_save_duration_seconds": round(writer.last_seconds) if writer.forks else -1,
         "forks": writer.forks,
@@ -133,7 +134,6 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         callbacks_failed=shard.events.callbacks.failures,
         loading=service.front.gate.loading
         or (service.readiness.is_replaying and not service.availability.is_current),
-        last_save_seconds=service.saving.seconds,
         **_snapshots(service),
         log_commands=shard.applier.commands,
         snapshot_index=service.saving.index,

@@ -46,8 +46,8 @@ cdef class Stage:
     cdef bint _has_room(self) except -1
     @cython.locals(calls=dict)
     cdef bint _start(self, Staged staged) except -1
-    @cython.locals(one=Staged, progress=Progress)
-    cdef _compute(self, Staged staged)
+    @cython.locals(one=Staged)
+    cdef _compute(self, Staged staged, Progress progress)
     cdef _finish(self, Staged staged, Progress progress)
     @cython.locals(place=Py_ssize_t, until=double)
     cdef _run_calls(self, Staged staged, Progress progress)

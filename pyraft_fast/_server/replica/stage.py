@@ -272,7 +272,7 @@ class Stage:
         self._retire()
         flight, until = self._flight, self._owner.monotonic() + SLICE_SECONDS
         if flight and flight[-1].progress is not None:
-            self._compute(flight[-1])
+            self._compute(flight[-1], flight[-1].progress)
         elif flight and flight[-1].parts:
             self._send_part(flight[-1])
         while self._queue and self._has_room():
@@ -320,7 +320,7 @@ class Stage:
             ids = [one.heading.id for one in self._flight if one.heading is not None]
             base = ids[-1] if ids else self._results.state_id
             staged.progress = Progress(calls, base, self._applier.term, self._owner.monotonic())
-            self._compute(staged)
+            self._compute(staged, staged.progress)
         else:
             self._seal(staged, None, 0)
         self._flight.append(staged)
@@ -347,10 +347,9 @@ class Stage:
         self._queue = {key: one for key, one in self._queue.items() if key[:2] != staged.key[:2]}
         self.soon()
 
-    def _compute(self, staged: Staged) -> None:
+    def _compute(self, staged: Staged, progress: Progress) -> None:
         """Run a batch's calls for a time slice. After the last, propose it with their results."""
-        store, reader, progress = self._host.store, self._reader, staged.progress
-        assert progress is not None
+        store, reader = self._host.store, self._reader
         now_ms = reader.read_queue.clock_ms
         # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
         # They can only succeed if they run for the time at which they will be done.

@@ -182,4 +182,7 @@ def test_built_in_reads_change_no_data() -> None:
     for words in lines:
         ReadHandler(reads[words[0]], node.store.tracker, node.store.data)(node, words)
     assert seen(node) == before
-    assert {words[0] for words in lines} == set(reads) - {"raft.state"}  # runs as a machine's read
+    assert {words[0] for words in lines} == set(reads) - {
+        "raft.state",
+        "raft.timers",
+    }  # machines' reads
