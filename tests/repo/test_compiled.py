@@ -44,6 +44,7 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     ],
     "tests/sim/scenarios/test_computed.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_distance.py": ["test_a_scenario_catches_"],
+    "tests/sim/scenarios/test_fatal_errors.py": ["test_an_entry_", "test_consensus_is_not_"],
     "tests/sim/scenarios/test_mixed_settings.py": ["test_a_lease_rests_only_on_what_was_promised"],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
@@ -187,7 +188,8 @@ def test_compiled_modules_pass_the_tests_of_their_sources(part: str) -> None:
 @pytest.mark.timeout(1300)
 def test_compiled_modules_match_their_sources_in_the_simulator() -> None:
     """The runs match step for step, and every step is checked."""
-    words = ("-m", "tests.sim", "--first", "50000", "--seeds", str(SEEDS), "--jobs", "2")
+    words = ("-m", "tests.sim", "--first", "50000", "--seeds", str(SEEDS), "--features", "")
+    words += ("--jobs", "2")
     runs = [run(*words, **{tests.SHIPPED_SIZES: "1", tests.COMPILED: mode}) for mode in ("1", "")]
     for done in runs:
         assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-5000:]

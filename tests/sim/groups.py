@@ -153,10 +153,10 @@ class Pair:
             raise ConnectionRefusedError("refused")
         return Link(self, found.simulation.connections.dial(found), silence)
 
-    def settings(self, **given):
+    def settings(self, *placed, **given):
         number = patches.current().machine.simulation.number
         seeds = ",".join(one.addr for one in self.groups[0].machines.values()) if number else None
-        return Settings(**given, group_count=2, group_number=number, group_seeds=seeds)
+        return Settings(*placed, **given, group_count=2, group_number=number, group_seeds=seeds)
 
     # Clients
 

@@ -38,7 +38,8 @@ ERRORS: Final = (
     "NOPERM",
     "ERR office.misbehave",  # has crashed or hung
     "ERR 'seats.add' of version",  # the caller is too old
-    "ERR The user executing the script",
+    "ERR ACL failure in script",
+    "ERR The user executing the script",  # the same below level 6
 )
 
 

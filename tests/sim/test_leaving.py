@@ -56,10 +56,10 @@ def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.Mon
         if rng.random() < 0.5:
             harness.after(removed_seconds, pause_serving, leaving, rng.uniform(0.0, 0.1))
         scene.until(lambda: len(clients.history) == WRITES)
-        assert set(clients.results) <= {"ok", "failed"}
+        assert not clients.doubts  # except on a node that falls so far behind as to need a snapshot
         scene.until(lambda: leaving.is_gone or simulation.operator.is_settled())
         left = scene.leader()
         scene.until(lambda: left.service.shard.applier.index == left.raft.log.commit)
         for operation in clients.history:
             shown = left.host.store.data["all"].count(operation.argument)
-            assert shown == (operation.outcome.value == "ok"), operation
+            assert shown in {"ok": [1], "failed": [0], "unknown": [0, 1]}[operation.outcome.value]

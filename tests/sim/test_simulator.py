@@ -179,7 +179,7 @@ def test_a_fault_excuses_no_other_stop(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_seed_can_be_replayed() -> None:
-    found = command("-m", "tests.sim", "--replay", "1")
+    found = command("-m", "tests.sim", "--replay", "1", "--features", "timers")
     assert found.returncode == 0, found.stderr
     assert "seed 1: all well" in found.stdout
     assert "leads term" in found.stdout

@@ -23,6 +23,7 @@ from pyraft_fast._consensus.parent import ParentPipe
 from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher
 from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.serving_side import BatchIntake
+from pyraft_fast._consensus.system import OS
 from pyraft_fast._consensus.transport.frames import FrameType
 from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, new_proposal
@@ -302,7 +303,8 @@ class Half(ConsensusNode):
         self._parent = parent
         self._applied = None
         self._identity = Identity(7, ME, "", OWN)
-        self._settings: Any = SimpleNamespace(nid=ME)
+        self._settings: Any = SimpleNamespace(nid=ME, folder="/nowhere")
+        self._system = OS
         self._poller: Any = SimpleNamespace(add_wakeup=idle)  # `Process` reads the wakeup itself
         self._wakeup = -1
         self.dropped = False
@@ -414,6 +416,9 @@ class Process:
 
     def wait(self, _: float) -> int:
         return 0
+
+    def poll(self) -> int:
+        return -9
 
     def how(self) -> str:
         return "killed"

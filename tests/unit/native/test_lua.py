@@ -42,6 +42,9 @@ class Journal:
             raise self.reply
         return self.reply
 
+    def number_word(self, number: float) -> str:
+        return f"{number:.17g}"
+
 
 def made(
     reply: Any = None, memory: int = 16 * MIB, steps: int = 10_000_000, **host: Any

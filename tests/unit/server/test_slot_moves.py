@@ -196,6 +196,7 @@ def test_every_command_on_data_has_a_rule():
         "raft.repair",
         "raft.shutdown",
         "raft.state",
+        "raft.timer",
         "raft.timers",
         "raft.upgrade",
         "script",

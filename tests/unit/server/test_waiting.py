@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 
+import pytest
+
 from pyraft_fast._server.divergence.held_replies import HeldReplies
 from pyraft_fast.errors import ClusterDown
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
@@ -36,25 +38,19 @@ def queue_of(node: FakeNode) -> list[str]:
     return list(node.store.databases.enter(3).data.get("queue", ()))
 
 
-def test_an_element_is_put_back_while_the_node_stops(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "command, reply", [("BLPOP queue 0", ["queue", "x"]), ("BLMOVE queue other LEFT LEFT 0", "x")]
+)
+def test_a_write_under_way_is_answered_while_the_node_stops(
+    tmp_path: Path, command: str, reply: object
+) -> None:
     with running(tmp_path) as node, node.client() as waiter:
-        begin_to_take(node, waiter)
-        stop = threading.Thread(target=node.engine.stop)
-        stop.start()
-        assert waiter.reply().startswith("-TRYAGAIN")
-        node.in_loop(lambda: take(node))
-        stop.join()
-        assert queue_of(node) == ["x"]
-
-
-def test_a_move_that_cannot_be_undone_is_answered_while_the_node_stops(tmp_path: Path) -> None:
-    with running(tmp_path) as node, node.client() as waiter:
-        begin_to_take(node, waiter, "BLMOVE queue other LEFT LEFT 0")
+        begin_to_take(node, waiter, command)
         stop = threading.Thread(target=node.engine.stop)
         stop.start()
         eventually(lambda: service(node).shard.lifecycle.is_stopping)
         node.in_loop(lambda: take(node))
-        assert waiter.reply() == "x"
+        assert waiter.reply() == reply
         stop.join()
 
 
