@@ -21,9 +21,16 @@ class SnapshotLoader:
     ) -> None:  # fmt: skip
         self._loop, self._applier, self._lifecycle = loop, applier, lifecycle
         self._system, self._on_begin, self._on_end = system, on_begin, on_end
+        self._next_step: asyncio.Handle | None = None
 
     def load(self, path: str, consensus: Consensus | None) -> None:
-        """Load a snapshot. `consensus` is the process that offered it."""
+        """Load a snapshot. `consensus` is the process that offered it.
+
+        A restarted consensus process may offer one during a load. That load is then given up, or
+        the data would be a mix of both.
+        """
+        if self._next_step is not None:
+            self._next_step.cancel()
         self._on_begin(path)
         self._step(self._applier.load(path), consensus)
 
@@ -32,7 +39,7 @@ class SnapshotLoader:
         try:
             for _ in steps:
                 if self._system.monotonic() > until:
-                    self._loop.call_soon(self._step, steps, consensus)
+                    self._next_step = self._loop.call_soon(self._step, steps, consensus)
                     return
         except Exception as error:  # half a snapshot must never be served
             self._lifecycle.fail(f"snapshot cannot be loaded: {error or error!r}", 1)

@@ -89,6 +89,24 @@ def test_no_snapshot_is_written_of_half_loaded_data(
         assert len(node.data) == 2000
 
 
+def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
+    tmp_path: Path, file: str, may_end: threading.Event
+) -> None:
+    newer = str(tmp_path / f"raft_1_2_{INDEX + 1}.dat")
+    write_snapshot(newer, Meta(9, INDEX + 1, 1, 1, b"", {}, 1), [("only", PLAIN, "v", None)])
+    slow = [(f"key:{number}", LIST, ["a"], None) for number in range(2000)]  # not loaded in bulk
+    write_snapshot(file, Meta(9, INDEX, 1, 1, b"", {}, len(slow)), slow)
+    with running(tmp_path / "node") as node:
+        install(node, file)
+        shard = service(node).shard
+        node.in_loop(lambda: shard.loader.load(newer, shard.link.process))
+        may_end.set()
+        eventually(lambda: not shard.turn.is_loading)
+        for _ in range(10):  # turns in which the first load would finish
+            node.in_loop(list)
+        assert (node.engine.applied_index, dict(node.data)) == (INDEX + 1, {"only": "v"})
+
+
 def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
     with running(tmp_path, log_max=3) as node:
 
