@@ -18,9 +18,10 @@ RELEASED: Final[list[Bug]] = [
         (
             "_consensus.parent:ParentPipe.fatal",
             "self._exit(pipe.EXIT_FATAL)",
-            "asyncio.get_running_loop().call_later(0.1, self._exit, pipe.EXIT_FATAL)",
+            "self._dispatch = id; asyncio.get_running_loop().call_later(0.1, self._exit, 1)",
         ),
         ("_consensus.driver:Driver._send_synced", "message.index > stable", "False"),
+        seeds=21,
     ),
     bug(
         "swallowed-os-error",
@@ -35,6 +36,7 @@ RELEASED: Final[list[Bug]] = [
             'raise failed("read", snapshot.path, error) from error',
             "raise",
         ),
+        seeds=21,
     ),
     bug(
         "consensus-death-unseen",
@@ -44,11 +46,13 @@ RELEASED: Final[list[Bug]] = [
             "self._receive_all()",
             "return self._receive_all()",
         ),
+        seeds=5,
     ),
     bug(
         "wait-drops-answer",
         "a worker's time runs out while its write takes a job",
         ("_server.clients.waiters:Waits.dismiss", "waiter.is_trying and waiter.row.write", "False"),
+        seeds=1,
     ),
     bug(
         "restore-after-a-failover",
@@ -58,11 +62,13 @@ RELEASED: Final[list[Bug]] = [
             "track)\n",
             "track)\n    applier.incarnation = 0\n",
         ),
+        seeds=8,
     ),
     bug(
         "key-set-in-a-write",
         "a machine's write may change the leader's `node.data`",
         ("machines._computer:MachineComputer.run", "work.notes.seal(copied)", "pass"),
+        seeds=10,
     ),
     bug(
         "repair-behind-a-machine-write",
@@ -85,6 +91,7 @@ RELEASED: Final[list[Bug]] = [
             "if raft.settings_of(nid).priority < raft.config.priority:\n"
             "        raise MembershipError('leadership would return')\n    return peer",
         ),
+        seeds=12,
     ),
     bug(
         "full-node-takes-the-lead",
@@ -96,30 +103,36 @@ RELEASED: Final[list[Bug]] = [
             "NOBODY if self._is_stopgap else raft.config.priority",
             "raft.config.priority",
         ),
+        seeds=4,
     ),
     bug(
         "clock-in-a-handler-costs-a-node",
         "a node stops when a handler has differed on it twice",
         ("_server.divergence.repair:Repair._applied", " and not declaration.culprit", ""),
+        seeds=22,
     ),
     bug(
         "crash-travels",
         "a write that has crashed its node runs unguarded on the next",
         (f"{SUPERVISOR}._id_of", "name, crc32(packb(words[1:]))", "'', 0"),
+        seeds=15,
     ),
     bug(
         "timer-crashes-for-ever",
         "a timer that has crashed its node runs unguarded on the next",
         (f"{SUPERVISOR}._id_of", 'f"the timer for {name}", crc32(packb(words[:2]))', "'', 0"),
+        seeds=2,
     ),
     bug(
         "endless-write",
         "the other nodes do not hear of a write that hangs",
         ("_consensus.call_watch:CallWatch._poll", "self._send(call.encode())", "pass"),
+        seeds=2,
     ),
     bug(
         "slow-timers-hold-all",
         "all due timers run before any other write",
         ("_server.replica.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
+        seeds=5,
     ),
 ]

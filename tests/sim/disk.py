@@ -338,7 +338,8 @@ class FakeDisk:
         trap = self._trap("write", self._name(self.open_files.get(fd)) if self.traps else "")
         file, chunk = self._file(fd), bytes(data)
         if error := self._failure("write", file):
-            self._store(file, self._torn(chunk, offset, 1), offset)  # a part may be stored
+            torn = self._torn(chunk, offset, self.short_write_unit_bytes)
+            self._store(file, torn, offset)  # a part may be stored
             raise error
         if self.capacity is not None:
             chunk = self._fitting(file, chunk, offset)

@@ -428,7 +428,9 @@ class Nemesis:
         machine = self._running()
         if machine is not None:
             process = self.random.choice((machine.serving, machine.child.process))
-            surprises.arm(machine, process, self.random.randint(1, 400))
+            is_shallow = self.random.random() < 0.5
+            calls = self.random.randint(1, 10 if is_shallow else 400)
+            surprises.arm(machine, process, calls, is_shallow)
         return machine is not None
 
     def _full_memory(self) -> bool:

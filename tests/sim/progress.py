@@ -25,7 +25,7 @@ PROBE_SECONDS: Final = 0.2
 STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readiness is fresh
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
-BUSY_SECONDS: Final = 1.0  # in which each node always has a slow write under way
+BUSY_SECONDS: Final = 1.0  # in which each node always has slow writes under way
 # The longest time without a successful probe, where that is less than STUCK_SECONDS.
 OUTAGE_SECONDS: Final = {"hung program": 2.5, "full memory": 1.5}
 
@@ -103,9 +103,10 @@ class Progress:
         simulation.count(f"{name} on a healthy cluster")
         starts = {one: one.starts for one in simulation.members()}
         simulation.nemesis.is_careless = True
-        troubles[name](leader, self.random.choice(others))
-        for machine in (leader, *others) if Office in simulation.classes else ():
+        for machine in (leader, *others) * 2 if Office in simulation.classes else ():
             self._keep_busy(machine, world.now + BUSY_SECONDS)
+            world.run(world.now + 0.01)
+        troubles[name](leader, self.random.choice(others))
         began = self.answered_at = world.now
         while world.now < began + TROUBLE_SECONDS:
             world.run(world.now + PROBE_SECONDS)

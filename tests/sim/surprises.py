@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from types import FrameType
@@ -14,17 +15,22 @@ if TYPE_CHECKING:
     from tests.sim.machine import Machine
 
 PRODUCT: Final = os.path.dirname(pyraft_fast.__file__)
-TEXT: Final = "injected"
+TEXT: Final = "out of memory"
 PATIENCE_SECONDS: Final = 0.3  # tracing is slow, so an idle process is spared
 
 
-def arm(machine: Machine, process: Process, calls: int) -> None:
-    """Make the function call with this number fail. Only one fault can be armed at a time."""
+def arm(machine: Machine, process: Process, calls: int, is_shallow: bool) -> None:
+    """Make the function call with this number fail. Only one fault can be armed at a time.
+
+    With `is_shallow`, only the steps of busy turns count, which are few among all calls.
+    """
     world, nemesis = machine.world, machine.simulation.nemesis
 
     def on_event(frame: FrameType, event: str, _: Any) -> None:
         nonlocal calls
         if event != "call" or world.current is not process or process.is_dead:
+            return
+        if is_shallow and not _is_busy_turn(frame.f_back):
             return
         if _is_product(frame) and _is_product(frame.f_back) and (calls := calls - 1) <= 0:
             if _is_checking(frame) or not nemesis.may_strike:
@@ -32,7 +38,9 @@ def arm(machine: Machine, process: Process, calls: int) -> None:
             machine.was_surprised = True
             machine.log_event("has an exception in %s", frame.f_code.co_name)
             machine.simulation.count("unexpected exception")
-            raise MemoryError(TEXT)  # this also ends the tracing
+            # Either also ends the tracing. No step of a turn expects an error of the system.
+            is_system = is_shallow and process is not machine.serving and world.steps % 2
+            raise OSError(errno.ENOMEM, TEXT) if is_system else MemoryError(TEXT)
 
     def disarm() -> None:
         if sys.getprofile() is on_event:
@@ -40,6 +48,14 @@ def arm(machine: Machine, process: Process, calls: int) -> None:
 
     sys.setprofile(on_event)
     world.harness.after(PATIENCE_SECONDS, disarm)
+
+
+def _is_busy_turn(frame: FrameType) -> bool:
+    """Whether consensus has entries to write there, or serving has some to apply."""
+    name = frame.f_code.co_name
+    if name == "_turn":
+        return bool(getattr(frame.f_locals.get("work"), "entries", None))
+    return name == "drain" and frame.f_locals.get("has_entries", False)
 
 
 def _is_product(frame: FrameType | None) -> bool:
