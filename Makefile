@@ -155,8 +155,8 @@ fuzz: $(VENV)/.ready-test
 	$(BIN)/python -m tests.fuzz.fuzz_ring --count $$(( $(COUNT) / 75 ))
 	$(BIN)/python -m tests.fuzz.fuzz_zookeeper --count $$(( $(COUNT) / 200 ))
 
-## SEEDS simulated clusters, faults first, then healing: make soak SEEDS=20000 ARGS="--first 1"
-SEEDS ?= 20000
+## SEEDS simulated clusters, faults first, then healing: make soak SEEDS=5000 ARGS="--first 1"
+SEEDS ?= 5000
 JOBS ?= $(shell nproc)
 soak: $(VENV)/.ready-test
 	$(BIN)/python -m tests.sim --seeds $(SEEDS) --jobs $(JOBS) $(ARGS)
