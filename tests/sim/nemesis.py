@@ -67,6 +67,7 @@ class Nemesis:
         self.cuts: dict[tuple[str, str], int] = {}
         self.moves = 0
         self.is_careless = True  # calls that crash or hang really do so
+        self.hung_at: dict[Any, float] = {}  # by process
 
     @property
     def may_strike(self) -> bool:
@@ -304,6 +305,7 @@ class Nemesis:
     def node_hangs(self, machine: Machine) -> None:
         """Kill the node after a while, as a liveness probe would."""
         process = machine.serving
+        self.hung_at.setdefault(process, self.world.now)
 
         def probe() -> None:
             if not (process.is_dead or machine.is_held):
