@@ -26,7 +26,7 @@ class CallWatch:
     def __init__(self, mark: Memory, driver: Driver, send: Callable[[bytes], None]) -> None:
         self._mark, self._driver, self._send = mark, driver, send
         self._loop = asyncio.get_running_loop()
-        self._serial = self._term = 0
+        self._serial = self._stuck_serial = self._term = 0
         self._since = 0.0
         self._is_announced = False
         self._poll()
@@ -38,7 +38,11 @@ class CallWatch:
             self._is_announced = True
             RAN.pack_into(self._mark, RAN_AT, call.ran_ms)
             self._send(call.encode())
-            if call.ran_ms >= call.limit_ms + GRACE_MS and self._driver.raft.is_leader:
+            is_stuck = call.ran_ms >= call.limit_ms + GRACE_MS
+            if is_stuck and self._serial != self._stuck_serial:
+                self._stuck_serial = self._serial
+                self._complain(f"is stuck in {call.command}; restart it with kill -9")
+            if is_stuck and self._driver.raft.is_leader:
                 with contextlib.suppress(RaftException):  # it is alone, or has begun already
                     self._driver.raft.transfer(None)
                 self._driver.wake()
@@ -59,6 +63,9 @@ class CallWatch:
         """Name the call that was running, before this process exits too."""
         if (call := self._look()) is not None:
             self._send(call._replace(has_crashed=True).encode())
-            text = f"pyraft-fast: node {self._driver.raft.nid} died while it ran {call.command}"
-            with contextlib.suppress(OSError):
-                sys.stderr.write(f"{text}\n")  # the log went through the serving process
+            self._complain(f"died while it ran {call.command}")
+
+    def _complain(self, text: str) -> None:
+        """Write to standard error, since the log goes through the serving process."""
+        with contextlib.suppress(OSError):
+            sys.stderr.write(f"pyraft-fast: node {self._driver.raft.nid} {text}\n")

@@ -35,6 +35,8 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
 WARN_SECONDS: Final = 10.0  # between errors in the log
+LONG_CALL_MS: Final = 1000  # after which another node's call is logged
+VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
 
 
 class CallSupervisor:
@@ -65,11 +67,17 @@ class CallSupervisor:
             self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
         serial, call = call_mark.read_mark(self._mark)
         SERIAL.pack_into(self._mark, SERIAL_AT, 0)
-        if serial:
+        if serial == VERDICT:
+            self.suspects.report(self._host.nid, call)
+        elif serial:
             self._report(self._host.nid, call._replace(has_crashed=True))
 
     def close(self) -> None:
-        """Unmap the mark."""
+        """Unmap the mark. It keeps the last verdict, in case all nodes are restarted."""
+        verdict = self.suspects.last_verdict()
+        if verdict is not None and not call_mark.read_mark(self._mark)[0]:
+            (command, checksum), is_endless = verdict[0], verdict[1].is_endless
+            LAYOUT.pack_into(self._mark, 0, 1, is_endless, 1, checksum, command.encode(), VERDICT)
         self._mark = bytearray(LAYOUT.size)
 
     # Other nodes
@@ -91,6 +99,9 @@ class CallSupervisor:
                 f"node {nid} ended while it ran {call.command}; that call will be tried in a "
                 "separate process"
             )
+        elif call.ran_ms >= LONG_CALL_MS and self._is_log_due():  # it may keep that node's GIL
+            seconds = call.ran_ms // 1000
+            self._host.log_warn(f"{call.command} has run for {seconds} s on node {nid}")
         self.suspects.report(nid, call)
 
     def second_passed(self) -> None:
@@ -199,7 +210,8 @@ class CallSupervisor:
         except TimeoutError:
             self._close_sandbox()
             if not trial.is_final:
-                self.suspects.acquit_command(call_id[0])
+                if not self.suspects.acquit_command(call_id[0]):
+                    return computer.abort(TryAgain(f"{call_id[0]} may hang, and was not executed"))
                 self.watchdog.begin(True, goes_on=True)  # its time starts over
                 return None
             what = f"did not finish within {trial.seconds:g} s"

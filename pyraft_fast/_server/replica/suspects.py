@@ -21,6 +21,7 @@ from pyraft_fast._serialization import convert, packb
 
 CALL_SECONDS: Final = 86_400.0
 SUSPECT_COMMAND_SECONDS: Final = 10.0
+SUSPECT_COMMAND_CALLS: Final = 100  # that must pass too, or a rare command would go untried
 GUILTY_COMMAND_SECONDS: Final = 600.0
 ENDLESS_LIMIT_SECONDS: Final = 1.0  # for the command of a call that has reached the limit
 QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see `Trial`
@@ -51,12 +52,13 @@ class Suspect:
     is_guilty: bool = False
     is_endless: bool = False
     is_slow: bool = False
+    trials_left: int = 0  # calls of its command
     nid: str = ""  # the node that is still running it, as far as we know
     term: int = -1  # in which that node began; the call is harmless until the next one
 
     def covers_command(self, now: float) -> bool:
-        seconds = GUILTY_COMMAND_SECONDS if self.is_guilty else SUSPECT_COMMAND_SECONDS
-        return now < self.since + seconds
+        is_long = self.is_guilty or self.trials_left > 0
+        return now < self.since + (GUILTY_COMMAND_SECONDS if is_long else SUSPECT_COMMAND_SECONDS)
 
 
 class Suspects:
@@ -78,6 +80,8 @@ class Suspects:
         suspect = Suspect(self._monotonic(), is_slow=call.ran_ms > QUICK_MS_MAX)
         if not call.has_crashed:
             suspect.nid, suspect.term = nid, call.term
+        elif not suspect.is_slow:
+            suspect.trials_left = SUSPECT_COMMAND_CALLS
         self._add(call_id, suspect)
 
     def convict(self, call_id: CallId, is_endless: bool, age_seconds: float = 0.0) -> None:
@@ -89,11 +93,21 @@ class Suspects:
 
     def acquit(self, call_id: CallId) -> None:
         """This very call has passed."""
+        for other, one in self.known.items():
+            one.trials_left -= other[0] == call_id[0]
         self._forget(lambda other, one: other == call_id and not one.is_guilty)
 
-    def acquit_command(self, command: str) -> None:
-        """Its calls cannot be tried in a child."""
-        self._forget(lambda other, one: other[0] == command and not one.is_guilty)
+    def acquit_command(self, command: str) -> bool:
+        """Its calls cannot be tried in a child.
+
+        Returns False, once, if another node was still running one. News of that may be waiting.
+        """
+        running = [one for other, one in self.known.items() if other[0] == command and one.nid]
+        for one in running:
+            one.nid = ""
+        if not running:
+            self._forget(lambda other, one: other[0] == command and not one.is_guilty)
+        return not running
 
     def trial_of(self, call_id: CallId, seconds_max: float) -> Trial | None:
         """None if a call may run in this process."""
@@ -113,6 +127,11 @@ class Suspects:
         """The commands whose calls are all isolated now."""
         now, known = self._monotonic(), [*self.known.items()]  # any thread may ask
         return sorted({call[0] for call, one in known if one.is_guilty and one.covers_command(now)})
+
+    def last_verdict(self) -> tuple[CallId, Suspect] | None:
+        """The guilty call that has failed most recently."""
+        guilty = [pair for pair in self.known.items() if pair[1].is_guilty]
+        return max(guilty, key=lambda pair: pair[1].since, default=None)
 
     def note(self) -> bytes | None:
         """Forget what is too old, and encode the verdicts for other nodes, if there are any."""

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from pyraft_fast import Leases, Machine, Timers, read, write
+from pyraft_fast._server.replica.suspects import SUSPECT_COMMAND_CALLS
 from tests.sim.cluster import Cluster
 
 
@@ -77,6 +78,17 @@ def test_a_bad_call_costs_one_node_however_often_it_is_sent(cluster, how, verdic
     assert "photos.shrink" in cluster.leader().log
 
 
+def test_a_call_that_has_only_begun_to_hang_when_leadership_moves_costs_one_node(cluster):
+    leader, (second, third) = cluster.leader(), cluster.followers()
+    reply = cluster.client(third).send("photos.shrink", "hang")
+    cluster.run(0.3)
+    cluster.client(second).call("raft", "transfer", second.nid)
+    assert reply.error.startswith("TRYAGAIN")
+    cluster.run(0.5)
+    assert "did not finish" in cluster.client(third).send("photos.shrink", "hang").error
+    assert lost(cluster) == [leader]
+
+
 def test_a_verdict_outlasts_the_restart_of_each_node(cluster):
     assert cluster.client(cluster.follower()).send("photos.shrink", "crash").error
     for node in lost(cluster) + cluster.running():
@@ -90,10 +102,30 @@ def test_a_call_whose_caller_died_with_it_is_still_distrusted_much_later(cluster
     leader = cluster.leader()
     cluster.client(leader).send("photos.shrink", "crash")
     cluster.run(30)
-    assert cluster.client().call("photos.shrink", "fine") == 1
-    assert "isolated call" not in cluster.simulation.faults
-    assert "crashed" in cluster.client().send("photos.shrink", "crash").error
+    client = cluster.client(cluster.leader())
+    for count in range(1, SUSPECT_COMMAND_CALLS + 5):
+        assert client.call("photos.shrink", "fine") == count
+    assert cluster.simulation.faults["isolated call"] == SUSPECT_COMMAND_CALLS
+    assert "crashed" in client.send("photos.shrink", "crash").error
     assert lost(cluster) == [leader]
+
+
+def test_a_rare_command_that_crashes_is_distrusted_with_other_arguments_too(cluster):
+    leader = cluster.leader()
+    cluster.client(leader).send("photos.shrink", "crash", 1)
+    cluster.run(12)
+    assert "crashed" in cluster.client().send("photos.shrink", "crash", 2).error
+    assert lost(cluster) == [leader]
+
+
+def test_a_call_that_keeps_the_gil_is_named_although_nobody_repeats_it(cluster, capsys):
+    leader, follower = cluster.leader(), cluster.follower()
+    leader.is_held = True
+    cluster.client(leader).call("config", "set", "raft-write-timeout", 1)
+    cluster.client(leader).send("photos.shrink", "hang")
+    cluster.run(2.5)
+    assert f"photos.shrink has run for 1 s on node {leader.nid}" in follower.log
+    assert capsys.readouterr().err.count("is stuck in photos.shrink") == 1
 
 
 def test_an_innocent_call_passes_once_and_is_trusted_again(cluster):
@@ -123,6 +155,13 @@ def test_a_timer_that_crashes_is_kept_as_failed(size):
         cluster.run_until(lambda: client.call("photos.failures") == 3)
         assert not lost(cluster)
         assert "the timer for photos.shrink crashed" in cluster.leader().log
+
+        for node in cluster.nodes:
+            cluster.stop(node)
+        cluster.wait_ready(*map(cluster.start, cluster.nodes))
+        client = cluster.client()
+        cluster.run_until(lambda: client.call("photos.failures") == 4)
+        assert not lost(cluster)
 
 
 def test_clients_get_their_turn_between_slow_timers_which_keep_their_order(cluster):
