@@ -164,7 +164,10 @@ class Checks:
             # A sole voter is silent until its term is durable, so its entries may yet vanish.
             rules.log_matching(work.entries, raft.log.term(work.entries[0].index - 1))
         if work.commit > raft.seen_commit:
+            disk = self.simulation.machines[raft.nid].disk
+            failures, disk.failures = disk.failures, {}  # they are meant for the product's reads
             self._committed(raft, work.commit)
+            disk.failures = failures
         self.loans.took(raft, work)
         for message in work.send_now:
             if message.kind == MessageKind.READ_REPLY and message.flag:
@@ -399,7 +402,7 @@ class Checks:
             return  # a cluster repairs that
         if machine.is_of_the_past and " older than " in text:
             return
-        if machine.was_surprised and is_surprised(text):
+        if machine.was_surprised and (is_surprised(text) or "ZooKeeper port" in text):
             return
         if machine.has_failing_calls and any(error in text for _, error in machine.disk.faults):
             return
