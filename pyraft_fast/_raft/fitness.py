@@ -1,4 +1,4 @@
-"""What the serving processes have said about themselves, for choosing a leader."""
+"""The serving processes' reports about themselves, for choosing a leader."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class Inspector:
         return damage or missing(reached, next(following, last))
 
     def damage(self, file: BackupFile | EntriesFile) -> str:
-        """What is wrong with a file, or ""."""
+        """Describe the damage to a file, or return "" if it is sound."""
         try:
             found = os.stat(file.path)
         except OSError as error:

@@ -34,7 +34,7 @@ class RestoredTimers:
             yield ALL, PLAIN, True, None
 
     def notice(self) -> str:
-        """What the operator must know once the items are written, or ""."""
+        """A notice for the operator, or "". Call it after the items are written."""
         found = f"The data have {self._count:,} timer{'s' * (self._count != 1)}."
         if self._is_held:
             return (

@@ -170,7 +170,7 @@ class Migration:
                 )
 
     def _remedy(self, name: str) -> str:
-        """What to do about a field whose data the new class cannot read."""
+        """Advice for a field whose data the new class cannot read."""
         if name not in self.release.schema:
             return f"carry it over with @converts, or delete all of it with drops=[{name!r}]"
         how = f"call self.{name}.clear()" if name in self.release.tables else f"set self.{name}"

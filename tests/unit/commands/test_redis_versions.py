@@ -1,4 +1,4 @@
-"""What changed between Redis 7.0 and 7.4 changes here at level 6."""
+"""Commands act as in Redis 7.0 below level 6, and as in 7.4 from that level on."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ class PlainTable(dict[Any, Any]):
 
 
 def rank(value: Any) -> Any:
-    """What an index sorts a value by."""
+    """A value's sort key in an index."""
     if isinstance(value, datetime) and value.tzinfo is not None:
         return value - EPOCH
     if isinstance(value, PurePath | IPv4Address):
@@ -134,7 +134,7 @@ class PlainTimers(dict[str, tuple[float, Any, Any]]):
 
 
 class Plain:
-    """What the machine of a generated program should do."""
+    """The model of a generated program's machine."""
 
     def __init__(self, machine: type) -> None:
         self._indexes = {name: one for name, one in vars(machine).items() if isinstance(one, Index)}
