@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Store
@@ -323,9 +322,7 @@ class Machines:
             handler.__doc__ = method.help
             mark(
                 handler, level=max(rules.DATABASES, release.level),
-                codes=lambda: (
-                    release.shape.code(method), reach_of(method.function, release.shape.kind)
-                ),
+                codes=partial(release.shape.codes, method),
                 may_wait=any(one.waits for one in methods.values()), machine=lineage.name,
                 is_internal=any(one.is_internal for one in methods.values()), source=Source.MACHINE,
             )  # fmt: skip

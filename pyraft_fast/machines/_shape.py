@@ -15,6 +15,7 @@ from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_or
 import msgspec
 
 from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.reach import reach_of
 from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._arguments import ArgumentIntake, intake_of
@@ -141,6 +142,7 @@ class Shape(NamedTuple):
     empties: frozenset[str]  # fields whose default is not declared, but an empty collection
     implicit: dict[str, Form]  # fields without an annotation, which schemas leave out
     timers: Mapping[str, Method]  # the hidden writes that run timers, by field
+    known_codes: dict[str, tuple[int, int]]  # what `codes` has computed, by command
 
     @property
     def version(self) -> int:
@@ -177,6 +179,12 @@ class Shape(NamedTuple):
         parts = [(f"{title}.{name}", "") for name, (_, one) in self.tables.items()
                  if one.kind is bytes]  # fmt: skip
         return parts + [(title, name) for name, one in self.fields.items() if one.kind is bytes]
+
+    def codes(self, method: Method) -> tuple[int, int]:
+        """Both fingerprints of a command. They take milliseconds, so nodes share them."""
+        if method.name not in self.known_codes:
+            self.known_codes[method.name] = self.code(method), reach_of(method.function, self.kind)
+        return self.known_codes[method.name]
 
     def code(self, method: Method) -> int:
         """A fingerprint of a command's code and of the types in the state."""
@@ -264,7 +272,7 @@ def _inspect(kind: type[Machine]) -> Shape:
         setattr(kind, name, place)
     return Shape(
         kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps, table_classes,
-        frozenset(empties), {name: one.form for name, one in implicit.items()}, timers,
+        frozenset(empties), {name: one.form for name, one in implicit.items()}, timers, {},
     )  # fmt: skip
 
 

@@ -21,6 +21,7 @@ from tests.sim import Options, Report, Violation, features, simulate
 from tests.sim.run import KINDS
 
 LINE_SECONDS = 5.0  # between progress lines
+WARM_SEEDS_MIN = 20
 PAIRS_SEEDS_MIN = 500  # in so many seeds, every two features must meet
 
 
@@ -64,13 +65,13 @@ def attempt(options: Options, seed: int) -> Report | str:
 def outcomes(first: int, seeds: int, jobs: int, options: Options) -> Iterator[Report | str]:
     """Yield the outcome of each seed, in any order."""
     numbers = range(first, first + seeds)
+    if seeds >= WARM_SEEDS_MIN:
+        attempt(Options(features=features.CLIENTS), 0)  # fills the caches that workers inherit
     gc.collect()
     gc.freeze()
-    if jobs == 1:
-        yield from map(partial(attempt, options), numbers)
-        return
+    # A worker that exits frees its runs far more quickly than the garbage collector would.
     context = multiprocessing.get_context("fork")
-    with context.Pool(jobs) as pool:
+    with context.Pool(jobs, maxtasksperchild=1) as pool:
         share = max(1, min(10, seeds // (4 * jobs)))
         yield from pool.imap_unordered(partial(attempt, options), numbers, chunksize=share)
 

@@ -63,6 +63,7 @@ _RAFT_LINES: Final = {
     "term": "term",
     "leader_id": "leader_nid",
     "leader_addr": "leader_addr",
+    "leader_busy_with": "leader_busy_with",
     "writes_refused": "writes_refused",
     "commit_index": "commit_index",
     "applied_index": "index",

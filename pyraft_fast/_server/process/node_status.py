@@ -131,6 +131,7 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         output_bytes=stats.bytes_out,
         handlers_failed=sum(shard.rows.failures.values()),
         commands_isolated=shard.supervisor.suspects.guilty_commands(),
+        leader_busy_with=shard.supervisor.suspects.slow_call_on(role.leader_nid),
         callbacks_failed=shard.events.callbacks.failures,
         loading=service.front.gate.loading
         or (service.readiness.is_replaying and not service.availability.is_current),

@@ -26,6 +26,7 @@ GUILTY_COMMAND_SECONDS: Final = 600.0
 ENDLESS_LIMIT_SECONDS: Final = 1.0  # for the command of a call that has reached the limit
 QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see `Trial`
 QUICK_MS_MAX: Final = 500
+REPORT_SECONDS_MAX: Final = 1.0  # a running call is reported ten times as often
 SUSPECTS_MAX: Final = 100  # then the oldest is forgotten
 KIND: Final = "guilty"
 PREFIX: Final = packb([KIND, 0, 0])[:-1]
@@ -127,6 +128,14 @@ class Suspects:
         """The commands whose calls are all isolated now."""
         now, known = self._monotonic(), [*self.known.items()]  # any thread may ask
         return sorted({call[0] for call, one in known if one.is_guilty and one.covers_command(now)})
+
+    def slow_call_on(self, nid: str) -> str:
+        """The command that a node has been running for a while, according to its last report."""
+        now, known = self._monotonic(), [*self.known.items()]
+        for (command, _), one in known:
+            if one.nid == nid != "" and one.is_slow and now - one.since < REPORT_SECONDS_MAX:
+                return command
+        return ""
 
     def last_verdict(self) -> tuple[CallId, Suspect] | None:
         """The guilty call that has failed most recently."""

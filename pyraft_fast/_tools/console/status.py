@@ -79,6 +79,8 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     refusing = {at: why for at, one in infos.items() if (why := one.get("raft_writes_refused"))}
     problems = [f"{address} refuses writes: {why}" for address, why in refusing.items()]
     for one in infos.values():
+        if name := one.get("raft_leader_busy_with"):
+            problems.append(f"all writes wait for a slow call on the leader: {name}")
         if names := one.get("raft_commands_refused"):
             problems.append(
                 f"these commands are refused until all nodes run the same code: {names}"
