@@ -108,9 +108,9 @@ HANDLERS = [
 # -O1, and saves 5 to 15 % of the instructions.
 HOT = {
     "_ahead", "_borrow", "_lua", "_queues", "_quorum", "_rdb", "_resp", "_routing", "_wire",
-    "apply", "connection", "dispatcher", "gate", "origin", "reader", "reply_budget", "row",
-    "driver", "follower", "log", "raft", "reads", "replication",
-    "_runner", "engine", "scripts", "store", "strings", "words",
+    "applier", "bound_command", "connection", "dispatcher", "gate", "origin", "queue", "reader",
+    "driver", "follower", "log", "raft", "reads", "replication", "reply_budget",
+    "runner", "engine", "scripts", "store", "strings", "words",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 

@@ -42,13 +42,13 @@ if TYPE_CHECKING:
     from pyraft_fast._server.tasks.services import Service
     from pyraft_fast.errors import RaftException
     from pyraft_fast.future import Future
-    from pyraft_fast.machines._dict_changes import DictChange
-    from pyraft_fast.machines._feed import Position
-    from pyraft_fast.machines._followers import Change, Changes
-    from pyraft_fast.machines._index import Index, Page
-    from pyraft_fast.machines._machine import Machine, converts, read, write
-    from pyraft_fast.machines._table import Leases, Table
-    from pyraft_fast.machines._timers import Timer, Timers
+    from pyraft_fast.machines._changes import Change, Changes
+    from pyraft_fast.machines._classes.machine import Machine, converts, read, write
+    from pyraft_fast.machines._classes.timers import Timer, Timers
+    from pyraft_fast.machines._feed.dict_changes import DictChange
+    from pyraft_fast.machines._feed.feed import Position
+    from pyraft_fast.machines._indexes.index import Index, Page
+    from pyraft_fast.machines._values.table import Leases, Table
     from pyraft_fast.node import RaftNode
     from pyraft_fast.node import RaftNode as Node
     from pyraft_fast.raft import make_default_node, parse_default_args
@@ -65,13 +65,13 @@ _EXPORTS = {
     "_server.tasks.services": ["Service"],
     "errors": ["RaftException"],
     "future": ["Future"],
-    "machines._dict_changes": ["DictChange"],
-    "machines._feed": ["Position"],
-    "machines._followers": ["Change", "Changes"],
-    "machines._index": ["Index", "Page"],
-    "machines._machine": ["Machine", "converts", "read", "write"],
-    "machines._table": ["Leases", "Table"],
-    "machines._timers": ["Timer", "Timers"],
+    "machines._feed.dict_changes": ["DictChange"],
+    "machines._feed.feed": ["Position"],
+    "machines._changes": ["Change", "Changes"],
+    "machines._indexes.index": ["Index", "Page"],
+    "machines._classes.machine": ["Machine", "converts", "read", "write"],
+    "machines._values.table": ["Leases", "Table"],
+    "machines._classes.timers": ["Timer", "Timers"],
     "node": ["Node", "RaftNode"],
     "raft": ["make_default_node", "parse_default_args"],
 }

@@ -1,7 +1,8 @@
-"""Keeps the paths that internal modules had before 0.5.0, when they got their underscore.
+"""Keeps the paths that internal modules had in earlier releases.
 
-`import pyraft_fast.machines.table` gives the very module `pyraft_fast.machines._table`. A second
-copy would define a second `Table`, which no machine would recognize.
+`import pyraft_fast.machines.table` (0.4) and `pyraft_fast.machines._table` (0.5) give the very
+module `pyraft_fast.machines._values.table`. A second copy would define a second `Table`, which
+no machine would recognize.
 """
 
 from __future__ import annotations
@@ -14,7 +15,27 @@ from importlib.util import find_spec
 from types import ModuleType
 from typing import Any
 
-OLD_PATH = re.compile(r"(pyraft_fast\.(?:client|machines|protocol|testing)\.)([a-z]\w*)")
+OLD_PATH = re.compile(r"(pyraft_fast\.(client|machines|protocol|testing)\.)_?([a-z]\w*)")
+FOLDERS = {
+    "_values": "answer arguments codecs constraints decoders models records table unknown_fields",
+    "_state": "assignments attributes containers overlay views",
+    "_indexes": "entries index indexer",
+    "_classes": "machine savepoints shape timers",
+    "_execution": "patches raised runner",
+    "_feed": "dict_changes feed frozen",
+}
+# All other modules have only gained an underscore.
+NEW_NAMES = {
+    **{("machines", name): f"{at}.{name}" for at in FOLDERS for name in FOLDERS[at].split()},
+    ("machines", "commands"): "_machines",
+    ("machines", "computer"): "_execution.executor",
+    ("machines", "followers"): "_changes",
+    ("machines", "forms"): "_values.value_type",
+    ("machines", "gaps"): "_values.missing_defaults",
+    ("machines", "loops"): "_values.dict_views",
+    ("machines", "state"): "_state.tables",
+    ("client", "line"): "_server_connection",
+}
 
 
 class MovedModules:
@@ -23,7 +44,8 @@ class MovedModules:
     def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
         """The spec of an alias, or None if `name` is not an old path."""
         old = OLD_PATH.fullmatch(name)
-        if old is None or find_spec(new := f"{old[1]}_{old[2]}") is None:
+        new = old and old[1] + NEW_NAMES.get((old[2], old[3]), f"_{old[3]}")
+        if not new or new == name or find_spec(new) is None:
             return None
         loader: Any = self
         return ModuleSpec(name, loader, loader_state=new)

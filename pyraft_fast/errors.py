@@ -40,7 +40,7 @@ def printable(text: str) -> str:
     """Escape line ends, control codes and bytes that are not UTF-8, as `repr` does."""
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 class NeedsServingThread(BaseException):
@@ -75,8 +75,8 @@ def _copy_attributes(source: BaseException, target: BaseException) -> None:
 @lru_cache(maxsize=1024)
 def _slots_of(kind: type) -> list[MemberDescriptorType]:
     """The attributes that are not in `__dict__`, such as an OSError's `errno`."""
-    members = (one for base in kind.__mro__[:-2] for one in vars(base).values())
-    return [one for one in members if isinstance(one, MemberDescriptorType)]
+    members = (member for base in kind.__mro__[:-2] for member in vars(base).values())
+    return [member for member in members if isinstance(member, MemberDescriptorType)]
 
 
 def program_frames(traceback: TracebackType | None) -> TracebackType | None:
@@ -235,8 +235,8 @@ def _blended_text(error: RaftException) -> str:
 
 def _reduce_blended(error: RaftException, ours: type[RaftException], kind: type) -> tuple[Any, ...]:
     """pickle cannot find a blended class by name, so it gets the parts that it can find."""
-    kinds = [one for one in kind.__mro__ if "<locals>" not in one.__qualname__]
-    slots = [one.__name__ for one in _slots_of(kind)]
+    kinds = [cls for cls in kind.__mro__ if "<locals>" not in cls.__qualname__]
+    slots = [slot.__name__ for slot in _slots_of(kind)]
     state = {name: one for name in slots if (one := getattr(error, name, None)) is not None}
     return blend, (ours, str(error), kinds, error.args), state | vars(error)
 

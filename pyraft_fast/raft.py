@@ -57,7 +57,7 @@ from pyraft_fast.common import (
     intcast,
 )
 from pyraft_fast.errors import ConfigError, printable
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
 
 __all__ = [
@@ -131,8 +131,8 @@ def add_default_flags(parser: argparse.ArgumentParser) -> None:
     groups = {title: parser.add_argument_group(title) for title in SECTIONS}
 
     def section(flag: str) -> Any:
-        starts = ((len(one), title) for title in SECTIONS for one in SECTIONS[title]
-                  if flag.startswith(one))  # fmt: skip
+        starts = ((len(prefix), title) for title in SECTIONS for prefix in SECTIONS[title]
+                  if flag.startswith(prefix))  # fmt: skip
         return groups[max(starts)[1]]
 
     with contextlib.suppress(argparse.ArgumentError):  # the program has one of its own
@@ -289,13 +289,13 @@ def _put(args: argparse.Namespace, values: Mapping[str, Any]) -> None:
 
 def _warn_of_neighbours(settings: Settings) -> None:
     """Warn if two listed nodes would need the same port."""
-    listed = {parse_address(one) for one in (settings.addr, *(at for _, at in settings.others))}
-    for one in sorted(listed):
-        if one.port and (above := one._replace(port=one.port + 1)) in listed:
+    listed = {parse_address(text) for text in (settings.addr, *(at for _, at in settings.others))}
+    for member in sorted(listed):
+        if member.port and (above := member._replace(port=member.port + 1)) in listed:
             logging.getLogger(__name__).warning(
                 "%s and %s cannot both run, because a node also uses its port + 1 for other "
                 "nodes; choose ports further apart, such as %d and %d",
-                one, above, one.port, one.port + 10,
+                member, above, member.port, member.port + 10,
             )  # fmt: skip
             return
 
@@ -328,7 +328,9 @@ def _has_no_taker(record: logging.LogRecord) -> bool:
     """Whether the program has no handler for our lines. It may set one up at any time."""
     logger: logging.Logger | None = logging.getLogger(record.name)
     while logger is not None:
-        if not all(_is_ours(one) or type(one) is logging.NullHandler for one in logger.handlers):
+        if not all(
+            _is_ours(handler) or type(handler) is logging.NullHandler for handler in logger.handlers
+        ):
             return False
         logger = logger.parent if logger.propagate else None
     return True

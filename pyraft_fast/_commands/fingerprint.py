@@ -165,7 +165,7 @@ def tree_of(value: FunctionType | type) -> ast.AST | None:
 def first_line(node: ast.stmt | ast.expr) -> int:
     """The first line of a definition, including its decorators."""
     decorators = getattr(node, "decorator_list", [])
-    return int(min([node.lineno, *(one.lineno for one in decorators)]))
+    return int(min([node.lineno, *(decorator.lineno for decorator in decorators)]))
 
 
 def serialized(tree: ast.AST) -> str:
@@ -185,8 +185,8 @@ def _words(node: object) -> Iterator[str]:
             yield from _words(value)
         yield "."
     elif isinstance(node, list):
-        for one in node:
-            yield from _words(one)
+        for child in node:
+            yield from _words(child)
     else:
         yield repr(node)
 
@@ -237,5 +237,5 @@ def _constants(module: str) -> dict[str, ast.AST]:
             continue
         value = node.value
         if value is not None and all(isinstance(part, _LITERALS) for part in ast.walk(value)):
-            found.update((one.id, value) for one in targets if isinstance(one, ast.Name))
+            found.update((target.id, value) for target in targets if isinstance(target, ast.Name))
     return found

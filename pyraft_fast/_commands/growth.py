@@ -67,7 +67,7 @@ def of_text(script: str) -> bool:
     if len(named) != len(_CALL.findall(script)):
         return True  # `redis.call` is aliased, or a command name is computed
     called = [SPECS[name] for name in named if name in SPECS]
-    return any(one.kind == WRITE and one.grows is not False for one in called)
+    return any(spec.kind == WRITE and spec.grows is not False for spec in called)
 
 
 def of_script(context: Context, words: Words) -> bool:

@@ -58,8 +58,8 @@ def reach_of(function: Callable[..., object], machine: type | None = None) -> in
     if not functions or tree_of(functions[0]) is None:
         return 0
     reach = Reach(package((machine or functions[0]).__module__), machine)
-    for one in functions:
-        reach.add_definition(one)
+    for wrapped in functions:
+        reach.add_definition(wrapped)
     owner = getattr(function, "__self__", None if isinstance(function, FunctionType) else function)
     reach.add_value(machine or type(owner))
     return reach.finish() % (2**32 - 1) + 1
@@ -85,9 +85,9 @@ class Reach:
                 text = f"{name} {serialized(Resolver(self, scope, tree).visit(deepcopy(tree)))}"
                 self._checksums.add(zlib.crc32(text.encode("utf-8", "surrogatepass")))
             members, self._members = self._members, []
-            for one in members:
-                is_named = (one[0], one[2].is_record) in self._attributes
-                (self._waiting if is_named else self._members).append(one)
+            for member in members:
+                is_named = (member[0], member[2].is_record) in self._attributes
+                (self._waiting if is_named else self._members).append(member)
         return sum(self._checksums)
 
     def add_attribute(self, name: str, may_be_machine: bool) -> None:
@@ -123,9 +123,9 @@ class Reach:
         if type(value).__name__ == "_lru_cache_wrapper":
             value = value.__wrapped__
         found = unwrapped(value) if type(value) is FunctionType else []
-        for one in value.__mro__ if issubclass(type(value), type) else found:
-            if self.is_own(one.__module__):
-                self.add_definition(one, "" if isinstance(one, type) else name)
+        for base in value.__mro__ if issubclass(type(value), type) else found:
+            if self.is_own(base.__module__):
+                self.add_definition(base, "" if isinstance(base, type) else name)
 
     def add_definition(self, value: FunctionType | type, name: str = "") -> None:
         """Count a function under the name by which it is called, or the members of a class."""
@@ -143,7 +143,7 @@ class Reach:
         # The fields of a machine are stored separately. Those of any other class form one value.
         is_machine = hasattr(kind, "machine_name") or kind in self._machine_bases
         scope = Scope(kind.__module__, is_record=not is_machine)
-        whole: list[Any] = [one.slice for one in tree.bases if isinstance(one, ast.Subscript)]
+        whole: list[Any] = [base.slice for base in tree.bases if isinstance(base, ast.Subscript)]
         if not is_machine:
             whole += [*tree.bases, *tree.keywords, *tree.decorator_list]
         for node in tree.body:
@@ -151,8 +151,8 @@ class Reach:
             if isinstance(node, FUNCTIONS):
                 is_implicit = node.name.startswith("__") and node.name.endswith("__")
                 is_implicit |= not is_machine and any(
-                    ast.unparse(one).rpartition(".")[2] not in CALLED_BY_NAME
-                    for one in node.decorator_list
+                    ast.unparse(decorator).rpartition(".")[2] not in CALLED_BY_NAME
+                    for decorator in node.decorator_list
                 )
                 (self._waiting if is_implicit else self._members).append((node.name, node, scope))
             elif is_machine:
@@ -288,7 +288,7 @@ def _targets(node: ast.AST) -> Iterator[str]:
         yield node.name
     elif isinstance(node, (ast.Assign, ast.AnnAssign, ast.AugAssign)):
         for target in node.targets if isinstance(node, ast.Assign) else [node.target]:
-            yield from (one.id for one in ast.walk(target) if isinstance(one, ast.Name))
+            yield from (child.id for child in ast.walk(target) if isinstance(child, ast.Name))
     elif type(node).__name__ == "TypeAlias":
         yield node.name.id  # type: ignore[attr-defined]
 
@@ -302,8 +302,8 @@ def _globals_of(module: str) -> tuple[dict[str, list[ast.AST]], dict[str, list[t
     for node in _statements(module_tree(module) or ast.Pass()):
         if isinstance(node, ast.ImportFrom) and node.level <= len(parent and parent.split(".")):
             source = resolve_name("." * node.level + (node.module or ""), parent)
-            for one in node.names:
-                imported.setdefault(one.asname or one.name, []).append((source, one.name))
+            for alias in node.names:
+                imported.setdefault(alias.asname or alias.name, []).append((source, alias.name))
         elif (value := getattr(node, "value", None)) is not None:
             for name in _targets(node):
                 assigned.setdefault(name, []).append(value)
@@ -325,9 +325,13 @@ def _class_tree(kind: type) -> ast.ClassDef | None:
         for node in definitions(module_tree(kind.__module__))
         if isinstance(node, ast.ClassDef) and node.name == kind.__name__
     ]
-    functions = [getattr(one, "method", one) for one in vars(kind).values()]
-    lines = {one.__code__.co_firstlineno for one in functions if isinstance(one, FunctionType)}
+    functions = [getattr(member, "method", member) for member in vars(kind).values()]
+    lines = {
+        function.__code__.co_firstlineno
+        for function in functions
+        if isinstance(function, FunctionType)
+    }
     for tree in trees:
-        if any(isinstance(one, FUNCTIONS) and first_line(one) in lines for one in tree.body):
+        if any(isinstance(child, FUNCTIONS) and first_line(child) in lines for child in tree.body):
             return tree
     return trees[-1] if trees else None

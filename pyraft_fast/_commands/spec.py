@@ -320,7 +320,7 @@ def spec_for(
     if own.name:
         return replace(own, alias_of=own.name, level=1, events=None, subcommands={}, **fields)
     if ours is not None:
-        fields |= {one: getattr(ours, one) for one in _INHERITED}
+        fields |= {field: getattr(ours, field) for field in _INHERITED}
         fields["acl"] = " ".join(ours._subjects())
     else:
         words = [f"argument{at}" for at in range(1, min(least, 8) + 1)]
@@ -379,11 +379,11 @@ def _parsed(syntax: str, summary: str, fields: dict[str, Any], parent: str = "")
     least, most = limits_of(arguments)
     fields = {"most": most, "keys": keys_of(arguments), "source": Source.BUILT_IN, **fields}
     passed_on = ("kind", "group", "since", "access", "inline", "harmless", "leaderless")
-    shared = {one: fields[one] for one in passed_on if one in fields}
+    shared = {field: fields[field] for field in passed_on if field in fields}
     shared["acl"] = fields.get("acl") or None
     subcommands = {
-        one.partition(" ")[0].lower(): _parsed(one, text, shared | more, name)
-        for one, text, more in fields.pop("subcommands", ())
+        usage.partition(" ")[0].lower(): _parsed(usage, text, shared | more, name)
+        for usage, text, more in fields.pop("subcommands", ())
     }
     return CommandSpec(
         name=name, least=least, syntax=rest, summary=summary, subcommands=subcommands, **fields

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 import msgspec
 
 from pyraft_fast._commands.state.agreement import MACHINES, Agreement, Meaning
-from pyraft_fast._commands.state.computed import Computer
+from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
@@ -81,7 +81,7 @@ class MigrationHost(Protocol):
 class MachineVersions:
     """The versions of a node's machines, for the serving side. This base class has no machines."""
 
-    computer = Computer()
+    executor = Executor()
 
     def attach(self, cluster: MigrationHost) -> None:
         """The node starts serving."""

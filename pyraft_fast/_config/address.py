@@ -132,7 +132,9 @@ def parse_binds(text: str) -> list[str]:
 
 def main_host(binds: list[str], advertised: str) -> str:
     """Choose the one of `binds` at which other nodes arrive when they dial `advertised`."""
-    hosts = [one.removeprefix(OPTIONAL) for one in sorted(binds, key=lambda one: one[0] == "-")]
+    hosts = [
+        address.removeprefix(OPTIONAL) for address in sorted(binds, key=lambda one: one[0] == "-")
+    ]
     for wanted in (advertised, "::" if ":" in advertised else "0.0.0.0"):
         if wanted in hosts:
             return wanted

@@ -20,7 +20,7 @@ _LOG: Final = "every write is saved in the folder of --dir, so leave it out"
 _SERVICE: Final = "a node runs in the foreground; start it with systemd or another supervisor"
 # Advice for flags of redis-server. It is derived for those named like a setting in CONFIG.
 REDIS_FLAGS: Final = {
-    **{one.config: f"use {one.flag}" for one in SETTINGS.values() if one.config},
+    **{setting.config: f"use {setting.flag}" for setting in SETTINGS.values() if setting.config},
     **dict.fromkeys(("p", "port", "host", "unixsocket"), _PORT),
     **dict.fromkeys(("replicaof", "slaveof"), _JOIN),
     **dict.fromkeys(("appendonly", "appendfilename", "dbfilename", "save"), _LOG),
@@ -35,9 +35,9 @@ REDIS_FLAGS: Final = {
 
 def suggestion(word: str, known: Iterable[str]) -> str:
     """Return "; did you mean ...?" with the closest known word, or "" if none is close."""
-    bare = {one.lstrip("-"): one for one in known}
+    bare = {flag.lstrip("-"): flag for flag in known}
     wanted = word.lstrip("-")
-    longer = [one for one in bare if len(wanted) > 2 and one.startswith(wanted)]
+    longer = [flag for flag in bare if len(wanted) > 2 and flag.startswith(wanted)]
     found = longer or difflib.get_close_matches(wanted, bare, 1, 0.7)
     return f"; did you mean {bare[found[0]]}?" if found else ""
 

@@ -146,7 +146,7 @@ def _output_limits(value: object) -> str:
 def _tls_versions(value: object) -> str:
     """Read versions of TLS. Those before 1.2 are never offered."""
     words = set(_text(value).lower().replace(",", " ").split())
-    wanted = [one for one in TLS_VERSIONS if one.lower() in words]
+    wanted = [version for version in TLS_VERSIONS if version.lower() in words]
     if not wanted or not words <= {"tlsv1", "tlsv1.1", *map(str.lower, TLS_VERSIONS)}:
         raise ConfigError(f"{_shown(value)} is not TLSv1.2, TLSv1.3 or both")
     return " ".join(wanted)
@@ -185,8 +185,10 @@ def _event_letters(value: object) -> str:
     if not set(given) <= set("A" + EVENTS + "nKEm"):
         raise ConfigError("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
     wanted = set(given.replace("A", EVENTS))
-    classes = "A" if wanted.issuperset(EVENTS) else "".join(one for one in EVENTS if one in wanted)
-    return classes + "".join(one for one in "nKEm" if one in wanted)
+    classes = (
+        "A" if wanted.issuperset(EVENTS) else "".join(event for event in EVENTS if event in wanted)
+    )
+    return classes + "".join(letter for letter in "nKEm" if letter in wanted)
 
 
 def _members(value: Any) -> Any:
@@ -218,7 +220,7 @@ def _own_address(value: object) -> str:
 
 def _addresses(value: object) -> str:
     """Read a list of addresses, and write it with commas."""
-    return ",".join(str(parse_address(one)) for one in split_list(_text(value)))
+    return ",".join(str(parse_address(address)) for address in split_list(_text(value)))
 
 
 def _binds(value: object) -> str:
@@ -1025,14 +1027,16 @@ class Settings:
 
     def shown(self) -> dict[str, str]:
         """Return names and values as CONFIG GET shows them."""
-        named = {one.config: one.show(getattr(self, name)) for name, one in SETTINGS.items()}
+        named = {
+            setting.config: setting.show(getattr(self, name)) for name, setting in SETTINGS.items()
+        }
         del named[""]
         named["maxclients"] = str(self.clients_allowed)
         return {**named, "bind": " ".join(self.binds), "port": str(self.port)}
 
     def for_consensus(self) -> dict[str, Any]:
         """Return everything except the clients' password, for msgpack; see `from_serving`."""
-        names = [name for name, one in SETTINGS.items() if not one.secret]
+        names = [name for name, setting in SETTINGS.items() if not setting.secret]
         names += ["cluster_secret", "tls_key_file_pass", "load", "segment_bytes"]
         return {name: getattr(self, name) for name in names}
 
@@ -1050,9 +1054,9 @@ class Settings:
 
 
 SETTINGS: Final[dict[str, Setting]] = {
-    one.name: one.type.__metadata__[0]
-    for one in fields(Settings)
-    if hasattr(one.type, "__metadata__")
+    field.name: field.type.__metadata__[0]
+    for field in fields(Settings)
+    if hasattr(field.type, "__metadata__")
 }
 
 

@@ -71,7 +71,9 @@ def read_directives(file: str) -> list[Directive]:
             if directive.name != "include":
                 found.append(directive)
                 continue
-            folder = next((one.value() for one in reversed(found) if one.name == "dir"), "")
+            folder = next(
+                (directive.value() for directive in reversed(found) if directive.name == "dir"), ""
+            )
             pattern = directive.locate(directive.value(), folder)
             is_pattern = glob.escape(pattern) != pattern and not os.path.exists(pattern)
             for included in sorted(glob.glob(pattern)) if is_pattern else [pattern]:

@@ -345,11 +345,11 @@ class ConsensusNode:
         if self._driver is not None:
             self._driver.set_clock(follows_wall, advance_ms)
 
-    def set_has_waiters(self, is_so: bool) -> None:
+    def set_has_waiters(self, has_waiters: bool) -> None:
         """Set whether clients of this node are waiting for other nodes' writes."""
-        self._publisher.has_waiters = is_so
+        self._publisher.has_waiters = has_waiters
         if self._driver is not None:
-            self._driver.raft.has_waiters = is_so
+            self._driver.raft.has_waiters = has_waiters
 
     def change(self, request_id: int, op: str, nid: str, addr: str) -> None:
         """Change the membership, and answer with DONE."""

@@ -18,7 +18,7 @@ class ThrottledLog:
         """Log `text`, unless it or another message on `topic` was logged recently."""
         now = asyncio.get_running_loop().time()
         self._logged_at = {
-            one: time for one, time in self._logged_at.items() if now - time < self._seconds
+            topic: time for topic, time in self._logged_at.items() if now - time < self._seconds
         }
         if (topic or text) not in self._logged_at:
             self._logged_at[topic or text] = now

@@ -137,7 +137,9 @@ def start_apart(start: Callable[[], T]) -> T:
             started.set_exception(error)
             return
         threads = [
-            one for one in {*threading.enumerate()} - before if one.name.startswith("pyraft")
+            thread
+            for thread in {*threading.enumerate()} - before
+            if thread.name.startswith("pyraft")
         ]
         started.set_result(result)
         for thread in threads:

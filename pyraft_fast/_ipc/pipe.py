@@ -128,7 +128,7 @@ class ClockUpdate(_Message):
 class HasWaiters(_Message):
     """Whether clients wait for other nodes' writes, which makes every commit urgent."""
 
-    is_so: bool
+    has_waiters: bool
 
 
 class ChangeRequest(_Message):

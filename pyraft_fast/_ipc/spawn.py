@@ -255,7 +255,9 @@ def child_environment() -> dict[str, str]:
     environment = {k: v for k, v in os.environ.items() if k not in VARIABLES_DROPPED}
     folders = [folder for folder in sys.path if os.path.isabs(folder)]
     # The child needs these packages too, and we may have found them through a relative path.
-    folders += [os.path.dirname(os.path.abspath(one.__path__[0])) for one in (msgpack, msgspec)]
+    folders += [
+        os.path.dirname(os.path.abspath(package.__path__[0])) for package in (msgpack, msgspec)
+    ]
     environment[boot.PATH_VARIABLE] = os.pathsep.join(folders)
     own = environment.get(TUNABLES_VARIABLE)
     environment[TUNABLES_VARIABLE] = f"{HUGE_PAGES}:{own}" if own else HUGE_PAGES

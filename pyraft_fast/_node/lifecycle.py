@@ -16,6 +16,7 @@ from pyraft_fast._commands.state.view import DataView
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.os_threads import check_host, join_thread, start_apart, start_thread
+from pyraft_fast._server.cluster.roles import LETTERS
 from pyraft_fast._server.process import forks, startup
 from pyraft_fast._server.process.at_exit import stop_with_program
 from pyraft_fast._server.process.engine import Engine
@@ -23,12 +24,11 @@ from pyraft_fast._server.process.exits import Exit, has_log_handler, print_error
 from pyraft_fast._server.process.first_data import keep_first_data
 from pyraft_fast._server.process.signals import on_signals, wait_for_end
 from pyraft_fast._server.relay.shared_node import SharedNode
-from pyraft_fast._server.replica.roles import LETTERS
 from pyraft_fast._server.tasks.services import Services
 from pyraft_fast._server.tasks.supervisor import TaskSupervisor
 from pyraft_fast.errors import NoAnswer, RaftException, StartError
-from pyraft_fast.machines._commands import Machines
-from pyraft_fast.machines._feed import Feed
+from pyraft_fast.machines._feed.feed import Feed
+from pyraft_fast.machines._machines import Machines
 from pyraft_fast.worker.worker import Worker
 
 if TYPE_CHECKING:

@@ -48,7 +48,7 @@ class Contexts:
         self.client = self._context(ssl.PROTOCOL_TLS_CLIENT)
         self._load_certificate(self.server)
         files = [self._cert, self._authority] if self._authority else [self._cert]
-        own, *issuers = (one for file in files for one in file.certificates())
+        own, *issuers = (certificate for file in files for certificate in file.certificates())
         self.expires = _expiry(own, issuers)
         flaws = {
             DATES: _wrong_dates(cert, own),
@@ -202,11 +202,11 @@ def _date(seconds: float) -> str:
 
 def _expiry(certificate: Certificate, others: list[Certificate]) -> float:
     """Return the earliest end in the chain. If an issuer was renewed, its latest end counts."""
-    latest = {one.subject: one for one in sorted(others, key=lambda one: one.not_after)}
+    latest = {other.subject: other for other in sorted(others, key=lambda one: one.not_after)}
     chain = [certificate]
     while len(chain) < CHAIN_LENGTH_MAX and chain[-1].issuer in latest:
         chain.append(latest[chain[-1].issuer])
-    return min(one.not_after for one in chain)
+    return min(certificate.not_after for certificate in chain)
 
 
 def _handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> ssl.SSLError | None:

@@ -38,7 +38,9 @@ class OutcomeFiles:
 
     def __init__(self, folder: str, nid: str, incarnation: int, disk: Disk = OS_DISK) -> None:
         self._folder = folder
-        self.path, self._previous = (names.joined(folder, one) for one in names.outcome_names(nid))
+        self.path, self._previous = (
+            names.joined(folder, name) for name in names.outcome_names(nid)
+        )
         self._salt = incarnation & 0xFFFFFFFF
         self._disk = disk
         self._fd: int | None = None

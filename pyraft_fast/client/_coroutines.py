@@ -30,7 +30,7 @@ from pyraft_fast.client._typed import asking
 from pyraft_fast.errors import ProtocolError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Calls
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._classes.machine import Machine
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -361,7 +361,7 @@ class AsyncClient:
 
     async def _connect(self, group: ClusterState, member: Address, silence: float) -> AsyncLine:
         line = await AsyncLine.open(member, silence, CONNECT_SECONDS, self._cluster.context)
-        self._lines = {one for one in self._lines if one.is_open} | {line}
+        self._lines = {line for line in self._lines if line.is_open} | {line}
         try:
             if self._is_closed:
                 raise ConnectionResetError("this client is closed")

@@ -22,7 +22,9 @@ from pyraft_fast.protocol._failures import Details, imported_class, read_details
 from pyraft_fast.protocol._failures import RemoteTraceback as RemoteTraceback
 
 Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
-FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")  # as `Row.failure` puts it
+FAILED: Final = re.compile(
+    r"handler '[^']*' failed: (\w+): (.*)"
+)  # as `BoundCommand.failure` puts it
 
 
 class HandlerFailed(HandlerError, CommandError):
@@ -32,9 +34,9 @@ class HandlerFailed(HandlerError, CommandError):
 def _ours() -> dict[str, type[RaftException]]:
     """Our classes that have a code word of their own."""
     known: dict[str, type[RaftException]] = {}
-    for one in vars(errors).values():
-        if isinstance(one, type) and issubclass(one, RaftException) and "code" in vars(one):
-            known[one.code] = one
+    for value in vars(errors).values():
+        if isinstance(value, type) and issubclass(value, RaftException) and "code" in vars(value):
+            known[value.code] = value
     del known[errors.Ask.code], known[errors.Moved.code]  # programs may use these codes, too
     return {**known, RaftException.code: CommandError}
 
@@ -45,17 +47,17 @@ OURS: Final = _ours()
 def failures_with(own: Iterable[type[Exception]]) -> Failures:
     """Our classes and the given ones. Raises ConfigError if one reuses a code of ours."""
     failures: dict[str, type[Exception]] = dict(OURS)
-    for one in own:
-        if not (isinstance(one, type) and issubclass(one, Exception)):
-            raise ConfigError(f"{one!r} is not a subclass of Exception")
-        if not issubclass(one, RaftException):
-            failures[f"class {one.__name__}"] = one
-        elif one.code in OURS:
+    for given in own:
+        if not (isinstance(given, type) and issubclass(given, Exception)):
+            raise ConfigError(f"{given!r} is not a subclass of Exception")
+        if not issubclass(given, RaftException):
+            failures[f"class {given.__name__}"] = given
+        elif given.code in OURS:
             raise ConfigError(
-                f"{one.__name__} needs a code of its own: {one.code!r} is one of ours"
+                f"{given.__name__} needs a code of its own: {given.code!r} is one of ours"
             )
         else:
-            failures[one.code] = one
+            failures[given.code] = given
     return failures
 
 
@@ -117,7 +119,7 @@ def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> 
     found = []
     for home, name in names:
         choices = known.get(f"class {name}"), _lookup(home, name), _lookup(module, name)
-        found += [one for one in choices if one is not None][:1]
+        found += [choice for choice in choices if choice is not None][:1]
     return found
 
 
@@ -128,10 +130,10 @@ def _lookup(module: str, name: str) -> type | None:
 
 def _find_class(code: str, module: str) -> type[RaftException] | None:
     """The imported class that declares this code. If there are several, the one in `module`."""
-    found = {one for one in subclasses_of(RaftException) if vars(one).get("code") == code}
+    found = {cls for cls in subclasses_of(RaftException) if vars(cls).get("code") == code}
     if len(found) > 1:
         found -= {errors.Ask, errors.Moved}
     if len(found) > 1:
         home = sys.modules.get(module)
-        found = {one for one in found if getattr(home, one.__name__, None) is one}
+        found = {cls for cls in found if getattr(home, cls.__name__, None) is cls}
     return found.pop() if len(found) == 1 else None

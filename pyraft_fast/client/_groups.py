@@ -49,12 +49,14 @@ class GroupMap:
 
     def learn(self, reply: list[dict[str, Any]]) -> int | None:
         """Take in the reply to RAFT.GROUPS, and return the group of the node that gave it."""
-        self.members = {one["group"]: list(map(parse_address, one["addresses"])) for one in reply}
-        for one in reply:
-            for first, last in one["slots"]:
-                self._owners[first : last + 1] = bytes([one["group"]]) * (last + 1 - first)
+        self.members = {
+            group["group"]: list(map(parse_address, group["addresses"])) for group in reply
+        }
+        for listed in reply:
+            for first, last in listed["slots"]:
+                self._owners[first : last + 1] = bytes([listed["group"]]) * (last + 1 - first)
         self.doubted.clear()
-        group: int | None = next((one["group"] for one in reply if one["is_mine"]), None)
+        group: int | None = next((group["group"] for group in reply if group["is_mine"]), None)
         self._reachable = group or 0
         return group
 

@@ -36,8 +36,8 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Calls, Waiting
-from pyraft_fast.machines._commands import Machines
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._machines import Machines
 from pyraft_fast.protocol._failures import Failure
 
 M = TypeVar("M", bound=Machine)

@@ -303,7 +303,11 @@ class ClusterState:
         parts = [used[at : at + ENDED_AT_ONCE] for at in range(0, len(used), ENDED_AT_ONCE)]
         return [
             encode_command(
-                ["RAFT.END", max(one.until_ms for one in part), *(one.name for one in part)]
+                [
+                    "RAFT.END",
+                    max(session.until_ms for session in part),
+                    *(session.name for session in part),
+                ]
             )
             for part in parts
         ]
@@ -477,4 +481,6 @@ class Operation:
         return self._refusal(f"{what} {why}: it did not happen{last}")
 
     def _refusal(self, text: str) -> RaftException:
-        return next((one for one in SURELY_NOT if isinstance(self._last, one)), ClusterDown)(text)
+        return next((kind for kind in SURELY_NOT if isinstance(self._last, kind)), ClusterDown)(
+            text
+        )

@@ -14,7 +14,6 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._config.address import Address
-from pyraft_fast.client._line import Line
 from pyraft_fast.client._rules import (
     CONNECT_SECONDS,
     GROUPS,
@@ -25,11 +24,12 @@ from pyraft_fast.client._rules import (
     CommandKind,
     Operation,
 )
+from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.client._typed import asking
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Waiting
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._classes.machine import Machine
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -39,7 +39,7 @@ M = TypeVar("M", bound=Machine)
 
 def _raise_if_signalled(error: BaseException) -> None:
     """A time limit's signal handler may raise TimeoutError, which is not a silent node."""
-    handlers = {getattr(signal.getsignal(one), "__code__", None) for one in signal.Signals}
+    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in signal.Signals}
     if any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__)):
         raise error
 
@@ -83,8 +83,10 @@ class Client:
             tls=tls,
             group=group,
         )
-        self._lines: set[Line] = set()  # all connections
-        self._free: defaultdict[ClusterState, list[Line]] = defaultdict(list)  # idle ones, by group
+        self._lines: set[ServerConnection] = set()  # all connections
+        self._free: defaultdict[ClusterState, list[ServerConnection]] = defaultdict(
+            list
+        )  # idle ones, by group
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
         self._is_closed = False
@@ -121,7 +123,7 @@ class Client:
         self._run(("RAFT.CLOCK",), READ, None)
         if not self._cluster.map.is_needed:
             return []
-        return [one["group"] for one in self._run(GROUPS, READ, None)]
+        return [group["group"] for group in self._run(GROUPS, READ, None)]
 
     def stay(self) -> None:
         """Stop failing over: send all further commands, and retries, to the current member."""
@@ -204,7 +206,7 @@ class Client:
             self._free[group].append(line)
         return operation.took(reply, line.member, time.monotonic())
 
-    def _receive(self, group: ClusterState, line: Line, operation: Operation) -> Any:
+    def _receive(self, group: ClusterState, line: ServerConnection, operation: Operation) -> Any:
         while True:
             try:
                 return line.receive(1)[0]
@@ -216,7 +218,7 @@ class Client:
 
     # Connections
 
-    def _line(self, group: ClusterState, seconds: float) -> Line:
+    def _line(self, group: ClusterState, seconds: float) -> ServerConnection:
         """An idle or new connection to the current member."""
         member = self._only or group.current
         with contextlib.suppress(IndexError):
@@ -227,8 +229,8 @@ class Client:
                 self._drop(line)
         return self._connect(group, member, seconds)
 
-    def _connect(self, group: ClusterState, member: Address, seconds: float) -> Line:
-        line = Line(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
+    def _connect(self, group: ClusterState, member: Address, seconds: float) -> ServerConnection:
+        line = ServerConnection(member, min(CONNECT_SECONDS, seconds), self._cluster.context)
         self._lines.add(line)
         try:
             line.limit(min(self.silence, seconds))
@@ -251,7 +253,7 @@ class Client:
             return False
         return True
 
-    def _drop(self, line: Line) -> None:
+    def _drop(self, line: ServerConnection) -> None:
         self._lines.discard(line)
         line.close()
 

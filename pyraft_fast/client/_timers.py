@@ -65,7 +65,7 @@ class Timers:
         timer = _Timer(self.time() + delay, function)
         with self._changed:
             if len(self._heap) >= self._sweep_at:
-                self._heap = sorted(one for one in self._heap if one.function is not None)
+                self._heap = sorted(timer for timer in self._heap if timer.function is not None)
                 self._sweep_at = max(SWEEP_LEAST, 2 * len(self._heap))
             heapq.heappush(self._heap, timer)
             if not self._is_running:

@@ -15,8 +15,8 @@ from pyraft_fast.client._rules import CommandKind
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask
-from pyraft_fast.machines._machine import Machine
-from pyraft_fast.machines._shape import Method, shape_of
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import Method, shape_of
 
 # Words, kind, reply decoder.
 Send = Callable[[list[Any], CommandKind, Callable[[Any], Any]], Future]
@@ -60,7 +60,7 @@ def check_arguments(method: Method, words: list[Any]) -> None:
 
 def written(method: Method, words: list[Any]) -> list[Any]:
     """Encode a call's words. Raises CommandError for a None that would arrive as a string."""
-    defaults = [one.default for one in method.signature.parameters.values()]
+    defaults = [parameter.default for parameter in method.signature.parameters.values()]
     while len(words) > method.least + 1 and words[-1] is None:
         if len(words) > len(method.parameters) + 1 or defaults[len(words) - 2] is not None:
             break

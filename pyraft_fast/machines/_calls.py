@@ -13,9 +13,9 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from pyraft_fast.future import Future
-from pyraft_fast.machines._answer import Answer
-from pyraft_fast.machines._machine import Machine
-from pyraft_fast.machines._shape import Method, shape_of
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import Method, shape_of
+from pyraft_fast.machines._values.answer import Answer
 
 M = TypeVar("M", bound=Machine)
 Ask = Callable[[list[Any]], Future]  # sends the words of a command
@@ -45,7 +45,7 @@ class Calls:
 
 def _call(method: Method, ask: Ask) -> Callable[..., Answer[Any]]:
     name, answer = method.name, method.answer
-    plains = [one.form.plain for one in method.parameters]
+    plains = [parameter.form.plain for parameter in method.parameters]
     count = -1 if method.keywords else len(plains)
 
     def call(*args: Any, **kwargs: Any) -> Answer[Any]:

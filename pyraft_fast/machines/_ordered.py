@@ -12,7 +12,7 @@ from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast.errors import TryAgain, Unavailable, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask, Calls
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._classes.machine import Machine
 
 M = TypeVar("M", bound=Machine)
 

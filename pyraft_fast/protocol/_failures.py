@@ -30,9 +30,9 @@ ITEMS_MAX: Final = 256  # in a list or dict
 DEPTH_MAX: Final = 4
 FRAMES_MAX: Final = 20  # the innermost
 OS_FIELDS: Final = ("errno", "strerror", "filename")  # an OSError keeps them outside `__dict__`
-SCALARS: Final = {one.__name__: one for one in (bytes, date, datetime, timedelta, Decimal, UUID)}
+SCALARS: Final = {kind.__name__: kind for kind in (bytes, date, datetime, timedelta, Decimal, UUID)}
 CONTAINERS: Final[dict[str, Callable[[Any], Any]]] = {
-    one.__name__: one for one in (list, tuple, set, frozenset, dict)
+    kind.__name__: kind for kind in (list, tuple, set, frozenset, dict)
 }
 
 
@@ -113,7 +113,7 @@ def describe(line: str, raised: BaseException) -> Details:
     ]
     return Details(
         line,
-        [(str(one.__module__), one.__qualname__) for one in type(raised).__mro__[:-1]],
+        [(str(cls.__module__), cls.__qualname__) for cls in type(raised).__mro__[:-1]],
         _pack_small(raised.args) or _pack((str(raised),), 0),
         attributes,
         places[-FRAMES_MAX:],
@@ -140,7 +140,7 @@ def _pack(value: Any, depth: int) -> Any:
         return [name, value]
     if CONTAINERS.get(name) is not kind or len(value) > ITEMS_MAX or depth > DEPTH_MAX:
         raise TypeError(name)
-    return [name, [_pack(one, depth + 1) for one in (value.items() if name == "dict" else value)]]
+    return [name, [_pack(item, depth + 1) for item in (value.items() if name == "dict" else value)]]
 
 
 def _unpack(packed: Any) -> Any:
@@ -157,7 +157,9 @@ def read_details(reply: ReplyError) -> tuple[ReplyError, Details | None]:
     try:
         details = msgspec.json.decode(str(reply)[len(CODE) :], type=Details)
         details.args = tuple(_unpack(details.args))
-        details.attributes = {name: _unpack(one) for name, one in details.attributes.items()}
+        details.attributes = {
+            name: _unpack(attribute) for name, attribute in details.attributes.items()
+        }
     except (msgspec.DecodeError, LookupError, TypeError, ValueError, RecursionError):
         return reply, None
     return ReplyError(details.line), details
@@ -173,6 +175,6 @@ def imported_class(module: str, qualname: str) -> type | None:
 
 def subclasses_of(kind: type[ErrorT]) -> Iterator[type[ErrorT]]:
     """All classes that extend an exception class, directly or not."""
-    for one in type.__subclasses__(kind):
-        yield one
-        yield from subclasses_of(one)
+    for subclass in type.__subclasses__(kind):
+        yield subclass
+        yield from subclasses_of(subclass)

@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from pyraft_fast.errors import RaftException
-from pyraft_fast.machines._machine import Machine, read, write
+from pyraft_fast.machines._classes.machine import Machine, read, write
 
 
 @dataclass

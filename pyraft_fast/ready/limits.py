@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pyraft_fast.machines._machine import Machine, read, write
-from pyraft_fast.machines._table import Table
+from pyraft_fast.machines._classes.machine import Machine, read, write
+from pyraft_fast.machines._values.table import Table
 
 
 @dataclass

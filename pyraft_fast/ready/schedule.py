@@ -21,8 +21,8 @@ from typing import Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._machine import Machine, read, write
-from pyraft_fast.machines._table import Table
+from pyraft_fast.machines._classes.machine import Machine, read, write
+from pyraft_fast.machines._values.table import Table
 
 DAY_SECONDS: Final = 86_400
 SLOTS: Final = 10  # per second

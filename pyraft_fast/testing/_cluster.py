@@ -31,8 +31,8 @@ from pyraft_fast.errors import (
 )
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask, Calls
-from pyraft_fast.machines._machine import Machine
-from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._elsewhere import NotRun, elsewhere
 from pyraft_fast.testing._entries import Checkpoint, RecordedEntries
@@ -96,7 +96,7 @@ class Cluster:
 
     def _is_used(self, name: str) -> bool:
         """Whether the log has a command."""
-        return any(one.name == name for one in self._history.done)
+        return any(step.name == name for step in self._history.done)
 
     @contextlib.contextmanager
     def _working(self) -> Iterator[None]:
@@ -230,7 +230,7 @@ class Cluster:
         with self._working():
             at = self._replicas.index(self._leader)
             order = self._replicas[at + 1 :] + self._replicas[: at + 1]
-            self._lead(next((one for one in order if not one.is_cut), self._leader))
+            self._lead(next((replica for replica in order if not replica.is_cut), self._leader))
 
     def _lead(self, leader: InProcessReplica) -> None:
         self._leader = leader
@@ -243,22 +243,22 @@ class Cluster:
     def _assign_roles(self) -> None:
         """A node without a majority knows no leader, as a real one does after a moment."""
         leader = self._leader.node
-        for one in self._replicas:
-            is_served = self._has_majority and not one.is_cut
-            role = "leader" if one is self._leader else "follower"
-            one.role = one.role._replace(
+        for replica in self._replicas:
+            is_served = self._has_majority and not replica.is_cut
+            role = "leader" if replica is self._leader else "follower"
+            replica.role = replica.role._replace(
                 role=role if is_served else "candidate",
                 term=self._term,
                 leader_nid=leader.nid if is_served else "",
                 leader_addr=leader.addr if is_served else "",
             )
-            one.serve(is_served)
-        for one in self._replicas:
-            one.stage.lead(one.role.role == "leader")
-            one.timers.lead(one.role.role == "leader")
-        for one in self._replicas:
-            if one.proposer.oldest_staged:
-                one.proposer.resend()
+            replica.serve(is_served)
+        for replica in self._replicas:
+            replica.stage.lead(replica.role.role == "leader")
+            replica.timers.lead(replica.role.role == "leader")
+        for replica in self._replicas:
+            if replica.proposer.oldest_staged:
+                replica.proposer.resend()
 
     @contextlib.contextmanager
     def cut(self, node: int, *more: int) -> Iterator[None]:
@@ -268,15 +268,15 @@ class Cluster:
         """
         chosen = [self._replica(number) for number in (node, *more)]
         with self._working():
-            for one in chosen:
-                one.is_cut = True
+            for replica in chosen:
+                replica.is_cut = True
             self._reach()
         try:
             yield
         finally:
             with self._working():
-                for one in chosen:
-                    self._now(one).is_cut = False
+                for replica in chosen:
+                    self._now(replica).is_cut = False
                 self._reach()
 
     def _replica(self, number: int) -> InProcessReplica:
@@ -286,7 +286,7 @@ class Cluster:
 
     @property
     def _has_majority(self) -> bool:
-        return 2 * sum(not one.is_cut for one in self._replicas) > len(self._replicas)
+        return 2 * sum(not replica.is_cut for replica in self._replicas) > len(self._replicas)
 
     def _reach(self) -> None:
         """Adjust to a change in which nodes are reachable."""
@@ -320,7 +320,7 @@ class Cluster:
                 self._migrate()
             self.check()
             names = {kind.machine_name: kind for kind in machines}
-            known = [names.pop(one.machine_name, one) for one in self._program.machines]
+            known = [names.pop(machine.machine_name, machine) for machine in self._program.machines]
             base = self._write_snapshot()._replace(done=0)
             self._entries = RecordedEntries(base, self._leader.applier.index)
             self._history, self._snapshot = History(), base
@@ -413,7 +413,7 @@ class Cluster:
 
     def transfer(self, nid: str) -> bool:
         """Make a node the leader, or the next one. Raises RaftException."""
-        chosen = next((one for one in self._replicas if one.node.nid == nid), None)
+        chosen = next((replica for replica in self._replicas if replica.node.nid == nid), None)
         if not self._has_majority:
             raise ClusterDown("there is no leader to hand over")
         if not nid:
@@ -465,7 +465,7 @@ class Cluster:
 
     def _deliver(self) -> None:
         """Apply the log on every reachable node."""
-        others = (one for one in self._replicas if one is not self._leader)
+        others = (replica for replica in self._replicas if replica is not self._leader)
         for replica in (self._leader, *others):  # the leader first: the test sees its errors
             if not replica.is_cut:
                 for record in self._entries.after(replica.applier.index):
@@ -475,9 +475,9 @@ class Cluster:
         """Run until nothing is left to do at the current time."""
         self._deliver()
         self._timeline.run()
-        while any(one.dirty for one in self._replicas):
-            for one in self._replicas:
-                one.settle()
+        while any(replica.dirty for replica in self._replicas):
+            for replica in self._replicas:
+                replica.settle()
             self._timeline.run()
         ended, self._history.ended = self._history.ended, None
         if ended is not None:
@@ -491,8 +491,8 @@ class Cluster:
         Raises Differs, an AssertionError. The fixture does this after each test.
         """
         with self._working():
-            for one in self._replicas:
-                one.is_cut = False
+            for replica in self._replicas:
+                replica.is_cut = False
             self._deliver()
             self._replay()
         if self._history.differences:
@@ -536,9 +536,9 @@ class Cluster:
     def close(self) -> None:
         """End the waits of other threads, restore replaced nodes, and remove the snapshots."""
         with self._working():
-            for one in self._replicas:
-                one.node.shutdown()
-                one.waits.end_all(ClusterDown("the test cluster was closed"))
+            for replica in self._replicas:
+                replica.node.shutdown()
+                replica.waits.end_all(ClusterDown("the test cluster was closed"))
             while self._restores:
                 self._restores.pop()()
             self._held.clear()

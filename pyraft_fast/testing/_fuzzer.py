@@ -11,9 +11,9 @@ from hypothesis import HealthCheck, Phase, Verbosity, given, seed, settings
 from hypothesis import strategies as st
 
 from pyraft_fast.errors import CommandError, HandlerError, RaftException
-from pyraft_fast.machines._answer import Answer
-from pyraft_fast.machines._machine import Machine
-from pyraft_fast.machines._shape import Method, Parameter, shape_of
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
+from pyraft_fast.machines._values.answer import Answer
 from pyraft_fast.testing._cluster import Cluster
 from pyraft_fast.testing._steps import ClusterEvent, CommandStep, Step, test_of
 from pyraft_fast.testing._values import Own, Strategy, values_of
@@ -43,9 +43,9 @@ def commands(
     name, a field name or a type: `{"amount": st.integers(1, 5)}`.
     """
     own = values or {}
-    methods = [(kind, *one) for kind in machines for one in shape_of(kind).methods.items()]
-    writes = [_calls(*one, own) for one in methods if one[2].is_write]
-    reads = [_calls(*one, own) for one in methods if not one[2].is_write]
+    methods = [(kind, *method) for kind in machines for method in shape_of(kind).methods.items()]
+    writes = [_calls(*method, own) for method in methods if method[2].is_write]
+    reads = [_calls(*method, own) for method in methods if not method[2].is_write]
     steps = st.one_of(*writes * WRITES_FOR_ONE, *reads, st.sampled_from(EVENTS))
     # hypothesis makes lists of about five elements, too few for many bugs, so we join several.
     parts = [st.lists(steps, max_size=steps_max // PARTS) for _ in range(PARTS)]
@@ -54,7 +54,7 @@ def commands(
 
 def _calls(kind: type[Machine], name: str, method: Method, own: Own) -> Strategy:
     """Calls of one command, with any number of its optional arguments."""
-    known = [_arguments(method, one, own) for one in method.parameters]
+    known = [_arguments(method, parameter, own) for parameter in method.parameters]
     args: Strategy = st.one_of(
         *(st.tuples(*known[:count]) for count in range(method.least, len(known) + 1))
     )
@@ -114,9 +114,9 @@ def fuzz(
                     if isinstance(answer, Answer) and isinstance(step, CommandStep):
                         waiting.append(answer)
                         done[-1] = step._replace(is_waiting=True)
-                    for one in [one for one in waiting if one.done()]:
-                        waiting.remove(one)
-                        _try(one.get, raises)
+                    for future in [future for future in waiting if future.done()]:
+                        waiting.remove(future)
+                        _try(future.get, raises)
                     if invariant is not None and invariant(cluster) is False:
                         raise AssertionError("the invariant does not hold")
         except Exception as error:

@@ -15,7 +15,7 @@ from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._serialization import packb, unpackb
-from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 from pyraft_fast._tools.replay.tracer import Function
@@ -69,7 +69,9 @@ class History:
         """The error that a client gets for a handler's exception, which becomes its cause."""
         if not isinstance(error, (Exception, SystemExit)):
             self.ended = error  # meant for the test run, not for the handler
-        known = Row(name, str, 1, UNLIMITED, {name: 1})  # counts as seen, so it is not logged
+        known = BoundCommand(
+            name, str, 1, UNLIMITED, {name: 1}
+        )  # counts as seen, so it is not logged
         return known.failure(error)
 
 
@@ -82,7 +84,7 @@ class Recorder:
         self._where = where
         self.number = number  # of the next command
 
-    def watch(self, row: Row) -> Function:
+    def watch(self, row: BoundCommand) -> Function:
         """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
         if row.name == ONCE:  # the write that it wraps is recorded
             return row.perform
@@ -100,8 +102,8 @@ class Recorder:
 
         return run
 
-    def _run(self, row: Row, node: Any, words: list[Any]) -> Any:
-        """Like `Row.perform`, with the history's report of an exception."""
+    def _run(self, row: BoundCommand, node: Any, words: list[Any]) -> Any:
+        """Like `BoundCommand.perform`, with the history's report of an exception."""
         try:
             return row.function(node, words)
         except RaftException as error:
@@ -115,7 +117,7 @@ class Recorder:
             return {EVERYTHING: (b"", None)}, []
         store, changed = self._store, set(keys[0])
         held = {key: held_by(store, key) for key in keys[0]}
-        return held, [key for one in touching.stores for key in last_keys(one, changed)]
+        return held, [key for store in touching.stores for key in last_keys(store, changed)]
 
 
 def last_keys(store: Store, changed: set[Any]) -> list[Any]:

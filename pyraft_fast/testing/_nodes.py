@@ -12,8 +12,8 @@ from pyraft_fast._native import _entry
 from pyraft_fast.errors import ConfigError, NoAnswer, RaftException, StartError
 from pyraft_fast.future import Future
 from pyraft_fast.log import LogItem
-from pyraft_fast.machines._followers import Changes, Condition
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._changes import Changes, Condition
+from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
 
 M = TypeVar("M", bound=Machine)
@@ -122,7 +122,7 @@ def handlers_of(node: RaftNode) -> dict[str, Any]:
 
 def become(node: RaftNode, other: RaftNode) -> None:
     """Make `node` another name for `other`, including its methods that are already bound."""
-    vars(node).update((name, one) for name, one in vars(other).items() if name not in KEPT)
+    vars(node).update((name, value) for name, value in vars(other).items() if name not in KEPT)
 
 
 def stand_in(real: RaftNode, simulated: RaftNode) -> Callable[[], None]:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from pyraft_fast._commands.table import CALLBACKS, check_entry
 from pyraft_fast.errors import ConfigError, RaftException
-from pyraft_fast.machines._machine import Machine
+from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.node import RaftNode
 from pyraft_fast.testing._importer import MAIN, find, load
 from pyraft_fast.worker.base_worker import BaseWorker
@@ -37,7 +37,7 @@ def place_of(value: Any) -> Location:
     module = sys.modules.get(str(getattr(value, "__module__", "")))
     name = str(getattr(value, "__qualname__", ""))
     if module is not None and find(module, name) is not value:
-        name = next((name for name, one in vars(module).items() if one is value), "")
+        name = next((name for name, member in vars(module).items() if member is value), "")
     file = getattr(module, "__file__", None)
     if module is None or file is None or not name:
         shown = getattr(value, "__qualname__", None) or repr(value)
@@ -92,7 +92,7 @@ class ProgramCode(MutableMapping[str, Any]):
 
     def _commands(self) -> Iterator[tuple[str, Any]]:
         """The entries that are not callbacks."""
-        return ((name, one) for name, one in self._entries.items() if name not in CALLBACKS)
+        return ((name, entry) for name, entry in self._entries.items() if name not in CALLBACKS)
 
     @classmethod
     def found(cls, machines: Any, handlers: Any) -> ProgramCode:

@@ -20,24 +20,24 @@ from pyraft_fast._commands.state.computed import Result
 from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._native._entry import header
+from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection_commands import COMMANDS
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.cluster.roles import LETTERS, NO_ROLE
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.link.members import MemberInfo, Members
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.node_status import gather
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.members import MemberInfo, Members
-from pyraft_fast._server.replica.origin import Origin
-from pyraft_fast._server.replica.propose import SWEEP_SECONDS, Proposer
-from pyraft_fast._server.replica.reader import Reader
-from pyraft_fast._server.replica.reads import ReadQueue
-from pyraft_fast._server.replica.roles import LETTERS, NO_ROLE
-from pyraft_fast._server.replica.row import UNLIMITED, Row
-from pyraft_fast._server.replica.rows import Rows
-from pyraft_fast._server.replica.stage import Stage
-from pyraft_fast._server.replica.timers import TimerDriver
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.stage.stage import Stage
+from pyraft_fast._server.stage.timers import TimerDriver
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
+from pyraft_fast._server.writes.propose import SWEEP_SECONDS, Proposer
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.replay.tracer import Tracer
@@ -112,7 +112,7 @@ class SameProgram(Versions):
 
     def is_computed(self, offset: int, name: str) -> bool:
         """See `Versions`."""
-        is_ours = offset == SYSTEM_OFFSET or unpinned(name.lower()) in self.computer.codes
+        is_ours = offset == SYSTEM_OFFSET or unpinned(name.lower()) in self.executor.codes
         return is_ours and super().is_computed(offset, name)
 
     def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
@@ -129,7 +129,7 @@ class SameProgramOnce(Once):
         return super()._limits_of(word) if str(word).lower() in SPECS else (0, UNLIMITED)
 
 
-class ReportingRows(Rows):
+class ReportingRows(DispatchTable):
     """Rows that report exceptions from read handlers in the same way as those from writes."""
 
     history: History
@@ -188,8 +188,8 @@ class SimulatedEngine(Engine):
             "role": role.role, "state": LETTERS.get(role.role, "c"), "term": role.term,
             "index": index, "commit_index": index, "cluster": CLUSTER, "serving": role.serving,
             "leader_nid": role.leader_nid, "leader_addr": role.leader_addr,
-            "members": [{"nid": one.nid, "addr": one.addr, "role": one.role} for one in members],
-            "voters": [one.nid for one in members], "learners": [],
+            "members": [member._asdict() for member in members],
+            "voters": [member.nid for member in members], "learners": [],
         }  # fmt: skip
 
     @property
@@ -219,7 +219,9 @@ class SimulatedEngine(Engine):
         reply = Reply(self.log, (name,))
 
         def begin(replica: InProcessReplica) -> None:
-            row = Row(name, lambda node, words: function(), 1, UNLIMITED, replica.rows.failures)
+            row = BoundCommand(
+                name, lambda node, words: function(), 1, UNLIMITED, replica.rows.failures
+            )
             row.read = True
             waiting = replica.waits.begin(row, [name], 0)
             reply.follow(waiting, lambda value: value)
@@ -421,7 +423,7 @@ class InProcessReplica:
 
     def run_call(self, calls: list[list[Any]], place: int, failure: Function) -> Result:
         """See `StageOwner`."""
-        return self.applier.results.computer.run(calls[place], failure)
+        return self.applier.results.executor.run(calls[place], failure)
 
     def end_calls(self) -> None:
         """See `StageOwner`."""

@@ -30,14 +30,14 @@ class Differs(AssertionError):
 def text_of(history: History, plain_bytes: PlainBytes) -> str:
     """The report, with the first difference for each command name."""
     first: dict[str, Difference] = {}
-    for one in sorted(history.differences, key=lambda one: one.number):
-        first.setdefault(one.before.name, one)
+    for found in sorted(history.differences, key=lambda one: one.number):
+        first.setdefault(found.before.name, found)
     lines = ["the nodes ended up with different data:"]
-    for one in [*first.values()][:SHOWN_MAX]:
-        parts = [*_parts(one, plain_bytes)]
+    for found in [*first.values()][:SHOWN_MAX]:
+        parts = [*_parts(found, plain_bytes)]
         more = f"; and {len(parts) - PARTS_MAX} more" if len(parts) > PARTS_MAX else ""
-        lines.append(f"  {one.before.name} {'; '.join(parts[:PARTS_MAX])}{more}")
-        lines.append(f"    command {one.number}: {command_line(history.words[one.number])}")
+        lines.append(f"  {found.before.name} {'; '.join(parts[:PARTS_MAX])}{more}")
+        lines.append(f"    command {found.number}: {command_line(history.words[found.number])}")
     if len(first) > SHOWN_MAX:
         lines.append(f"  and {', '.join([*first][SHOWN_MAX:])}")
     return "\n".join([*lines, ADVICE])

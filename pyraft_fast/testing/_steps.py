@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from pyraft_fast.machines._machine import Machine
-from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing._cluster import Cluster
 
 
@@ -31,7 +31,10 @@ class CommandStep(NamedTuple):
     def __repr__(self) -> str:
         calls = "cluster.later" if self.is_waiting else "cluster"
         args, named = self._arguments()
-        texts = [*map(code_of, args), *(f"{name}={code_of(one)}" for name, one in named.items())]
+        texts = [
+            *map(code_of, args),
+            *(f"{name}={code_of(value)}" for name, value in named.items()),
+        ]
         return f"{calls}[{self.machine.__name__}].{self.name}({', '.join(texts)})"
 
     def _arguments(self) -> tuple[tuple[Any, ...], dict[str, Any]]:
@@ -81,8 +84,8 @@ def code_of(value: Any) -> str:
 def fields_of(kind: type) -> list[str]:
     """The constructor fields of a dataclass or struct."""
     if dataclasses.is_dataclass(kind):
-        return [one.name for one in dataclasses.fields(kind) if one.init]
-    return [one.name for one in msgspec.structs.fields(kind)]
+        return [field.name for field in dataclasses.fields(kind) if field.init]
+    return [field.name for field in msgspec.structs.fields(kind)]
 
 
 def test_of(steps: Iterable[Step]) -> str:

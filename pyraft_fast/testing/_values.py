@@ -92,11 +92,11 @@ def _built(kind: Any, own: Own) -> Strategy:
     if dataclasses.is_dataclass(kind):
         missing = dataclasses.MISSING
         known = [
-            (one.name, one.default is missing is one.default_factory)
-            for one in dataclasses.fields(kind) if one.init
+            (field.name, field.default is missing is field.default_factory)
+            for field in dataclasses.fields(kind) if field.init
         ]  # fmt: skip
     else:
-        known = [(one.name, one.required) for one in msgspec.structs.fields(kind)]
+        known = [(field.name, field.required) for field in msgspec.structs.fields(kind)]
     needed = {name: own.get(name, values_of(hints[name], own)) for name, is_needed in known
               if is_needed}  # fmt: skip
     others = {name: own.get(name, values_of(hints[name], own)) for name, is_needed in known
@@ -107,13 +107,13 @@ def _built(kind: Any, own: Own) -> Strategy:
 
 def _limited(kind: Any, plain: Any, own: Own) -> Strategy:
     """Values that satisfy the constraints in `msgspec.Meta`."""
-    metas = [one for one in get_args(kind)[1:] if isinstance(one, msgspec.Meta)]
+    metas = [meta for meta in get_args(kind)[1:] if isinstance(meta, msgspec.Meta)]
     found = values_of(plain, own)
     if plain is int and metas:
-        least = [one.ge for one in metas if one.ge is not None]
-        least += [one.gt + 1 for one in metas if one.gt is not None]
-        most = [one.le for one in metas if one.le is not None]
-        most += [one.lt - 1 for one in metas if one.lt is not None]
+        least = [meta.ge for meta in metas if meta.ge is not None]
+        least += [meta.gt + 1 for meta in metas if meta.gt is not None]
+        most = [meta.le for meta in metas if meta.le is not None]
+        most += [meta.lt - 1 for meta in metas if meta.lt is not None]
         found |= st.integers(*(limit if limit is None else int(limit) for limit in (
             max(least, default=None), min(most, default=None)
         )))  # fmt: skip

@@ -203,4 +203,6 @@ class MergedWorker(Worker):
     def callbacks(self, name: str) -> list[Callable[..., Any]]:
         """The user's own callbacks if there are any, else those of every merged worker."""
         own = super().callbacks(name)
-        return own or [one for worker in self.worker_list for one in worker.callbacks(name)]
+        return own or [
+            callback for worker in self.worker_list for callback in worker.callbacks(name)
+        ]

@@ -16,7 +16,7 @@ from tests.e2e.cluster import Cluster, Node, cluster, eventually
 PROGRAM = """
 import json, os, threading
 from pyraft_fast import Machine, raft, write
-from pyraft_fast.machines._table import Table
+from pyraft_fast.machines._values.table import Table
 
 class Stock(Machine):
     amounts: Table[str, int]

@@ -2,7 +2,7 @@
 
 import time
 
-from pyraft_fast._server.replica.clocks import MOVED_MS
+from pyraft_fast._server.cluster.clocks import MOVED_MS
 from tests.e2e.cluster import eventually
 
 

@@ -75,7 +75,7 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
     "machines": ["tests/unit/machines/test_programs.py"] * IS_LONG,
     "scenarios": ["tests/sim/scenarios"],
     "serving": [
-        "tests/unit/server/test_turn.py",
+        "tests/unit/server/shard/test_turn.py",
         *(
             f"tests/unit/server/test_{name}.py"
             for name in (

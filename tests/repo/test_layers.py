@@ -96,6 +96,7 @@ BACKWARDS: dict[str, tuple[set[str], str]] = {
 }  # fmt: skip
 
 
+ON_A_SYSTEM = {"apply", "cluster", "dispatch", "memory", "reads", "shard", "stage", "writes"}
 SOCKETS: set[str] = {"socket", "socketserver", "ssl"}
 
 
@@ -188,7 +189,10 @@ def test_the_rules_know_no_io_clock_or_random_numbers() -> None:
 
 def test_consensus_and_shards_take_their_clocks_from_a_system() -> None:
     """A clock that the simulator cannot replace would make its runs differ from each other."""
-    paths = [*(PACKAGE / "_consensus").rglob("*.py"), *(PACKAGE / "_server/replica").glob("*.py")]
+    paths = [*(PACKAGE / "_consensus").rglob("*.py"), *(PACKAGE / "_server").glob("*/*.py")]
+    paths = [
+        path for path in paths if "_server" not in path.parts or path.parent.name in ON_A_SYSTEM
+    ]
     found = [path.name for path in paths if "time" in dict(imports(path))]
     assert found == ["rescue.py"]  # a tool for stopped nodes
 

@@ -64,7 +64,7 @@ def test_sdist_holds_all_sources_and_nothing_built(parcels: tuple[Path, Path]) -
         "Dockerfile", "Makefile", "README.md", "ARCHITECTURE.md", "CHANGELOG.md", "LICENSE",
         "docs/performance.md",
         "examples/plain_node.py", "tests/e2e/cluster.py", "tools/prepare.sh",
-        "pyraft_fast/py.typed", "pyraft_fast/_server/replica/row.pxd",
+        "pyraft_fast/py.typed", "pyraft_fast/_server/dispatch/bound_command.pxd",
     }  # fmt: skip
     assert wanted <= names, wanted - names
     assert not [name for name in names if re.search(r"\.(so|pyc|o)$|__pycache__", name)]
@@ -83,7 +83,7 @@ def test_wheel_holds_the_package_and_nothing_else(parcels: tuple[Path, Path]) ->
     shipped = (
         "_native/_handlers__mypyc",
         "_raft/raft",
-        "_server/replica/row",
+        "_server/dispatch/bound_command",
         "_commands/data/strings",
     )
     for module in shipped:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.codes import freeze
-from pyraft_fast._server.divergence.running_digest import OFF, Track
+from pyraft_fast._server.digests.running_digest import OFF, Track
 from pyraft_fast._tools.data import log
 from pyraft_fast._tools.data.archive import entries_name
 from pyraft_fast._tools.data.rewind import NEVER, find_moment

@@ -6,59 +6,59 @@ from typing import Final
 
 from tests.sim.bug import Bug, bug
 
-_FITS: Final = "_server.replica.results:Results.fits"
-_STAGE: Final = "_server.replica.stage:Stage."
+_FITS: Final = "_server.apply.results:Results.fits"
+_STAGE: Final = "_server.stage.stage:Stage."
 _KINDS: Final = ("machines",)
 
 MACHINES: Final[list[Bug]] = [
     bug(
         "computed-from-any-state",
         "an entry takes effect although the one that it builds on was skipped",
-        (_FITS, "heading.base != self.state_id", "False"),
+        (_FITS, "header.base != self.state_id", "False"),
     ),
     bug(
         "computed-outlives-item",
         "an entry takes effect after an item that it saw has expired",
-        (_FITS, "not 0 < heading.until_ms <= head.time_ms", "True"),
+        (_FITS, "not 0 < header.until_ms <= head.time_ms", "True"),
     ),
     bug(
         "computed-in-another-term",
         "an entry takes effect although a new term has extended a lease that it saw expire",
-        (_FITS, "heading.term != head.term", "False"),
+        (_FITS, "header.term != head.term", "False"),
     ),
     bug(
         "computed-ahead-of-time",
         "an entry takes effect before the end of an item that it saw as expired",
-        (_FITS, "heading.since_ms <= head.time_ms", "True"),
+        (_FITS, "header.since_ms <= head.time_ms", "True"),
     ),
     bug(
         "replaced-timer-runs",
         "the call for a timer runs the later timer that has replaced it",
-        ("machines._timers:TimerTable.fire", "_ms(timer.due) != due_ms or ", ""),
+        ("machines._classes.timers:TimerTable.fire", "_ms(timer.due) != due_ms or ", ""),
     ),
     bug(
         "blind-to-flight",
         "a call does not see the changes of the entries in flight",
-        ("machines._computer:MachineComputer.begin", "self._add(changes)", "pass"),
+        ("machines._execution.executor:MachineExecutor.begin", "self._add(changes)", "pass"),
         seeds=20,
         kinds=_KINDS,
     ),
     bug(
         "index-blind-to-flight",
         "an index does not show the changes in flight",
-        ("machines._overlay:Overlay.add", "self.unindexed.extend(changes)", "pass"),
+        ("machines._state.overlay:Overlay.add", "self.unindexed.extend(changes)", "pass"),
         seeds=20,
         kinds=_KINDS,
     ),
     bug(
         "reads-see-flight",
         "reads find changes in an index that are not committed",
-        ("machines._computer:MachineComputer.end", "if overlay.indexed:", "if False:"),
+        ("machines._execution.executor:MachineExecutor.end", "if overlay.indexed:", "if False:"),
     ),
     bug(
         "refused-call-counts",
         "calls build on one that its transaction has not run",
-        ("_server.replica.results:Results.end", "outdate(self._store)", "pass"),
+        ("_server.apply.results:Results.end", "outdate(self._store)", "pass"),
         (f"{_STAGE}_start", " or staged.has_watched_call", ""),
     ),
     bug(
@@ -69,16 +69,16 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "unknown-field-dropped",
         "older code stores an item without the fields that it does not know",
-        ("machines._unknown_fields:UnknownFields.restore", "if has_grown", "if False"),
+        ("machines._values.unknown_fields:UnknownFields.restore", "if has_grown", "if False"),
     ),
     bug(
         "parts-without-check",
         "long results take effect although another entry has dropped their first parts",
-        (_FITS, "heading.parts and heading.parts !=", "False and heading.parts !="),
+        (_FITS, "header.parts and header.parts !=", "False and header.parts !="),
     ),
     bug(
         "hung-write-runs-again",
         "a write whose caller has timed out is started on the next leader too",
-        ("_server.replica.propose:Proposer._for_stage", "batch.ops is None", "False"),
+        ("_server.writes.propose:Proposer._for_stage", "batch.ops is None", "False"),
     ),
 ]

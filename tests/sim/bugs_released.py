@@ -9,7 +9,7 @@ import tests.sim.bug
 from tests.sim.bug import Bug
 
 bug = partial(tests.sim.bug.bug, has_features=True)
-SUPERVISOR: Final = "_server.replica.call_supervisor:CallSupervisor"
+SUPERVISOR: Final = "_server.stage.call_supervisor:CallSupervisor"
 
 RELEASED: Final[list[Bug]] = [
     bug(
@@ -42,7 +42,7 @@ RELEASED: Final[list[Bug]] = [
         "consensus-death-unseen",
         "serving reads the pipe only once when consensus has died",
         (
-            "_server.process.child:ConsensusChild._readable",
+            "_server.link.child:ConsensusChild._readable",
             "self._receive_all()",
             "return self._receive_all()",
         ),
@@ -67,14 +67,14 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "key-set-in-a-write",
         "a machine's write may change the leader's `node.data`",
-        ("machines._computer:MachineComputer.run", "work.notes.seal(copied)", "pass"),
+        ("machines._execution.executor:MachineExecutor.run", "work.notes.seal(copied)", "pass"),
         seeds=10,
     ),
     bug(
         "repair-behind-a-machine-write",
         "the declaration of a repair waits behind the writes of its node",
         (
-            "_server.divergence.repair:Repair._declare",
+            "_server.repair.repair:Repair._declare",
             "self._link.propose_control([REPAIR, *declaration])",
             "self._host.engine._service.shard.proposer.write_ahead([REPAIR, *declaration], "
             "__import__('pyraft_fast')._commands.state.agreement.SYSTEM_OFFSET)",
@@ -109,7 +109,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "clock-in-a-handler-costs-a-node",
         "a node stops when a handler has differed on it twice",
-        ("_server.divergence.repair:Repair._applied", " and not declaration.culprit", ""),
+        ("_server.repair.repair:Repair._applied", " and not declaration.culprit", ""),
         seeds=22,
     ),
     bug(
@@ -133,7 +133,7 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "slow-timers-hold-all",
         "all due timers run before any other write",
-        ("_server.replica.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
+        ("_server.stage.stage:Stage._run_calls", "staged.skips_timers and", "False and"),
         seeds=5,
     ),
 ]

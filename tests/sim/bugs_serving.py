@@ -6,10 +6,10 @@ from typing import Final
 
 from tests.sim.bug import SERVICE, Bug, bug
 
-_APPLIER: Final = "_server.replica.apply:Applier."
-_PROPOSER: Final = "_server.replica.propose:Proposer."
-_GATE: Final = "_server.replica.reads:ReadQueue."
-_JUDGE: Final = "_server.replica.sessions:Sessions.judge"
+_APPLIER: Final = "_server.apply.applier:Applier."
+_PROPOSER: Final = "_server.writes.propose:Proposer."
+_GATE: Final = "_server.reads.queue:ReadQueue."
+_JUDGE: Final = "_server.apply.sessions:Sessions.judge"
 _OWN: Final = (
     f"{_APPLIER}_own",
     "head.start == self._proposer.start",
@@ -167,7 +167,7 @@ READS: Final[list[Bug]] = [
     bug(
         "shown-lease-unapplied",
         "a read by the lease that shows does not wait for what the lease covers",
-        ("_server.replica.turn:Turn.lease", " or shown[0] != self._applier.index", ""),
+        ("_server.shard.turn:Turn.lease", " or shown[0] != self._applier.index", ""),
         seeds=300,
     ),
     bug(
@@ -249,7 +249,7 @@ REPAIRS: Final[list[Bug]] = [
         "repair-without-stuck-majority",
         "a node that differs alone declares that its data count",
         (
-            "_server.divergence.repair:Repair._is_deadlocked",
+            "_server.repair.repair:Repair._is_deadlocked",
             "1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2",
             "True",
         ),

@@ -133,7 +133,7 @@ SNAPSHOTS: Final[list[Bug]] = [
     bug(
         "snapshot-claims-one-more",
         "a snapshot says it holds one entry more than it does",
-        ("_server.replica.apply:Applier.meta", "index=self.index,", "index=self.index + 1,"),
+        ("_server.apply.applier:Applier.meta", "index=self.index,", "index=self.index + 1,"),
         seeds=40,
     ),
     bug(

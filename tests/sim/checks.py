@@ -26,8 +26,8 @@ from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftWork, Role
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.restarts import DEATHS_MAX
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.link.restarts import DEATHS_MAX
 from pyraft_fast.errors import InvariantError
 from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans

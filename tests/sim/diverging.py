@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.divergence.outcomes import SYNC_SECONDS
+from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
 from pyraft_fast.future import Future
 from tests.unit.raft.invariants import require
 

@@ -23,11 +23,11 @@ from pyraft_fast._ipc.call_mark import LAYOUT
 from pyraft_fast._ipc.spawn import Ends
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.process import child as child_module
+from pyraft_fast._server.link import child as child_module
 from pyraft_fast._server.process import service as service_module
 from pyraft_fast._storage import snapshot as snapshot_module
 from pyraft_fast.errors import StorageError
-from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._machines import Machines
 from tests import SHIPPED_SIZES
 from tests.sim import seats
 from tests.sim.disk import FakeDisk, Trap

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._raft.work import Role
-from pyraft_fast._server.replica.consensus_link import ConsensusRequest
+from pyraft_fast._server.link.interface import ConsensusRequest
 from pyraft_fast.future import Future
 from tests.unit.raft.invariants import require
 

@@ -20,8 +20,11 @@ from pyraft_fast._native import _wire
 from pyraft_fast._raft import log, replication
 from pyraft_fast._raft.work import RaftConfig
 from pyraft_fast._server.clients import subscriptions
-from pyraft_fast._server.replica import propose, reads, requests, shard
+from pyraft_fast._server.link import requests
+from pyraft_fast._server.reads import queue as reads
+from pyraft_fast._server.shard import shard
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
+from pyraft_fast._server.writes import propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
 from pyraft_fast.errors import ClusterDown

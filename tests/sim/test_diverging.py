@@ -12,13 +12,13 @@ from tests.support.samples import IS_LONG
 
 QUICK = Options(seconds=0.5, kinds=(), diverges=True)
 SEEDS = range(1, 301 if IS_LONG else 11)
-_REPAIR, _RELOAD = "_server.divergence.repair:Repair.", "_server.divergence.reload:Reload."
+_REPAIR, _RELOAD = "_server.repair.repair:Repair.", "_server.repair.reload:Reload."
 BUGS = {
     "a difference is overlooked": (
-        "_server.divergence.digests:PeerDigests.differ", "min(self.differs or index, index)", "0",
+        "_server.digests.judge:PeerDigests.differ", "min(self.differs or index, index)", "0",
     ),
     "a replay is not compared": (
-        "_server.divergence.outcomes:OutcomeLog.check", "before is not None and must_record", "0",
+        "_server.digests.outcomes:OutcomeLog.check", "before is not None and must_record", "0",
     ),
     "nobody loads the declared data": (f"{_REPAIR}_applied", "if not is_wrong:", "if True:"),
     "nothing is suspended": (f"{_REPAIR}_declare", "= self._culprit()", '= ""'),

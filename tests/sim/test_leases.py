@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast import Machine, Table, read, write
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL
-from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._machines import Machines
 from pyraft_fast.ready import Locks
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker

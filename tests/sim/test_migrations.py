@@ -10,7 +10,7 @@ import pytest
 
 from pyraft_fast.errors import Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._machines import Machines
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 from tests.sim import machine as simulated

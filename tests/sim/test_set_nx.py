@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.replica import reader
+from pyraft_fast._server.reads import reader
 from tests.sim import Options, clients
 from tests.sim.run import Simulation
 from tests.support.samples import IS_LONG

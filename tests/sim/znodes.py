@@ -14,7 +14,7 @@ from pyraft_fast._server.zookeeper.server import Server
 from pyraft_fast._server.zookeeper.tree import Tree
 from pyraft_fast._server.zookeeper.wire import Code
 from pyraft_fast.future import Future
-from pyraft_fast.machines import _followers
+from pyraft_fast.machines import _changes
 from tests.e2e.zookeeper import protocol as zk
 from tests.sim.kinds import Kind
 
@@ -33,7 +33,7 @@ def without_threads() -> Iterator[tuple[object, str, Any]]:
         done.set(function())
         return done
 
-    yield _followers, "in_thread", at_once
+    yield _changes, "in_thread", at_once
     yield reaper, "FOLLOWER_GRACE_MS", reaper.GRACE_MS
 
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from pyraft_fast._server.replica.bounds import bounds
+from pyraft_fast._server.bounds import bounds
 from tests.support.samples import IS_LONG
 from tests.support.turn_script import script
 from tests.support.turn_world import LOW_BOUNDS, World

@@ -17,18 +17,18 @@ from typing import Any
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._native import _entry
+from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.dispatcher import Dispatcher
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.transactions import Transaction, discard
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.command_stats import CommandStats, Stopwatch
-from pyraft_fast._server.replica.origin import Origin
-from pyraft_fast._server.replica.propose import Proposer
-from pyraft_fast._server.replica.reader import Reader
-from pyraft_fast._server.replica.reads import ReadQueue
-from pyraft_fast._server.replica.rounds import ReadMode, Rounds, read_group
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.reads.rounds import ReadMode, Rounds, read_group
+from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from pyraft_fast.read_level import ReadLevel
@@ -218,7 +218,7 @@ class World:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
-            stopwatch=Stopwatch(), unknown=CommandStats(), computer=None,
+            stopwatch=Stopwatch(), unknown=CommandStats(), executor=None,
         )  # fmt: skip
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(
@@ -240,9 +240,9 @@ class World:
     def noted(self, name: str) -> Any:
         return lambda *values: self.log.append((name, *values))
 
-    def row(self, name: str) -> Row:
+    def row(self, name: str) -> BoundCommand:
         kind, least, most = TABLE[name]
-        row = Row(name, partial(self.handle, name), least, most, {name: 1})
+        row = BoundCommand(name, partial(self.handle, name), least, most, {name: 1})
         row.write, row.read = kind == "write", kind == "read"
         row.before_auth = name in ("auth", "hello")
         row.noop = self.idle if name == "once" else None

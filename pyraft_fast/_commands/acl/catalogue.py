@@ -39,8 +39,8 @@ class Catalogue:
 
     def commands(self) -> dict[str, CommandSpec]:
         """Every command, sorted by name."""
-        specs = {name: one for name, one in SPECS.items() if one.kind == CONNECTION}
-        specs.update((one.name, one) for one in self._table.specs())
+        specs = {name: spec for name, spec in SPECS.items() if spec.kind == CONNECTION}
+        specs.update((spec.name, spec) for spec in self._table.specs())
         return dict(sorted(specs.items()))
 
     def all(self) -> Iterator[CommandSpec]:

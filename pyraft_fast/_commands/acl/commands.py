@@ -126,7 +126,7 @@ class AclAdmin:
         wanted = str(words[2]).lower()
         if wanted not in self.catalogue.categories():
             raise CommandError(f"Unknown category '{str(words[2])[:128]}'")
-        return [one.name for one in self.catalogue.all() if wanted in one.categories]
+        return [spec.name for spec in self.catalogue.all() if wanted in spec.categories]
 
     def genpass(self, words: Words) -> str:
         bits = integer(words[2]) if len(words) > 2 else 256
@@ -184,7 +184,9 @@ class AclAdmin:
         if user is None:
             return None
         shown = Map({"flags": RedisSet(user.flags), "passwords": list(user.passwords)})
-        shown.update(_shown(user.own), selectors=[Map(_shown(one)) for one in user.selectors])
+        shown.update(
+            _shown(user.own), selectors=[Map(_shown(selector)) for selector in user.selectors]
+        )
         return shown
 
     def dryrun(self, words: Words) -> str:

@@ -17,9 +17,13 @@ ALL_DATABASES: Final = "alldbs"  # Valkey writes it for every user; here it alwa
 
 def read_users(settings: Settings, knows: Knows) -> dict[str, User]:
     """Return the configured users by name. Raises ConfigError, which quotes no password."""
-    lines = [one for one in settings.restrictions if one.name == "user"]
+    lines = [restriction for restriction in settings.restrictions if restriction.name == "user"]
     lines += read_acl_file(settings.acl_file) if settings.acl_file else []
-    channels = [one.value() for one in settings.restrictions if one.name == "acl-pubsub-default"]
+    channels = [
+        restriction.value()
+        for restriction in settings.restrictions
+        if restriction.name == "acl-pubsub-default"
+    ]
     users: dict[str, User] = {}
     for line in lines:
         user = _user_of(line, knows, channels[-1:])
@@ -34,9 +38,13 @@ def read_users(settings: Settings, knows: Knows) -> dict[str, User]:
 
 def has_user_lines(settings: Settings) -> bool:
     """Whether a `user` line defines or restricts anybody. Raises ConfigError."""
-    users = (_user_of(one, knows_all, ()) for one in settings.restrictions if one.name == "user")
+    users = (
+        _user_of(restriction, knows_all, ())
+        for restriction in settings.restrictions
+        if restriction.name == "user"
+    )
     return any(
-        one.name != DEFAULT or not _restricts_nothing(one, settings.password) for one in users
+        user.name != DEFAULT or not _restricts_nothing(user, settings.password) for user in users
     )
 
 

@@ -15,7 +15,7 @@ from pyraft_fast._config.syntax import Directive
 def read_renames(lines: Sequence[Directive], catalogue: Catalogue) -> dict[str, str]:
     """Return what each changed name means now, or "" if it is no command. Raises ConfigError."""
     meanings: dict[str, str] = {}
-    for line in (one for one in lines if one.name == "rename-command"):
+    for line in (line for line in lines if line.name == "rename-command"):
         if len(line.words) != 2:
             raise line.error('rename-command takes a command and its new name, or "" to remove it')
         old, new = (word.lower() for word in line.words)

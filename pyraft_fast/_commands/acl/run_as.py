@@ -44,8 +44,8 @@ def signature_of(users: Users, user: User) -> str:
     if not user.signature:
         copy = User(user.name, f"{user.encode()}\nresetpass")
         for name in filter(SPECS.__contains__, users.renames):
-            for one in () if SPECS[name].runs_script else (copy.own, *copy.selectors):
-                one.change(f"-{name}", knows_all)
+            for selector in () if SPECS[name].runs_script else (copy.own, *copy.selectors):
+                selector.change(f"-{name}", knows_all)
         user.signature = f"{user.name}\n{copy.encode()}"
     return user.signature
 

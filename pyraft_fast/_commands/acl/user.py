@@ -310,7 +310,7 @@ class User:
 
     def encode(self) -> str:
         """Serialize the user as one rule per line. Patterns cannot contain newlines."""
-        passwords = [f"#{one}" for one in self.passwords]
+        passwords = [f"#{password}" for password in self.passwords]
         selectors = [f"({rules})" for rules in self.selectors]
         return "\n".join([*self.flags, *passwords, *str(self.own).split(" "), *selectors])
 
@@ -390,8 +390,8 @@ class User:
     def accepts(self, password: str) -> bool:
         """Whether this password authenticates the user."""
         given, is_known = hash_of(password), False
-        for one in self.passwords:
-            is_known |= hmac.compare_digest(one, given)
+        for known in self.passwords:
+            is_known |= hmac.compare_digest(known, given)
         return self.is_on and (is_known or self.has_no_password)
 
     def denial(self, spec: CommandSpec, words: Words) -> Denial | None:
@@ -407,8 +407,13 @@ class User:
     def may_read_all(self, spec: CommandSpec, words: Words) -> bool:
         """Whether a single set of rules allows both the command and reading every key."""
         sets = (self.own, *self.selectors)
-        return any(one.may_use_all(READS) and one.denial(spec, words) is None for one in sets)
+        return any(
+            selector.may_use_all(READS) and selector.denial(spec, words) is None
+            for selector in sets
+        )
 
     def may_subscribe(self, channel: str, is_pattern: bool) -> bool:
         """Whether any set of rules allows subscribing to this channel or pattern."""
-        return any(one.may_subscribe(channel, is_pattern) for one in (self.own, *self.selectors))
+        return any(
+            selector.may_subscribe(channel, is_pattern) for selector in (self.own, *self.selectors)
+        )

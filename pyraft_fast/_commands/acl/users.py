@@ -195,15 +195,15 @@ class Users:
         if user is None or name != DEFAULT or not self.own_hashes:
             return user
         user = User(name, user.encode())
-        for one in self.own_hashes:
-            user.change(f"#{one}", knows_all)
+        for digest in self.own_hashes:
+            user.change(f"#{digest}", knows_all)
         return user
 
     def ask_for(self, password: str | None) -> None:
         """Require the password from this node's settings."""
         # Clients of earlier releases may still send it with its line end.
         accepted = () if password is None else (trim(password), password)
-        self.own_hashes = [hash_of(one) for one in accepted]
+        self.own_hashes = [hash_of(password) for password in accepted]
         self._refresh_user(DEFAULT)
 
     @property

@@ -75,7 +75,10 @@ def _slots(node: AdminHost, words: Words) -> list[list[object]]:
     info = node.info_fields()
     master, *replicas = _members(info)
     nodes = []
-    for member in (master, *(one for one in replicas if _health(info, one) == "online")):
+    for member in (
+        master,
+        *(replica for replica in replicas if _health(info, replica) == "online"),
+    ):
         host, port = split_addr(member["addr"])
         nodes.append([host, port, node_id(member["nid"]), Map({})])
     return [[0, SLOTS - 1, *nodes]]
@@ -169,7 +172,9 @@ def _count_keys(node: AdminHost, words: Words) -> int:
 
 def _help(node: AdminHost, words: Words) -> list[Status]:
     specs = COMMANDS["cluster"].subcommands.items()
-    return [Status(f"CLUSTER {name.upper()}") for name, one in specs if one.function is not unbound]
+    return [
+        Status(f"CLUSTER {name.upper()}") for name, spec in specs if spec.function is not unbound
+    ]
 
 
 SUBCOMMANDS: Final = (

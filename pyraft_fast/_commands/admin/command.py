@@ -32,7 +32,11 @@ def _commands(node: AdminHost) -> dict[str, CommandSpec]:
 def _chosen(node: AdminHost, names: Words) -> list[CommandSpec | None]:
     """The commands or subcommands with these names. Without names, all commands."""
     commands = _commands(node)
-    known = {one.name: one for spec in commands.values() for one in spec.subcommands.values()}
+    known = {
+        subcommand.name: subcommand
+        for spec in commands.values()
+        for subcommand in spec.subcommands.values()
+    }
     known |= commands
     return [known.get(str(name).lower()) for name in names or commands]
 
@@ -62,8 +66,8 @@ def describe(spec: CommandSpec) -> list[object]:
     """Describe a command and its subcommands for COMMAND INFO."""
     return [
         spec.name, spec.arity, _flags(spec, SPECS.get(spec.parent, spec)), *spec.keys[:3],
-        [Status(f"@{one}") for one in sorted(spec.categories)], [], key_specs(spec),
-        [describe(one) for one in spec.subcommands.values()],
+        [Status(f"@{category}") for category in sorted(spec.categories)], [], key_specs(spec),
+        [describe(subcommand) for subcommand in spec.subcommands.values()],
     ]  # fmt: skip
 
 
@@ -125,7 +129,9 @@ def document(spec: CommandSpec) -> Map:
         elif arguments:
             arguments[-1].setdefault("flags", []).append(Status("multiple"))
     if spec.subcommands:
-        fields["subcommands"] = Map({one.name: document(one) for one in spec.subcommands.values()})
+        fields["subcommands"] = Map(
+            {subcommand.name: document(subcommand) for subcommand in spec.subcommands.values()}
+        )
     elif arguments:
         fields["arguments"] = arguments
     return Map(fields)
@@ -154,7 +160,7 @@ def _list(node: AdminHost, words: Words) -> list[str]:
         return [name for name in names if matches(name)]
     if kind == "ACLCAT":
         catalogue = Catalogue(node.worker.table)
-        return [one.name for one in catalogue.all() if wanted.lower() in one.categories]
+        return [spec.name for spec in catalogue.all() if wanted.lower() in spec.categories]
     if kind == "MODULE":
         return []
     raise CommandError("syntax error")

@@ -39,7 +39,7 @@ REWRITE
     Rewrite the configuration file.
 HELP
     Prints this help."""
-OWN: Final = {one.config: name for name, one in SETTINGS.items() if one.config}
+OWN: Final = {setting.config: name for name, setting in SETTINGS.items() if setting.config}
 
 
 SUBCOMMANDS: Final = (

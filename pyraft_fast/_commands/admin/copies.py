@@ -32,7 +32,7 @@ class CopyRequest:
         if self._wanted_here and not self._is_known:
             raise CommandError("WAITAOF cannot be used when numlocal is set without --fsync always")
         members = node.info_fields().get("members", [])
-        voters = [one["nid"] for one in members if one.get("role") not in NO_VOTE]
+        voters = [member["nid"] for member in members if member.get("role") not in NO_VOTE]
         self._others = len(voters) // 2
         self._is_here = node.nid in voters and len(voters) <= 2  # a majority of two is both
 

@@ -32,7 +32,7 @@ are:
 - clock_off_ms: how far this machine's clock is ahead of the cluster's.
 - wal: a dict of plain values, shown as wal_<name>.
 - command_stats: call statistics by command. other_stats covers calls that reached no handler; see
-  `_server.replica.command_stats`.
+  `_server.dispatch.command_stats`.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ def do_info(node: AdminHost, words: Words) -> Verbatim:
         wanted |= SECTIONS.keys() - ON_DEMAND
     info = node.info_fields()
     parts = [
-        f"# {_title(name)}\r\n" + "".join(_line(*one) for one in build(node, info))
+        f"# {_title(name)}\r\n" + "".join(_line(*field) for field in build(node, info))
         for name, build in SECTIONS.items()
         if name in wanted
     ]
@@ -151,7 +151,11 @@ def is_down(info: NodeInfo, member: Mapping[str, Any]) -> bool:
 def _connected(info: NodeInfo) -> list[dict[str, Any]]:
     """The other members that are up."""
     members = info.get("members", [])
-    return [one for one in members if one["nid"] != info.get("nid") and not is_down(info, one)]
+    return [
+        member
+        for member in members
+        if member["nid"] != info.get("nid") and not is_down(info, member)
+    ]
 
 
 def _server(node: AdminHost, info: NodeInfo) -> Fields:
@@ -372,7 +376,7 @@ def _last_contact(info: NodeInfo) -> list[tuple[str, int]]:
     """Report the time since the leader's last message, if there was one."""
     leader = info.get("leader_nid")
     members = info.get("members", [])
-    silent = [one.get("contact_ms", -1) for one in members if one["nid"] == leader]
+    silent = [member.get("contact_ms", -1) for member in members if member["nid"] == leader]
     return [("master_last_io_seconds_ago", ms // 1000) for ms in silent if ms >= 0]
 
 
@@ -387,8 +391,8 @@ def _raft(node: AdminHost, info: NodeInfo) -> Fields:
     others = [member for member in info.get("members", []) if member["nid"] != info.get("nid")]
     machines, timers = info.get("machines", []), info.get("timers", [])
     for title, listed in (("peer", others), ("machine", machines), ("timers", timers)):
-        for at, one in enumerate(listed):
-            shown = ",".join(f"{name}={value}" for name, value in one.items())
+        for at, item in enumerate(listed):
+            shown = ",".join(f"{name}={value}" for name, value in item.items())
             lines.append((f"raft_{title}{at}", shown))
     return lines
 

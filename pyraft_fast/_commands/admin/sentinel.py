@@ -62,7 +62,7 @@ def _leader(info: NodeInfo) -> Member | None:
     if not nid or not addr:
         return None
     members: list[Member] = info.get("members", [])
-    known = next((one for one in members if one["nid"] == nid), {})
+    known = next((member for member in members if member["nid"] == nid), {})
     return {**known, "nid": nid, "addr": addr}
 
 
@@ -170,8 +170,10 @@ def _sentinels(node: AdminHost, info: NodeInfo, words: Words) -> list[Map]:
 
 def _check_quorum(node: AdminHost, info: NodeInfo, words: Words) -> Status:
     _check_name(node, words)
-    voters = [one for one in info.get("members", []) if one["nid"] in info.get("voters", [])]
-    usable = sum(not is_down(info, one) for one in voters)
+    voters = [
+        member for member in info.get("members", []) if member["nid"] in info.get("voters", [])
+    ]
+    usable = sum(not is_down(info, voter) for voter in voters)
     if usable <= len(voters) // 2:
         raise NoQuorum(
             f"{usable} usable Sentinels. Not enough available Sentinels to reach the majority and "
@@ -251,5 +253,5 @@ def _news(info: NodeInfo, status: object) -> NodeInfo:
     if not isinstance(status, dict):
         return {**info, "leader_nid": "", "leader_addr": ""}
     nid, addr = status.get("leader", ""), status.get("leader_addr", "")
-    is_gone = any(one["nid"] == nid and not one["up"] for one in status.get("peers", []))
+    is_gone = any(peer["nid"] == nid and not peer["up"] for peer in status.get("peers", []))
     return {**info, "leader_nid": "" if is_gone else nid, "leader_addr": "" if is_gone else addr}

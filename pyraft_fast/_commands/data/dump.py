@@ -72,7 +72,11 @@ def _expiring_fields(flat: list[Any], shift_ms: int) -> dict[str, str]:
     names = list(map(shown, flat[::3]))
     pairs = zip(names, map(shown, flat[1::3]), strict=True)
     deadlines = zip(names, flat[2::3], strict=True)
-    ends_ms = {name: _by_the_wall(one, shift_ms) for name, one in deadlines if one is not None}
+    ends_ms = {
+        name: _by_the_wall(deadline, shift_ms)
+        for name, deadline in deadlines
+        if deadline is not None
+    }
     return ExpiringFields(pairs, ends_ms) if ends_ms else dict(pairs)
 
 

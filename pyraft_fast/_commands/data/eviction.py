@@ -1,6 +1,6 @@
 """RAFT.EVICT, which removes keys to free memory, and the policies that choose those keys.
 
-The leader chooses the keys (`_server.replica.eviction`) and names them in the log, so every node
+The leader chooses the keys (`_server.memory.eviction`) and names them in the log, so every node
 evicts the same keys at the same index. Like Redis, it samples a few random keys for each eviction
 and takes the least recently or least frequently used.
 """

@@ -122,11 +122,11 @@ def _inspects(context: Context, words: Words) -> object:
     if name == "STATS":
         counts = {
             "libraries_count": len(libraries.known),
-            "functions_count": sum(len(one.functions) for one in libraries.known.values()),
+            "functions_count": sum(len(library.functions) for library in libraries.known.values()),
         }
         return Map({"running_script": None, "engines": Map({"LUA": Map(counts)})})
     if name == "DUMP":
-        return dump_libraries(raw(one.code) for one in libraries.known.values())
+        return dump_libraries(raw(library.code) for library in libraries.known.values())
     if name == "KILL":
         raise NotBusy("No scripts in execution right now.")
     if name == "HELP":
@@ -148,13 +148,19 @@ def _list(libraries: Libraries, words: Words) -> list[Map]:
         else:
             raise CommandError(f"Unknown argument {cited(word):.128}")
     fits = glob("*" if pattern is None else str(pattern))
-    return [_shown(one, has_code) for one in libraries.known.values() if fits(one.name)]
+    return [_shown(library, has_code) for library in libraries.known.values() if fits(library.name)]
 
 
 def _shown(library: Library, has_code: bool) -> Map:
     functions = [
-        Map({"name": one.name, "description": one.description, "flags": RedisSet(one.flags)})
-        for one in library.functions
+        Map(
+            {
+                "name": function.name,
+                "description": function.description,
+                "flags": RedisSet(function.flags),
+            }
+        )
+        for function in library.functions
     ]
     shown = Map({"library_name": library.name, "engine": "LUA", "functions": functions})
     if has_code:

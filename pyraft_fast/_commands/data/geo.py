@@ -277,9 +277,9 @@ def _answer(store: Store, request: _Search) -> list[Reply] | int:
     """Run a search, and return or store its result."""
     found = _search(request)
     if request.target is None:
-        return [_show(one, request.shown) for one in found]
+        return [_show(point, request.shown) for point in found]
     is_far = request.stores_distance
-    scores = [(one.member, one.distance if is_far else one.score) for one in found]
+    scores = [(point.member, point.distance if is_far else point.score) for point in found]
     return store.put_result(request.target, SortedSet(scores))
 
 

@@ -70,7 +70,7 @@ def _parse(
     deadline, listed = None, words[:0]
     while at < len(words):
         name, is_last = option(words[at]), at + 1 == len(words)
-        rivals = next((one for one in choices if name in one), None)
+        rivals = next((choice for choice in choices if name in choice), None)
         if name == "FIELDS" and not (listed or is_last):
             size = width * _count(words[at + 1], "Parameter `numFields` should be greater than 0")
             listed, at = words[at + 2 : at + 2 + size], at + 1 + size
@@ -167,7 +167,7 @@ def _persists(diff: events.KeyDiff) -> bool:
     """Whether HGETEX is about to remove a deadline."""
     request, value = _parse(diff.store, diff.words, 2, _OF_GET), diff.was.get(diff.words[1], {})
     deadlines = (_deadline_in(value, field) for field in request.fields)
-    return "PERSIST" in request.options and any(one is not None for one in deadlines)
+    return "PERSIST" in request.options and any(deadline is not None for deadline in deadlines)
 
 
 def _on_getex(diff: events.KeyDiff, reply: list[object]) -> Iterator[events.Event]:

@@ -199,7 +199,9 @@ class Once:
             self._written = 0
             if sum(map(len, answers.values())) > ANSWERS_BYTES_MAX:
                 long = ANSWERS_BYTES_MAX // 2 // len(answers)
-                for other in [one for one in answers if len(answers[one]) > long and one != name]:
+                for other in [
+                    answer for answer in answers if len(answers[answer]) > long and answer != name
+                ]:
                     del answers[other]
 
     def end(self, until_ms: int, names: Words) -> None:

@@ -274,7 +274,7 @@ def _pending_sums(group: ConsumerGroup) -> list[object]:
     if not blocks:
         return [0, None, None, NIL_ARRAY]
     owners = sorted(group.consumers.values(), key=lambda one: byte_text(one.name))
-    sums = [[one.name, str(one.pending.size)] for one in owners if one.pending.size]
+    sums = [[owner.name, str(owner.pending.size)] for owner in owners if owner.pending.size]
     return [group.pending.size, shown_id(blocks[0][0]), shown_id(blocks[-1][-1]), sums]
 
 

@@ -87,7 +87,8 @@ def _whole_group(store: Store, value: Stream, name: str, group: ConsumerGroup, c
             "pel-count": group.pending.size,
             "pending": pending,
             "consumers": [
-                _whole_consumer(store, group, one, count) for _, one in _sorted(group.consumers)
+                _whole_consumer(store, group, consumer, count)
+                for _, consumer in _sorted(group.consumers)
             ],
         }
     )

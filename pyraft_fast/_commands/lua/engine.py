@@ -107,8 +107,10 @@ def _host(running: libraries.Random, level: int, too_long: bytes) -> dict[bytes,
         b"sha1hex": lambda data: hashlib.sha1(data, usedforsecurity=False).hexdigest().encode(),
         b"random": libraries.answering(running.random),
         b"random_seed": libraries.answering(running.seed),
-        b"bit": {name.encode(): libraries.answering(one) for name, one in libraries.BIT.items()},
-        b"struct": {name.encode(): one for name, one in libraries.STRUCT.items()},
+        b"bit": {
+            name.encode(): libraries.answering(helper) for name, helper in libraries.BIT.items()
+        },
+        b"struct": {name.encode(): helper for name, helper in libraries.STRUCT.items()},
         b"double_bytes": libraries.double_bytes,
         b"double_of": libraries.double_of,
         b"may_call": libraries.answering(partial(_may_call, running)),
@@ -147,9 +149,9 @@ class Interpreter:
         self._sandboxes: list[bytes] = []  # images without and with the codecs
         if self._is_isolated:
             blank, lean = self._state.save(), {**host, b"json": NO_CODEC, b"msgpack": NO_CODEC}
-            for one in (lean, host):
+            for heap in (lean, host):
                 self._state.restore(blank)  # so both put their functions in the same places
-                functions = self._state.load(_bytecode("sandbox"), b"=sandbox", one)
+                functions = self._state.load(_bytecode("sandbox"), b"=sandbox", heap)
                 self._sandboxes.append(self._state.save())
         else:
             functions = self._state.load(SOURCES["sandbox"], b"=sandbox", host)

@@ -65,7 +65,7 @@ class ScriptScans(Scans):
         names, order = self._copies[name]
         after, page = order.page(names, start, count) or (0, [])
         # Names with the same hash come in the order of the dict, which a snapshot may change.
-        return after, sorted((one for one in page if one in source), key=str)
+        return after, sorted((member for member in page if member in source), key=str)
 
 
 def memory_usage(context: Context, words: Words) -> int | None:

@@ -355,7 +355,7 @@ def _seen(diff: KeyDiff, key: Key) -> _StreamState:
     if type(value) is not Stream:
         return _StreamState(0, {})
     return _StreamState(
-        len(value), {name: len(one.consumers) for name, one in value.groups.items()}
+        len(value), {name: len(group.consumers) for name, group in value.groups.items()}
     )
 
 

@@ -6,7 +6,7 @@ agreement entries, which define the commands that follow them:
     level      what our own commands do to the data: level N came with release 0.N.
                `rules` lists what each one changed
     commands   for each of the program's write commands, the version in force or who lacks it
-    shift_ms   how far the wall clock is ahead of the log's clock; see `_server.replica.clocks`
+    shift_ms   how far the wall clock is ahead of the log's clock; see `_server.cluster.clocks`
 
 For example, all nodes run version 1 of `price`, and node 1 restarts with only version 2. The leader
 proposes to refuse `price` because of node 1. Once all nodes have version 2, it proposes that

@@ -1,4 +1,4 @@
-cdef class Computer:
+cdef class Executor:
     cdef readonly dict codes
     cdef readonly set timer_writes
     cdef public object dry_run

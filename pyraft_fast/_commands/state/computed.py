@@ -1,7 +1,7 @@
 """Log entries that carry the results of machines' writes, which one node has computed.
 
-Such an entry is a batch as its node sent it, behind one more command: the `Heading`. That names the
-state from which the results were computed, by the id of the entry that led to it. If the machines
+Such an entry is a batch as its node sent it, behind one more command: the `ResultHeader`. It
+names the state from which the results were computed, by the entry that led to it. If the machines
 are in another state when the entry is applied, all nodes skip the batch, and it is computed again.
 So it does not matter who computed an entry, or how often.
 """
@@ -18,14 +18,14 @@ from pyraft_fast._native._entry import Batch
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Context, Store
 
-COMPUTED: Final = "computed"  # the name of the heading
+COMPUTED: Final = "computed"  # the name of the header
 PART: Final = "computed part"  # the name of a command with a piece of long results
 STATE: Final = "@computed"  # the store with the id of the state, under the key ID
 PARTS: Final = "@computed.parts"  # the store with the pieces by number, and their entry's ID
 ID: Final = "id"
 
 
-class Heading(NamedTuple):
+class ResultHeader(NamedTuple):
     """The first command of a computed entry. Without a term, it returns the batch to its node."""
 
     id: bytes
@@ -49,7 +49,7 @@ def system_command(words: list[object]) -> bytes:
     return batch.take()
 
 
-SIGNATURE: Final = Heading(b"").encode().partition(COMPUTED.encode())[0] + COMPUTED.encode()
+SIGNATURE: Final = ResultHeader(b"").encode().partition(COMPUTED.encode())[0] + COMPUTED.encode()
 
 
 def outdate(store: Store) -> None:
@@ -64,7 +64,7 @@ def count_parts(store: Store, entry_id: bytes) -> int:
 
 
 def do_part(context: Context, words: Words) -> None:
-    """Apply `PART id number bytes`. The pieces have no effect until their heading follows."""
+    """Apply `PART id number bytes`. The pieces have no effect until their header follows."""
     _, entry_id, number, piece = words
     parts = context.store.databases.enter(PARTS)
     if number == count_parts(context.store, entry_id):
@@ -83,7 +83,7 @@ class Interrupted(BaseException):
     """Raised inside a write that has reached its time limit. Programs must not catch it."""
 
 
-class Computer:
+class Executor:
     """Runs a node's machines for the serving side. This base class has no machines."""
 
     def __init__(self) -> None:

@@ -8,7 +8,7 @@ is restored twice. The numbers stay below 2**53 until the year 2255.
 
 `restore` runs without the user's program. It recognises the machines, under any name, by the
 fields in the catalog, or below level 5 by the commands in the backup's agreement. It edits their
-items as `machines._state` stores them.
+items as `machines._state.tables` stores them.
 """
 
 from __future__ import annotations

@@ -218,7 +218,7 @@ class Databases:
     def take_touched(self) -> list[Any]:
         """The combined result of `KeyTracker.take` for all stores."""
         log = self._main.tracker.take()
-        others = {at: some for at, one in self._others.items() if (some := one.tracker.take())}
+        others = {at: some for at, other in self._others.items() if (some := other.tracker.take())}
         for number in sorted(others, key=_order):
             log += others[number]
         return log
@@ -234,7 +234,7 @@ class Databases:
 
     def next_deadline_ms(self) -> int | None:
         """The earliest deadline of any key, by the log's clock, or None."""
-        timed = [one for one in [*self._others.values()] if one.may_expire]
+        timed = [store for store in [*self._others.values()] if store.may_expire]
         found = [self.enter(store.number).next_deadline_ms() for store in (self._main, *timed)]
         return min((at for at in found if at is not None), default=None)
 

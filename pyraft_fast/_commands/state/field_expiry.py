@@ -45,7 +45,7 @@ class FieldExpiry:
         if sum(map(len, self._timetables)) > 2 * self._swept + _SWEEP_SPARE:
             for index in self._timetables:
                 for gone in [
-                    one for one in index if self._store.data.kind(one) is not ExpiringHash
+                    key for key in index if self._store.data.kind(key) is not ExpiringHash
                 ]:
                     del index[gone]
             self._swept = sum(map(len, self._timetables))

@@ -90,8 +90,11 @@ class Libraries:
     def dump(self) -> dict[str, list[object]]:
         """Return the libraries as plain data, by name."""
         return {
-            name: [one.code, [[*function[:2], list(function.flags)] for function in one.functions]]
-            for name, one in self.known.items()
+            name: [
+                library.code,
+                [[*function[:2], list(function.flags)] for function in library.functions],
+            ]
+            for name, library in self.known.items()
         }
 
     def load(self, name: Any, value: Any) -> None:

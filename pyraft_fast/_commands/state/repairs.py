@@ -1,6 +1,6 @@
 """The record of repairs, and the commands that they have suspended. Both are replicated state.
 
-`_server.divergence.repair` declares a repair, and acts on its entry.
+`_server.repair.repair` declares a repair, and acts on its entry.
 """
 
 from __future__ import annotations

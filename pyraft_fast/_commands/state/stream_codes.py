@@ -54,14 +54,16 @@ def _freeze_block(block: list[Any]) -> list[Any]:
 
 
 def _freeze_group(name: str, group: ConsumerGroup) -> list[object]:
-    places = {one: place for place, one in enumerate(group.consumers)}
+    places = {consumer: place for place, consumer in enumerate(group.consumers)}
     pending: list[int] = []
     for entry_id in group.pending.between(0):
         known = group.deliveries[entry_id]
         place = places[known.consumer.name]
         pending += (*_halves(entry_id), place, known.time_ms, known.count)
-    consumers = [part for one in group.consumers.values() for part in (one.name, one.seen_ms)]
-    active = [one.active_ms for one in group.consumers.values()]
+    consumers = [
+        part for consumer in group.consumers.values() for part in (consumer.name, consumer.seen_ms)
+    ]
+    active = [consumer.active_ms for consumer in group.consumers.values()]
     return [name, *_halves(group.last_id), group.read, consumers, pending, *[active] * any(active)]
 
 
@@ -107,7 +109,7 @@ def _thaw_group(
     group: ConsumerGroup, names: list[Any], pending: list[int]
 ) -> Generator[None, None, None]:
     consumers = [Consumer(names[at], names[at + 1]) for at in range(0, len(names), 2)]
-    group.consumers = {one.name: one for one in consumers}
+    group.consumers = {consumer.name: consumer for consumer in consumers}
     for at in range(0, len(pending), 5):
         ms, sequence, place, time_ms, count = pending[at : at + 5]
         group.deliver(_whole(ms, sequence), consumers[place], time_ms, count)

@@ -154,7 +154,7 @@ class Watches:
     def keep(self, origins: Iterable[int]) -> None:
         """Drop the watches of all nodes that are not in `origins`."""
         stay = set(origins)
-        for watch in [one for one in self._keys if one.incarnation not in stay]:
+        for watch in [key for key in self._keys if key.incarnation not in stay]:
             self.end(watch)
 
     # Changes to keys
@@ -200,7 +200,7 @@ class Watches:
 
     def dump(self) -> list[tuple[Watch, list[Key]]]:
         """Every intact watch with its keys, oldest first. Changes nothing."""
-        whole = [one for one in self._keys.items() if not any(map(self._has_changed, one[1]))]
+        whole = [key for key in self._keys.items() if not any(map(self._has_changed, key[1]))]
         return [(watch, list(keys)) for watch, keys in whole]
 
     def load(self, watch: Any, keys: Any) -> None:

@@ -42,7 +42,7 @@ class Timetable(dict[Any, int]):
         if len(self._heap) < 2 * len(self) + _HEAP_SPARE:
             heapq.heappush(self._heap, _item(time_ms, name))
         else:
-            self._heap = [_item(at, one) for one, at in self.items()]
+            self._heap = [_item(at, field) for field, at in self.items()]
             heapq.heapify(self._heap)
 
     def first(self) -> tuple[int, Hashable] | None:

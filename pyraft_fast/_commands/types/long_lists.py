@@ -182,7 +182,7 @@ class LongList(RedisList):
         _extend(twin, _iter(self))
         twin.middle.front = self.middle.front.copy()
         twin.middle.blocks.extend(
-            list(one) if type(one) is list else one for one in self.middle.blocks
+            list(block) if type(block) is list else block for block in self.middle.blocks
         )
         twin.middle.sizes = self.middle.sizes.copy()
         twin.middle.inner, twin.middle.is_even = self.middle.inner, self.middle.is_even

@@ -96,8 +96,8 @@ class ConsumerGroup:
     def copy(self) -> ConsumerGroup:
         """A copy."""
         twin = ConsumerGroup(self.last_id, self.read)
-        for name, one in self.consumers.items():
-            twin.consumers[name] = Consumer(name, one.seen_ms, one.active_ms)
+        for name, original in self.consumers.items():
+            twin.consumers[name] = Consumer(name, original.seen_ms, original.active_ms)
         for entry_id in self.pending.between(0):
             known = self.deliveries[entry_id]
             consumer = twin.consumers[known.consumer.name]
@@ -145,7 +145,7 @@ class Stream:
         blocks = self.entries.blocks
         ends = [*blocks[0][0][1:SHOWN_MAX], *blocks[-1][-1][1:SHOWN_MAX]] if blocks else []
         ids = [self.first_id, self.last_id, self.deleted_id]
-        halves = [half for one in ids for half in divmod(one, 2**SEQUENCE_BITS)]
+        halves = [half for entry_id in ids for half in divmod(entry_id, 2**SEQUENCE_BITS)]
         return [self.entries.size, self.added, self.trail, *halves, *ends]
 
     def record_change(self, what: str, entry_id: int = 0) -> None:

@@ -38,8 +38,8 @@ SHORT_FLAGS: Final = {
 }  # fmt: skip
 # directive -> the field of `Settings`, or the name of the parsed argument
 OWN: Final = {
-    **{SHORT_FLAGS.get(one.flag, one.flag[2:]): name for name, one in SETTINGS.items()},
-    **{one.config: name for name, one in SETTINGS.items() if one.config},
+    **{SHORT_FLAGS.get(setting.flag, setting.flag[2:]): name for name, setting in SETTINGS.items()},
+    **{setting.config: name for name, setting in SETTINGS.items() if setting.config},
     **{name: name for name in ("load", "loglevel", "logfile", "port")},
     "tls-replication": "tls_cluster",
 }
@@ -66,7 +66,7 @@ class Configuration:
 
     def other(self, name: str, default: str = "") -> str:
         """The last value of a directive that only Redis has."""
-        found = (" ".join(one.words) for one in reversed(self.others) if one.name == name)
+        found = (" ".join(other.words) for other in reversed(self.others) if other.name == name)
         return next(found, default)
 
 
@@ -76,7 +76,9 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
     directives = read_directives(file)
     if not directives:  # perhaps its template has failed
         found.warnings.append("the file has no directives, so all settings have their defaults")
-    folder = next((one.value() for one in reversed(directives) if one.name == "dir"), "")
+    folder = next(
+        (directive.value() for directive in reversed(directives) if directive.name == "dir"), ""
+    )
     values = found.values
     for directive in directives:
         name = OWN.get(directive.name)
@@ -99,8 +101,12 @@ def read_configuration(file: str, flags: Mapping[str, Any]) -> Configuration:
         folder = os.path.expanduser(flags.get("folder", folder))
         values["logfile"] = os.path.join(folder, os.path.expanduser(values["logfile"]))
     # Redis has separate switches for replicas and for its cluster bus.
-    switches = {one.name: one for one in directives if OWN.get(one.name) == "tls_cluster"}
-    if any(_read(one, "tls_cluster", folder) for one in switches.values()):
+    switches = {
+        directive.name: directive
+        for directive in directives
+        if OWN.get(directive.name) == "tls_cluster"
+    }
+    if any(_read(switch, "tls_cluster", folder) for switch in switches.values()):
         values["tls_cluster"] = True
     for directive in found.others:
         redis_only.check(directive, any(map({**values, **flags}.get, ("tls_port", "tls_cluster"))))
@@ -182,14 +188,14 @@ def _choose_address(found: Configuration, flags: Mapping[str, Any]) -> None:
             raise found.lines["port"].error(f"the address has another port, {address.port}")
         return
     binds = (given.get("bind") or values.setdefault("bind", "0.0.0.0 -::")).split()
-    hosts = [one for one in binds if not one.startswith(OPTIONAL)] or [binds[0][1:]]
+    hosts = [address for address in binds if not address.startswith(OPTIONAL)] or [binds[0][1:]]
     host = min(hosts, key=is_loopback)
     advertised = Address("" if host in ANYWHERE else host, port or REDIS_PORT)
     values["addr"] = read_address(str(advertised))
 
 
 def _name_ignored(found: Configuration) -> None:
-    ignored = sorted({one.name for one in found.others})
+    ignored = sorted({other.name for other in found.others})
     advised = [
         name
         for name in ignored
@@ -263,7 +269,8 @@ def warn_of_redis_data(found: Configuration, settings: Settings) -> None:
         "dbfilename": "dump.rdb",
     }  # fmt: skip
     theirs = [
-        os.path.join(settings.folder, found.other(*one) or one[1]) for one in defaults.items()
+        os.path.join(settings.folder, found.other(*default) or default[1])
+        for default in defaults.items()
     ]
     if not _nids_in(settings.folder) and (path := next(filter(os.path.exists, theirs), None)):
         found.warnings.append(

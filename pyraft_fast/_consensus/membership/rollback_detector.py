@@ -148,4 +148,4 @@ class RollbackDetector:
     def _forget_strangers(self, caller: int) -> None:
         """Forget nodes that are not members."""
         stay = {caller, *self._raft.known.values()}
-        self._seen = {one: seen for one, seen in self._seen.items() if one in stay}
+        self._seen = {nid: seen for nid, seen in self._seen.items() if nid in stay}

@@ -94,7 +94,9 @@ class PeerServer:
         strangers cannot lock members out.
         """
         if len(self._connections) >= CALLERS_MAX:
-            silent = next((one for one in self._connections if one.is_silent), None)
+            silent = next(
+                (connection for connection in self._connections if connection.is_silent), None
+            )
             if silent is None:
                 return False
             del self._connections[silent]

@@ -15,10 +15,10 @@ from typing import Any, Final
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._native._elements import HashOrder
-from pyraft_fast.machines._shape import FieldMigration
-from pyraft_fast.machines._state import StoredDict
+from pyraft_fast.machines._classes.shape import FieldMigration
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.views import END, READ_NAMES
 from pyraft_fast.machines._versions.conversion import converted
-from pyraft_fast.machines._views import END, READ_NAMES
 
 PAGE_NAMES: Final = 128
 
@@ -88,4 +88,4 @@ class CursorConversion:
             page = None if self.prepare() else self._order.page(data, start, PAGE_NAMES)
             if page is not None:
                 start, names = page[0] or END, page[1]
-                yield from names if start <= end else (one for one in names if _hash(one) < end)
+                yield from names if start <= end else (name for name in names if _hash(name) < end)

@@ -6,12 +6,12 @@ from typing import Any
 
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._state import TooManyItems
+from pyraft_fast.machines._state.tables import TooManyItems
+from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.conversion import SPARE
 from pyraft_fast.machines._versions.migration import Migration, swap
 from pyraft_fast.machines._versions.steps import MigrationSteps
-from pyraft_fast.machines._views import END
 
 
 class EarlierSteps(MigrationSteps):

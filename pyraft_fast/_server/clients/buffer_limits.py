@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from pyraft_fast._config.settings import Settings, output_limits_of
 from pyraft_fast._limits import BULK_BYTES_MAX, COMMAND_BYTES_MAX, INPUT_BYTES_MAX
 from pyraft_fast._native._resp import Parser
+from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.client_memory import unsent_bytes
-from pyraft_fast._server.replica.bounds import bounds
 
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
@@ -69,7 +69,7 @@ class BufferLimits:
         """Disconnect the clients that exceed their limits. Call it every second."""
         if self.output == DEFAULTS:  # those are checked with each write
             return
-        behind = {one.id: one for one in clients if unsent_bytes(one)}
+        behind = {client.id: client for client in clients if unsent_bytes(client)}
         self._over_since = {key: at for key, at in self._over_since.items() if key in behind}
         for client in filter(self.is_exceeded, behind.values()):
             client.cut()

@@ -1,7 +1,7 @@
 cimport cython
 
-from pyraft_fast._server.replica.reader cimport Reader
-from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller, Gate
 
 
@@ -15,8 +15,8 @@ cdef class CallQueue:
     cdef Caller _thread_caller
     cdef Caller _resuming
 
-    @cython.locals(row=Row, gate=Gate, is_sent=bint)
+    @cython.locals(row=BoundCommand, gate=Gate, is_sent=bint)
     cpdef bint send_direct(self, call, double now) except -1
     cdef bint _try(self, call) except -1
-    cdef _queue(self, call, Row row)
+    cdef _queue(self, call, BoundCommand row)
     cdef _write(self, call, offset)

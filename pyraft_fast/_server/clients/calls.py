@@ -10,10 +10,10 @@ from pyraft_fast._commands.gate import WAIT, Caller
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import CALLS_MAX, LEADERLESS_SECONDS_MAX
-from pyraft_fast._server.replica.origin import Origin
-from pyraft_fast._server.replica.reader import NOOP_SCORE_MIN, Reader
-from pyraft_fast._server.replica.row import Row
-from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN, Reader
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -79,7 +79,9 @@ class Call(Origin):
 class CallQueue:
     """Takes calls through the gate, in their order. Loop thread only, except for `send_direct`."""
 
-    def __init__(self, rows: Rows, reader: Reader, retry_later: Callable[[], None]) -> None:
+    def __init__(
+        self, rows: DispatchTable, reader: Reader, retry_later: Callable[[], None]
+    ) -> None:
         self.reader = reader
         self.count = 0  # of unanswered reads and writes
         self.held: deque[Call] = deque()  # the gate told them to wait
@@ -172,7 +174,7 @@ class CallQueue:
             self._queue(call, row)
         return True
 
-    def resume(self, call: Call, row: Row) -> None:
+    def resume(self, call: Call, row: BoundCommand) -> None:
         """Run a read or write on behalf of a command that was admitted before."""
         verdict = self.reader.gate.admit(self._resuming, row, call.words)
         if verdict is None:
@@ -180,7 +182,7 @@ class CallQueue:
         else:
             call.finish(verdict)
 
-    def _queue(self, call: Call, row: Row) -> None:
+    def _queue(self, call: Call, row: BoundCommand) -> None:
         reader = self.reader
         if row.write and reader.proposer.full:
             call.finish(too_many_calls())

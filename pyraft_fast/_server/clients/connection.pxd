@@ -2,14 +2,14 @@ cimport cython
 
 from pyraft_fast._native._resp cimport Parser, drain, encode_into
 from pyraft_fast._native._system cimport send_some
-from pyraft_fast._server.replica.bounds cimport Bounds
+from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.clients.client_state cimport ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
-from pyraft_fast._server.replica.origin cimport Origin
-from pyraft_fast._server.replica.propose cimport Proposer
-from pyraft_fast._server.replica.reader cimport Reader
-from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.writes.propose cimport Proposer
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller
 
 cdef Bounds bounds

@@ -20,16 +20,16 @@ from pyraft_fast._config.address import address_of
 from pyraft_fast._native._resp import Parser, drain, encode_into
 from pyraft_fast._native._system import send_some
 from pyraft_fast._platform import cork
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_state import ClientInfo, InputBuffer
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.parked import ParkedReply
 from pyraft_fast._server.clients.reply_budget import ReplyBudget
 from pyraft_fast._server.clients.subscriptions import SubscriberMode
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.bounds import bounds
-from pyraft_fast._server.replica.origin import Origin
-from pyraft_fast._server.replica.row import NOWHERE, Row
+from pyraft_fast._server.dispatch.bound_command import NOWHERE, BoundCommand
+from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol._failures import with_details
@@ -54,7 +54,9 @@ class Connection(Origin):
         self.input = InputBuffer(front.limits.new_parser())
         self.budget = ReplyBudget(front.host, front.proposer)
         self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
-        self.rows: Any = front.rows  # `Rows`, or `TrackedClient` while the client caches keys
+        self.rows: Any = (
+            front.rows
+        )  # `DispatchTable`, or `TrackedClient` while the client caches keys
         self.read_mode = front.read_queue.default
         self.offset = 0  # selects the database; see `_commands.state.databases`
         self.known = front.rows.known  # cached rows of that database
@@ -126,7 +128,7 @@ class Connection(Origin):
         self.front.held[self] = None
         self.front.retry_later()
 
-    def run_alone(self, row: Row, words: list[str]) -> None:
+    def run_alone(self, row: BoundCommand, words: list[str]) -> None:
         """Run a command that no other command of this connection may overtake."""
         row.stats.calls += 1
         if row.connection:

@@ -33,8 +33,8 @@ from pyraft_fast._server.clients import (
 from pyraft_fast._server.clients.client_memory import unsent_bytes
 from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.replica.rounds import ReadMode
-from pyraft_fast._server.replica.row import NOWHERE
+from pyraft_fast._server.dispatch.bound_command import NOWHERE
+from pyraft_fast._server.reads.rounds import ReadMode
 from pyraft_fast._server.sharding.commands import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim
@@ -293,11 +293,14 @@ def client_list(connection: Connection, words: Words) -> Verbatim:
             chosen = [clients[number] for number in numbers if number in clients]
         elif option == "TYPE" and len(words) == 4:
             wanted = client_type(words[3])
-            chosen = [one for one in chosen if type_of(one) == wanted]
+            chosen = [client for client in chosen if type_of(client) == wanted]
         else:
             raise CommandError("syntax error")
-    lines = {one: f"{describe(one)} consistency={one.read_mode.wanted}\n" for one in set(chosen)}
-    return Verbatim("".join(lines[one] for one in chosen))
+    lines = {
+        client: f"{describe(client)} consistency={client.read_mode.wanted}\n"
+        for client in set(chosen)
+    }
+    return Verbatim("".join(lines[client] for client in chosen))
 
 
 def client_type(word: str) -> str:
@@ -317,7 +320,7 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
     """CLIENT KILL addr:port, or CLIENT KILL with filters, which returns a count."""
     clients = list(connection.front.clients.values())
     if len(words) == 3:
-        found = [one for one in clients if one.info.peer == words[2]]
+        found = [client for client in clients if client.info.peer == words[2]]
         if not found:
             raise CommandError("No such client")
         kill(connection, found)
@@ -331,29 +334,29 @@ def client_kill(connection: Connection, words: Words) -> Status | int:
             wanted = integer(value, NO_CLIENT_ID)
             if wanted <= 0:
                 raise CommandError(NO_CLIENT_ID)
-            clients = [one for one in clients if one.id == wanted]
+            clients = [client for client in clients if client.id == wanted]
         elif option == "ADDR":
-            clients = [one for one in clients if one.info.peer == value]
+            clients = [client for client in clients if client.info.peer == value]
         elif option == "SKIPME" and value.lower() in ("yes", "no"):
             skip_me = value.lower() == "yes"
         elif option == "TYPE":
             kind = client_type(value)
-            clients = [one for one in clients if type_of(one) == kind]
+            clients = [client for client in clients if type_of(client) == kind]
         elif option == "USER":
             if value not in connection.front.permissions.users.known:
                 raise CommandError(f"No such user '{value[:128]}'")
-            clients = [one for one in clients if one.caller.user.name == value]
+            clients = [client for client in clients if client.caller.user.name == value]
         elif option == "LADDR":
-            clients = [one for one in clients if local_address(one) == value]
+            clients = [client for client in clients if local_address(client) == value]
         elif option == "MAXAGE":
             if (age := integer(value, "maxage is not an integer or out of range")) <= 0:
                 raise CommandError("maxage should be greater than 0")
             born_max = connection.front.clock - age
-            clients = [one for one in clients if one.info.born <= born_max]
+            clients = [client for client in clients if client.info.born <= born_max]
         else:
             raise CommandError("syntax error")
     if skip_me:
-        clients = [one for one in clients if one is not connection]
+        clients = [client for client in clients if client is not connection]
     kill(connection, clients)
     return len(clients)
 

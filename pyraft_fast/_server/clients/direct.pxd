@@ -1,13 +1,13 @@
 cimport cython
 
 from pyraft_fast._server.clients.front cimport Front
-from pyraft_fast._server.replica.rounds cimport ReadMode
-from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.reads.rounds cimport ReadMode
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller, Gate
 
 
 cdef class DirectRead:
-    cdef public Row row
+    cdef public BoundCommand row
     cdef public Py_ssize_t fines
 
 
@@ -31,7 +31,7 @@ cdef class DirectReads:
     cpdef run(self, words, wanted)
     cdef DirectRead _find(self, name)
     cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
-    @cython.locals(row=Row, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint)
+    @cython.locals(row=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint)
     cdef _read(self, ReadMode level, DirectRead read, words)
-    cdef _perform(self, Row row, words)
-    cdef _count(self, ReadMode level, Row row, words, long long took_ns)
+    cdef _perform(self, BoundCommand row, words)
+    cdef _count(self, ReadMode level, BoundCommand row, words, long long took_ns)

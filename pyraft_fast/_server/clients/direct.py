@@ -22,9 +22,9 @@ from pyraft_fast._commands.state.copies import copied, handed_out
 from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._server.clients.front import Front
-from pyraft_fast._server.replica.rounds import ReadMode
-from pyraft_fast._server.replica.row import Row
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.reads.rounds import ReadMode
+from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
 from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.read_level import ReadLevel
@@ -45,7 +45,7 @@ READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock 
 class DirectRead:
     """A command that only reads, and never blocks."""
 
-    def __init__(self, row: Row) -> None:
+    def __init__(self, row: BoundCommand) -> None:
         self.row = row
         self.fines = 0
 
@@ -166,8 +166,8 @@ class DirectReads:
         self._ended_ns = ended_ns
         return CompletedFuture(words, value, has_paused)
 
-    def _perform(self, row: Row, words: Words) -> object:
-        """Like `Row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
+    def _perform(self, row: BoundCommand, words: Words) -> object:
+        """Like `row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""
         try:
             return self._context.run(row.function, self._host, copied(words))
         except RaftException as error:
@@ -180,7 +180,7 @@ class DirectReads:
                 return row.failure(error)
             raise
 
-    def _exits(self, row: Row, words: Words) -> bool:
+    def _exits(self, row: BoundCommand, words: Words) -> bool:
         """Run a read again, to tell its own sys.exit() from that of a signal handler."""
         try:
             row.function(self._host, copied(words))
@@ -188,7 +188,7 @@ class DirectReads:
             return isinstance(error, SystemExit)
         return False
 
-    def _count(self, level: ReadMode, row: Row, words: Words, took_ns: int) -> None:
+    def _count(self, level: ReadMode, row: BoundCommand, words: Words, took_ns: int) -> None:
         level.at_once.count += 1
         row.stats.calls += 1
         row.stats.times.add(took_ns, 1)

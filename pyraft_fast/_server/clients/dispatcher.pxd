@@ -5,11 +5,11 @@ from pyraft_fast._server.clients.client_state cimport InputBuffer
 from pyraft_fast._server.clients.connection cimport Connection
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.transactions cimport Transaction
-from pyraft_fast._server.replica.bounds cimport Bounds
-from pyraft_fast._server.replica.propose cimport Proposer
-from pyraft_fast._server.replica.reader cimport Reader
-from pyraft_fast._server.replica.rounds cimport ReadGroup
-from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.bounds cimport Bounds
+from pyraft_fast._server.writes.propose cimport Proposer
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.reads.rounds cimport ReadGroup
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 
 cdef Bounds bounds
 cdef Py_ssize_t TAKE_MAX
@@ -32,13 +32,13 @@ cdef class Dispatcher:
     @cython.locals(client=Connection, available=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
-        client=Connection, front=Front, row=Row, words=list, group=ReadGroup, taken=Py_ssize_t,
+        client=Connection, front=Front, row=BoundCommand, words=list, group=ReadGroup, taken=Py_ssize_t,
         reader=Reader, proposer=Proposer, transaction=Transaction
     )
     cpdef Py_ssize_t run(self, list commands) except -1
     @cython.locals(client=Connection, transaction=Transaction)
     cdef _find(self, name)
     @cython.locals(client=Connection, front=Front)
-    cdef ReadGroup _read(self, Row row, list words, ReadGroup group)
+    cdef ReadGroup _read(self, BoundCommand row, list words, ReadGroup group)
     @cython.locals(client=Connection)
-    cdef _write(self, Row row, list words)
+    cdef _write(self, BoundCommand row, list words)

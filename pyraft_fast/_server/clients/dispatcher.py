@@ -12,14 +12,14 @@ from typing import Any
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._native._resp import Parser
+from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients import monitor, transactions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.long_reads import in_steps
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.replica.bounds import bounds
-from pyraft_fast._server.replica.propose import SWEEP_SECONDS
-from pyraft_fast._server.replica.rounds import ReadGroup
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.reads.rounds import ReadGroup
+from pyraft_fast._server.writes.propose import SWEEP_SECONDS
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
 TAKE_MAX = 1024  # commands taken from the parser at a time
@@ -271,7 +271,7 @@ class Dispatcher:
         row = client.known.get(name)
         return client.rows.find(name, client.offset) if row is None else row
 
-    def _refuse(self, row: Row | None, words: list[str], error: RaftException) -> None:
+    def _refuse(self, row: BoundCommand | None, words: list[str], error: RaftException) -> None:
         client = self.connection
         if (row is None or not row.least <= len(words) <= row.most) and is_http(words):
             client.close()
@@ -284,7 +284,9 @@ class Dispatcher:
         (self._front.rows.unknown if row is None else row.stats).refuse(error)
         client.reply(error)
 
-    def _read(self, row: Row, words: list[str], group: ReadGroup | None) -> ReadGroup | None:
+    def _read(
+        self, row: BoundCommand, words: list[str], group: ReadGroup | None
+    ) -> ReadGroup | None:
         client, front = self.connection, self._front
         row.stats.calls += 1
         # After RPUSH has woken a client, LLEN must not count the element that this client gets.
@@ -297,7 +299,7 @@ class Dispatcher:
             return group
         return front.reader.join(client, row, words, group)
 
-    def _write(self, row: Row, words: list[str]) -> None:
+    def _write(self, row: BoundCommand, words: list[str]) -> None:
         client = self.connection
         row.stats.calls += 1
         try:

@@ -1,6 +1,6 @@
-from pyraft_fast._server.replica.reader cimport Reader
-from pyraft_fast._server.replica.reads cimport ReadQueue
-from pyraft_fast._server.replica.propose cimport Proposer
+from pyraft_fast._server.reads.reader cimport Reader
+from pyraft_fast._server.reads.queue cimport ReadQueue
+from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._commands.gate cimport Gate
 
 

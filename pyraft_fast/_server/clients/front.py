@@ -16,9 +16,9 @@ from pyraft_fast._server.clients.calls import CallQueue
 from pyraft_fast._server.clients.client_memory import ClientMemory, unsent_bytes
 from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
-from pyraft_fast._server.replica.propose import SWEEP_SECONDS
-from pyraft_fast._server.replica.reader import Reader
-from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.writes.propose import SWEEP_SECONDS
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Front:
     """Loop thread only. `flush_soon` settles the dirty origins at the end of the turn."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, rows: Rows, reader: Reader,
+        self, loop: asyncio.AbstractEventLoop, rows: DispatchTable, reader: Reader,
         flush_soon: Callable[[], None],
     ) -> None:  # fmt: skip
         self.loop = loop
@@ -162,7 +162,10 @@ class Front:
     def is_answered(self) -> bool:
         """Whether every command that has arrived has its answer."""
         clients = self.clients.values()
-        busy = (one.waiting or one.unconfirmed or one.input.has_commands() for one in clients)
+        busy = (
+            client.waiting or client.unconfirmed or client.input.has_commands()
+            for client in clients
+        )
         return not (self.calls.count or self.calls.held or any(busy))
 
     def close_clients(self) -> None:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.clients.calls import Call, CallQueue
-from pyraft_fast._server.replica.rounds import ReadMode
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.reads.rounds import ReadMode
 from pyraft_fast.future import Future
 
 
-def in_steps(row: Row, level: ReadMode, calls: CallQueue) -> Row:
+def in_steps(row: BoundCommand, level: ReadMode, calls: CallQueue) -> BoundCommand:
     """A row that blocks its connection until the read `row` has built its answer."""
 
     def read(node: Context, words: Words) -> object:
@@ -30,4 +30,4 @@ def in_steps(row: Row, level: ReadMode, calls: CallQueue) -> Row:
         calls.resume(call, row.as_read(read))
         return call.future
 
-    return Row(row.name, begin, row.least, row.most, row.failures)
+    return BoundCommand(row.name, begin, row.least, row.most, row.failures)

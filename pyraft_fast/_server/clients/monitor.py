@@ -192,5 +192,5 @@ def show(connection: Connection, words: list[str]) -> None:
     where = f"{database_at(connection.offset)} {connection.info.peer}"
     shown = shortened(words, SHOWN_WORDS_MAX, SHOWN_LENGTH_MAX)
     line = _line(f"{now:.6f} [{where}] {' '.join(map(quoted, shown))}")
-    for one in list(connection.front.monitors):
-        one.receive(line)
+    for monitor in list(connection.front.monitors):
+        monitor.receive(line)

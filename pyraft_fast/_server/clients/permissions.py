@@ -29,14 +29,14 @@ from pyraft_fast._commands.data.once import WRAPPED_AT as ONCE_WRAPPED_AT
 from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast._commands.notifications.channels import PATTERN
 from pyraft_fast._commands.state import rules
+from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.connection_commands import describe, local_address
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.startup_access import StartupAccess
 from pyraft_fast._server.clients.transactions import Transaction
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.sharding.trust import ProofState
 from pyraft_fast.errors import RaftException, WrongPass
 from pyraft_fast.future import Future
@@ -205,7 +205,9 @@ class Permissions:
             return Denial(OPTION, 0, option)
         return denial
 
-    def signed(self, connection: Connection, row: Row, words: Words) -> tuple[Row, Words]:
+    def signed(
+        self, connection: Connection, row: BoundCommand, words: Words
+    ) -> tuple[BoundCommand, Words]:
         """Add the user's name to a script. Other commands are returned as they are."""
         if not row.spec.runs_script and row.name != ONCE:
             return row, words

@@ -132,10 +132,14 @@ def _write_and_exit(store: Store, form: str, file: BinaryIO) -> NoReturn:
         detach(file.fileno())
         marker = secrets.token_hex(20).encode()
         entries = rdb_entries(store.dump_items(), store.shift_ms)
-        supported = (one for one in entries if isinstance(one, RdbLibrary) or not one.trouble)
+        supported = (
+            entry for entry in entries if isinstance(entry, RdbLibrary) or not entry.trouble
+        )
         file.write(b"$EOF:%s\r\n" % marker)
         # Only the deadlines of fields have no format that both Redis and Valkey read.
-        must_choose = any(one.fields.deadlines_ms() for one in store.databases.selectable())
+        must_choose = any(
+            database.fields.deadlines_ms() for database in store.databases.selectable()
+        )
         file.writelines(write_file(supported, must_choose and form == "valkey"))
         file.write(marker)
         file.flush()

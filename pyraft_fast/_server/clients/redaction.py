@@ -10,7 +10,7 @@ from pyraft_fast._config.settings import SETTINGS
 from pyraft_fast._server.sharding.state import ENTRY as GROUPS_ENTRY
 
 REDACTED: Final = "(redacted)"
-SECRETS: Final = {one.config for one in SETTINGS.values() if one.secret}
+SECRETS: Final = {setting.config for setting in SETTINGS.values() if setting.secret}
 _SECRET: Final = re.compile("pass|auth|secret")  # catches misspelled settings, too
 _PLAIN: Final = re.compile(r"[ !#-\[\]-~]*")  # no quote, no backslash, no control character
 _NAMED: Final = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\"}

@@ -14,7 +14,7 @@ from pyraft_fast._commands.admin.cluster import node_id
 from pyraft_fast._commands.admin.info import is_down, split_addr
 from pyraft_fast._commands.notifications.channels import Channels
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._server.replica.members import MemberInfo
+from pyraft_fast._server.link.members import MemberInfo
 
 SWITCH: Final = "+switch-master"
 

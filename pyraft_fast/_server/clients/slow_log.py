@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.clients.redaction import shortened
-from pyraft_fast._server.replica.command_stats import NEVER_NS, Stopwatch
+from pyraft_fast._server.dispatch.command_stats import NEVER_NS, Stopwatch
 
 NO_PEER: Final = "0.0.0.0:0"  # Jedis parses the address of every entry
 WORDS_MAX: Final = 32

@@ -14,8 +14,8 @@ from typing import Final
 from pyraft_fast._commands.spec import SPECS, UNDESCRIBED
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.shard.readiness import Readiness
+from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small

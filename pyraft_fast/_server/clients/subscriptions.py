@@ -28,8 +28,8 @@ from pyraft_fast.protocol.replies import NO_REPLY, Push
 
 if TYPE_CHECKING:
     from pyraft_fast._server.clients.connection import Connection
+    from pyraft_fast._server.dispatch.bound_command import BoundCommand
     from pyraft_fast._server.host import Host
-    from pyraft_fast._server.replica.row import Row
 
 COMMANDS: Final = Commands("pubsub")
 UNSUBSCRIBES_PER_TURN: Final = 2000
@@ -266,7 +266,7 @@ def close_all(host: Host, reason: str) -> None:
 class SubscriberMode:
     """Takes the commands of a RESP2 subscriber, in the place of a transaction."""
 
-    def accept(self, connection: Connection, row: Row, words: Words) -> None:
+    def accept(self, connection: Connection, row: BoundCommand, words: Words) -> None:
         """Take a command that the gate has admitted."""
         if row.name == "ping":
             connection.reply(["pong", words[1] if len(words) > 1 else ""])

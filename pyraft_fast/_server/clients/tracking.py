@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, Final
 from pyraft_fast._commands.notifications.channels import PubSubMessage
 from pyraft_fast._limits import TRACKED_BYTES_MAX
 from pyraft_fast._server.clients import subscriptions
-from pyraft_fast._server.replica.origin import Origin
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.origin import Origin
 
 if TYPE_CHECKING:
+    from pyraft_fast._server.apply.applier import Applier
     from pyraft_fast._server.clients.connection import Connection
     from pyraft_fast._server.clients.front import Front
-    from pyraft_fast._server.replica.apply import Applier
-    from pyraft_fast._server.replica.rows import Rows
+    from pyraft_fast._server.dispatch.table import DispatchTable
 
 CHANNEL: Final = "__redis__:invalidate"  # for RESP2 clients
 TRACKED_BYTES: Final = 128  # overhead per tracked key and client
@@ -46,7 +46,7 @@ class DeferredMessage(Origin):
 
 
 class TrackedClient:
-    """A client's tracking state. It wraps the connection's `Rows` to see every read."""
+    """A client's tracking state. It wraps the connection's `DispatchTable` to see every read."""
 
     def __init__(self, tracking: TrackingTable, connection: Connection) -> None:
         self.connection = connection
@@ -57,15 +57,17 @@ class TrackedClient:
         self.caching = False  # CLIENT CACHING applies to the next command
         self.is_broken = False  # the other connection is gone
         self.reads_together = False  # its last read was part of a transaction
-        self.rows: Rows = connection.front.rows
-        self.known: Final[dict[str, Row]] = {}  # always empty, so every command calls `find`
+        self.rows: DispatchTable = connection.front.rows
+        self.known: Final[
+            dict[str, BoundCommand]
+        ] = {}  # always empty, so every command calls `find`
 
-    # The interface of Rows
+    # The interface of DispatchTable
 
-    def known_at(self, offset: int) -> dict[str, Row]:
+    def known_at(self, offset: int) -> dict[str, BoundCommand]:
         return self.known
 
-    def find(self, name: str, offset: int = 0) -> Row | None:
+    def find(self, name: str, offset: int = 0) -> BoundCommand | None:
         """Look up a command, and make a read record its keys. Like Redis, ignore the database."""
         row = self.rows.find(name, offset)
         is_noted = self.caching if OPTIN in self.modes else not self.caching
@@ -78,7 +80,7 @@ class TrackedClient:
         if name != "client" and self.connection.transaction is None:
             self.caching = False
 
-    def _noting(self, row: Row) -> Row:
+    def _noting(self, row: BoundCommand) -> BoundCommand:
         keys_of, function = row.spec.keys.of, row.function
 
         def run(node: object, words: Words) -> object:

@@ -3,9 +3,9 @@ cimport cython
 from pyraft_fast._native._resp cimport encode_into
 from pyraft_fast._server.clients.front cimport Front
 from pyraft_fast._server.clients.reply_budget cimport ReplyBudget
-from pyraft_fast._server.replica.bounds cimport Bounds
-from pyraft_fast._server.replica.origin cimport Origin
-from pyraft_fast._server.replica.row cimport Row
+from pyraft_fast._server.bounds cimport Bounds
+from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller
 
 cdef Bounds bounds
@@ -20,7 +20,7 @@ cdef class Transaction(Origin):
     cdef Py_ssize_t _priced
     cdef bint _has_data_commands_only
     cdef public bint has_writes
-    cdef public Row read
+    cdef public BoundCommand read
     cdef public bint is_broken
     cdef Py_ssize_t _text_bytes
     cdef public Py_ssize_t nbytes
@@ -33,18 +33,18 @@ cdef class Transaction(Origin):
     cdef public object slot
     cdef bint _all_have_keys
 
-    cpdef bint accept(self, Origin connection, Row row, list words) except -1
+    cpdef bint accept(self, Origin connection, BoundCommand row, list words) except -1
     @cython.locals(size=Py_ssize_t)
-    cdef _add(self, Row row, list words)
-    @cython.locals(row=Row, writes=bint, is_watched=bint)
-    cdef bint _exec(self, Row command) except -1
+    cdef _add(self, BoundCommand row, list words)
+    @cython.locals(row=BoundCommand, writes=bint, is_watched=bint)
+    cdef bint _exec(self, BoundCommand command) except -1
     @cython.locals(budget=ReplyBudget)
     cdef bint _may_pipeline(self) except -1
-    @cython.locals(caller=Caller, row=Row, at=Py_ssize_t)
+    @cython.locals(caller=Caller, row=BoundCommand, at=Py_ssize_t)
     cdef _admit_again(self)
-    @cython.locals(together=Row)
-    cdef Row _as_one_read(self, Row command)
-    @cython.locals(row=Row)
+    @cython.locals(together=BoundCommand)
+    cdef BoundCommand _as_one_read(self, BoundCommand command)
+    @cython.locals(row=BoundCommand)
     cpdef _run_reads(self, host, _)
     cpdef deliver(self, value, source)
     cdef _keep(self, value)

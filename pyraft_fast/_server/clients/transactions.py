@@ -29,13 +29,13 @@ from pyraft_fast._limits import (
     TRANSACTION_STEPS_MAX,
 )
 from pyraft_fast._native._resp import encode_into
+from pyraft_fast._server.bounds import bounds
 from pyraft_fast._server.clients.client_memory import WORD_BYTES
 from pyraft_fast._server.clients.parked import ParkedReply
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.dispatch.command_stats import CommandStats
+from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.replica.bounds import bounds
-from pyraft_fast._server.replica.command_stats import CommandStats
-from pyraft_fast._server.replica.origin import Origin
-from pyraft_fast._server.replica.row import UNLIMITED, Row
 from pyraft_fast.errors import (
     ClusterDown,
     CommandError,
@@ -73,11 +73,13 @@ class Transaction(Origin):
         self._front = connection.front
         self.read_mode = connection.read_mode
         self.offset = connection.offset  # of the database that the next command works in
-        self.commands: list[tuple[Row, list[str]]] = []
+        self.commands: list[tuple[BoundCommand, list[str]]] = []
         self._priced = 0  # how many of them do work that depends on the data
         self._has_data_commands_only = True
         self.has_writes = False
-        self.read: Row | None = None  # set by EXEC if the connection is to queue it as its own read
+        self.read: BoundCommand | None = (
+            None  # set by EXEC if the connection is to queue it as its own read
+        )
         self.is_broken = False  # a command was refused, so EXEC is, too
         self._text_bytes = 0
         self.nbytes = 0  # the memory that `commands` takes
@@ -91,7 +93,7 @@ class Transaction(Origin):
         self._all_have_keys = False
         connection.caller.is_queueing = True
 
-    def accept(self, connection: Connection, row: Row, words: list[str]) -> bool:
+    def accept(self, connection: Connection, row: BoundCommand, words: list[str]) -> bool:
         """Take a command that the gate has admitted. False: it has to come again later."""
         try:
             if row.name == "exec":
@@ -108,7 +110,7 @@ class Transaction(Origin):
             connection.reply(error)
         return True
 
-    def _add(self, row: Row, words: list[str]) -> None:
+    def _add(self, row: BoundCommand, words: list[str]) -> None:
         spec = row.spec
         if row.name == ONCE:
             raise CommandError("RAFT.ONCE carries one write, and is not for transactions")
@@ -132,7 +134,7 @@ class Transaction(Origin):
         if spec.price is not None:
             self._priced += 1
 
-    def _as_read(self, row: Row, words: list[str]) -> Row:
+    def _as_read(self, row: BoundCommand, words: list[str]) -> BoundCommand:
         """Turn a command about the connection or the node into a read, to run at its position."""
         if row.name == SELECT and row.connection:
             return self._select(row, words)
@@ -142,7 +144,7 @@ class Transaction(Origin):
         subject = self.connection if row.connection else self._front.host
         return row.as_read(lambda _, words: _at_once(function(subject, words)))
 
-    def _select(self, row: Row, words: list[str]) -> Row:
+    def _select(self, row: BoundCommand, words: list[str]) -> BoundCommand:
         """A queued SELECT applies to later queued commands at once, and to the client at EXEC."""
         connection = self.connection
         try:
@@ -157,7 +159,7 @@ class Transaction(Origin):
 
         return row.as_read(enter)
 
-    def _exec(self, command: Row) -> bool:
+    def _exec(self, command: BoundCommand) -> bool:
         connection, front = self.connection, self._front
         is_watched = connection in front.watching.by_client
         self._is_pipelined = not is_watched and self._may_pipeline()
@@ -243,8 +245,8 @@ class Transaction(Origin):
             )
         return front.gate.unavailable()
 
-    def _as_one_read(self, command: Row) -> Row:
-        together = Row("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
+    def _as_one_read(self, command: BoundCommand) -> BoundCommand:
+        together = BoundCommand("exec", self._run_reads, 1, UNLIMITED, {}, UNREPORTED)
         together.read, together.read_count = True, len(self.commands)
         together.whole = command  # by default it is its own, and only a collection could free it
         return together
@@ -328,7 +330,7 @@ def _at_once(value: object) -> object:
     return value.otherwise
 
 
-def _steps_of(commands: list[tuple[Row, list[str]]], host: Host) -> int:
+def _steps_of(commands: list[tuple[BoundCommand, list[str]]], host: Host) -> int:
     """Estimate the work of commands from the present data, with the prices of scripts.
 
     Those for pages and areas are far too high as long as the reply is unknown.
@@ -351,7 +353,7 @@ def discard(connection: Connection) -> WatchEntry | None:
     return watched
 
 
-def is_checked_at_exec(connection: Connection, row: Row | None, words: list[str]) -> bool:
+def is_checked_at_exec(connection: Connection, row: BoundCommand | None, words: list[str]) -> bool:
     """Redis queues `RPOP key 0 0`, because only the command knows that it has too many words."""
     if row is None or not isinstance(connection.transaction, Transaction):
         return False
@@ -359,7 +361,9 @@ def is_checked_at_exec(connection: Connection, row: Row | None, words: list[str]
     return spec.is_built_in and (row.read or row.write) and spec.least < spec.most < len(words) - 1
 
 
-def refused(connection: Connection, row: Row | None, error: RaftException) -> RaftException:
+def refused(
+    connection: Connection, row: BoundCommand | None, error: RaftException
+) -> RaftException:
     """The gate has refused a command, which spoils its transaction. Returns the error to send."""
     if row is not None and row.name == "exec" and connection.caller.is_authenticated:
         discard(connection)

@@ -25,14 +25,14 @@ from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.parked import ParkedReply
-from pyraft_fast._server.replica.reader import NOOP_SCORE_MIN
+from pyraft_fast._server.reads.reader import NOOP_SCORE_MIN
 from pyraft_fast.errors import SURELY_NOT, Moved, RaftException, TryAgain, WrongType
 from pyraft_fast.future import Future
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
     from pyraft_fast._server.clients.front import Front
-    from pyraft_fast._server.replica.row import Row
+    from pyraft_fast._server.dispatch.bound_command import BoundCommand
 
 Keys: TypeAlias = Mapping[int, Iterable[Any]]  # by database
 # A key's waiters, oldest first. Consumers of the same elements share a queue (`Wait.share`).
@@ -51,7 +51,9 @@ class Waiter(ParkedReply):
         "last_answer", "row", "timer", "wait", "waits",
     )  # fmt: skip
 
-    def __init__(self, waits: Waits, row: Row, words: Words, offset: int, now: float) -> None:
+    def __init__(
+        self, waits: Waits, row: BoundCommand, words: Words, offset: int, now: float
+    ) -> None:
         super().__init__(words, offset)
         self.waits = waits
         self.row = row
@@ -153,7 +155,7 @@ class Waits:
         """Count the waiters whose first attempt has found nothing."""
         return sum(waiter.wait is not None for waiter in self.waiters)
 
-    def begin(self, row: Row, words: Words, offset: int) -> Future:
+    def begin(self, row: BoundCommand, words: Words, offset: int) -> Future:
         """Run a command that may wait; the future gets its answer."""
         waiter = Waiter(self, row, words, offset, self.loop.time())
         self.waiters[waiter] = None
@@ -326,7 +328,9 @@ class Waits:
         Callers in this process keep waiting, since they have no other node to go to.
         """
         clients = self._front.clients.values()
-        blocked = [(one, one.parked) for one in clients if isinstance(one.parked, Waiter)]
+        blocked = [
+            (client, client.parked) for client in clients if isinstance(client.parked, Waiter)
+        ]
         for client, waiter in blocked:
             client.close()
             self.dismiss(waiter, error)

@@ -18,12 +18,12 @@ from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import EXEC, UNWATCH, WATCH, Watch, WatchEntry, cost_of
 from pyraft_fast._limits import WATCH_BYTES_MAX
+from pyraft_fast._server.apply.applier import PIGGYBACKED
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.replica.apply import PIGGYBACKED
-from pyraft_fast._server.replica.calls import INSIDE_BITS
-from pyraft_fast._server.replica.row import NOWHERE
-from pyraft_fast._server.replica.rows import nowhere
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.dispatch.bound_command import NOWHERE
+from pyraft_fast._server.dispatch.table import nowhere
+from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.writes.calls import INSIDE_BITS
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import NIL_ARRAY
@@ -106,7 +106,7 @@ class ClientWatches:
     def second_passed(self) -> None:
         """Propose removing this node's unused watches."""
         clients, proposer = self._front.clients, self._front.proposer
-        for client in [one for one in self.by_client if one.id not in clients]:
+        for client in [client for client in self.by_client if client.id not in clients]:
             del self.by_client[client]
         used = {watched.watch for watched in self.by_client.values()}
         incarnation = self._shard.applier.incarnation

@@ -21,7 +21,7 @@ from pyraft_fast.worker.worker import MergedWorker
 def report(settings: Settings, warnings: list[str], logfile: str | None) -> list[str]:
     """The lines to print. `warnings` are those about the file. Raises RaftException."""
     folder = Path(settings.folder)
-    nearest = next(one for one in (folder, *folder.parents) if os.path.exists(one))
+    nearest = next(path for path in (folder, *folder.parents) if os.path.exists(path))
     if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)):
         raise ConfigError(f"this user cannot make or write the folder {folder}")
     place = logfile if not logfile or os.path.exists(logfile) else Path(logfile).absolute().parent

@@ -38,17 +38,18 @@ from pyraft_fast._native._keyspace import MACHINE_ADVICE
 from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call, too_many_calls
-from pyraft_fast._server.divergence.marker import refuse_diverged
+from pyraft_fast._server.cluster.roles import NO_ROLE
+from pyraft_fast._server.digests.marker import refuse_diverged
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.process import child, forks, node_status, startup, usage
+from pyraft_fast._server.link import child
+from pyraft_fast._server.link.interface import ConsensusRequest
+from pyraft_fast._server.link.link import Spawn
+from pyraft_fast._server.link.members import NOBODY, Members
+from pyraft_fast._server.process import forks, node_status, startup, usage
 from pyraft_fast._server.process.protected_mode import exposure
 from pyraft_fast._server.process.restore import restored
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.replica.consensus_link import ConsensusRequest
-from pyraft_fast._server.replica.link import Spawn
-from pyraft_fast._server.replica.members import NOBODY, Members
-from pyraft_fast._server.replica.roles import NO_ROLE
-from pyraft_fast._server.replica.row import UNLIMITED, Row
 from pyraft_fast._storage.lock import lock_folder
 from pyraft_fast.errors import CommandError, RaftException, StartError, TryAgain
 from pyraft_fast.future import Future
@@ -607,7 +608,7 @@ class Engine:
         return self._in_loop_soon(future, read)
 
     def read(self, name: str, function: Callable[[], object]) -> PendingRead:
-        """Run a function of this program as a read; see `machines._followers`."""
+        """Run a function of this program as a read; see `machines._changes`."""
         remote = self._elsewhere()
         return self.read_here(name, function) if remote is None else remote.read(name, function)
 
@@ -616,7 +617,7 @@ class Engine:
         pending = PendingRead(name)
 
         def begin(service: NodeService) -> None:
-            row = Row(
+            row = BoundCommand(
                 name, lambda node, words: function(), 1, UNLIMITED, service.shard.rows.failures
             )
             row.read = True

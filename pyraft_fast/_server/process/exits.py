@@ -44,7 +44,7 @@ _unseen: Final[dict[Exit, None]] = {}  # unread failures in this process, oldest
 
 
 def _notify() -> None:
-    exit_with(next((one.status for one in list(_unseen)), 0))
+    exit_with(next((failure.status for failure in list(_unseen)), 0))
 
 
 def has_log_handler(logger: logging.Logger, level: int) -> bool:

@@ -15,9 +15,9 @@ from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.replica.consensus_link import ConsensusRequest
-from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.link.interface import ConsensusRequest
+from pyraft_fast._server.shard.readiness import Readiness
+from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._server.sharding.agent import Agent
 from pyraft_fast._server.sharding.backups import group_logs
 from pyraft_fast._server.sharding.commands import GroupCommands
@@ -59,7 +59,7 @@ class GroupReplica(Replica):
         self.router.on_change = self._changed
         if self.settings.group_number is not None:
             self._begin()
-        elif left_out := sorted(one.parent.name for one in group_logs(self.settings.folder)):
+        elif left_out := sorted(log.parent.name for log in group_logs(self.settings.folder)):
             self.host.log_warn(
                 f"{', '.join(dict.fromkeys(left_out))} in {self.settings.folder} will not run, "
                 "because --groups is missing; add it, or delete the folders of removed groups"

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import CLIENTS_MAX
+from pyraft_fast._server.cluster.roles import LETTERS, REMOVED
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.members import MemberInfo
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.replica.members import MemberInfo
-from pyraft_fast._server.replica.roles import LETTERS, REMOVED
 from pyraft_fast._version import VERSION
 
 PROGRESS: Final = ("match", "lag", "contact_ms", "state", "inflight_bytes", "queued_bytes", "up")

@@ -28,18 +28,18 @@ from pyraft_fast._server.clients.subscriptions import close_all
 from pyraft_fast._server.clients.tracking import TrackingTable
 from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.clients.watches import ClientWatches
+from pyraft_fast._server.cluster.roles import REMOVED
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.process.outage import Outage
 from pyraft_fast._server.process.protected_mode import refuse_stranger
 from pyraft_fast._server.process.shutdown import ShutdownSequence, refusal
 from pyraft_fast._server.process.system import OS, ServingSystem
-from pyraft_fast._server.replica.link import Spawn
-from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.roles import REMOVED
-from pyraft_fast._server.replica.row import UNLIMITED, Row, fail
-from pyraft_fast._server.replica.shard import Shard
-from pyraft_fast._server.replica.timers import TimerDriver
+from pyraft_fast._server.shard.readiness import Readiness
+from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.stage.timers import TimerDriver
 from pyraft_fast.errors import ClusterDown, ConfigError, RaftException, Uncertain
 from pyraft_fast.future import Future
 
@@ -255,7 +255,7 @@ class NodeService:
     def propose(self, level: int, words: Words) -> Future:
         """Propose a system command. It is refused unless all nodes support `level`."""
         call = Call(words, SYSTEM_OFFSET, Future(words))
-        row = Row(words[0], fail, 1, UNLIMITED, {})
+        row = BoundCommand(words[0], fail, 1, UNLIMITED, {})
         row.write, row.offset = True, SYSTEM_OFFSET
         row.refusal = self.front.gate.unavailable() or self.shard.versions.need(level, words[0])
         self.front.calls.resume(call, row)

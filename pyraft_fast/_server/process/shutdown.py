@@ -19,11 +19,11 @@ from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.ports import Ports
 from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.cluster.roles import NO_ROLE
+from pyraft_fast._server.link.interface import ConsensusRequest
 from pyraft_fast._server.process.groups import GroupReplica
-from pyraft_fast._server.replica.consensus_link import ConsensusRequest
-from pyraft_fast._server.replica.readiness import Readiness
-from pyraft_fast._server.replica.roles import NO_ROLE
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.shard.readiness import Readiness
+from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast.errors import RaftException, TryAgain
 from pyraft_fast.future import Future
 

@@ -161,7 +161,7 @@ def listen_for_node(settings: Settings) -> Iterator[socket.socket]:
     yield listen(main, port, CLIENT_BACKLOG, "for clients", has_both_families=is_alone)
     peer_port = port + 1 if port else 0  # port 0: any two free ports, for tests
     yield listen(main, peer_port, PEER_BACKLOG, "for other nodes")
-    hosts = [main, *(one.removeprefix(OPTIONAL) for one in binds)]
+    hosts = [main, *(address.removeprefix(OPTIONAL) for address in binds)]
     taken: set[str] = set()
     for host in hosts:
         address = resolve_host(host) or host

@@ -58,7 +58,7 @@ def gather(host: Host, settings: Settings, service: NodeService) -> dict[str, An
         snapshot_bytes=writer.last_bytes,
         snapshot_took_seconds=writer.last_seconds,
         snapshot_failures=writer.failures,
-        services={one.name: dict(one.facts()) for one in settings.services},
+        services={service.name: dict(service.facts()) for service in settings.services},
         recent=list(shard.events.recent),
         time=time.time(),
         **_disk(settings.folder),
@@ -82,7 +82,9 @@ def _reached(found: dict[str, Any]) -> dict[str, int]:
     if found["role"] != "leader":
         return {}
     others = [
-        one for one in found["members"] if one["nid"] != found["nid"] and one["role"] == "voter"
+        member
+        for member in found["members"]
+        if member["nid"] != found["nid"] and member["role"] == "voter"
     ]
-    near = sum(0 <= one.get("contact_ms", -1) <= REACHED_MS_MAX for one in others)
+    near = sum(0 <= other.get("contact_ms", -1) <= REACHED_MS_MAX for other in others)
     return {"voters_reached": near + (found["nid"] in found["voters"])}

@@ -19,8 +19,8 @@ from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._commands import Machines
-from pyraft_fast.machines._state import Part
+from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._state.tables import StoreView
 from pyraft_fast.machines._versions import catalog
 
 FRAME_ITEMS_MAX: Final = 1000
@@ -60,14 +60,14 @@ class Journal:
 
     # In the serving thread
 
-    def changed(self, part: Part) -> None:
+    def changed(self, part: StoreView) -> None:
         """See `feed.FeedListener`."""
         ends = part.ends
         names = {*part.changes, *part.deadlines} if ends or part.deadlines else ()
         deadlines = {name: ends.get(name) for name in names}
         self._add(part, dict(part.changes), deadlines, [*part.removed])
 
-    def expired(self, part: Part, name: str) -> None:
+    def expired(self, part: StoreView, name: str) -> None:
         """See `feed.FeedListener`."""
         self._add(part, {name: None}, {}, [])
 
@@ -76,7 +76,7 @@ class Journal:
         self._updates = []
         soon(self._loop, self._send, None)
 
-    def _add(self, part: Part, *update: object) -> None:
+    def _add(self, part: StoreView, *update: object) -> None:
         if self.followers:
             if not self._updates:
                 asyncio.get_running_loop().call_soon(self.flush)  # when no command is half done
@@ -103,11 +103,16 @@ class Journal:
         missing, records = feed.history()
         self.flush()
         stores = [store.databases.enter(MACHINES)]
-        stores += [one for name in lineages for one in catalog.stores_of(store.databases, name)]
+        stores += [title for name in lineages for title in catalog.stores_of(store.databases, name)]
         # Stored values are immutable, so references are enough.
         tables = [
-            (one.number, [*dict.keys(one.data)], [*dict.values(one.data)], dict(one.deadlines))
-            for one in stores
+            (
+                store.number,
+                [*dict.keys(store.data)],
+                [*dict.values(store.data)],
+                dict(store.deadlines),
+            )
+            for store in stores
         ]
         begin = frame("begin", store.agreement.encode(), store.version, store.now_ms)
         loaded = frame("loaded", feed.cluster(), missing)

@@ -13,10 +13,10 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.state.agreement import read_agreement
 from pyraft_fast._commands.state.copies import handed_out
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._server.replica.row import UNLIMITED, Row
-from pyraft_fast.machines._commands import Machines
-from pyraft_fast.machines._feed import BufferedChange
-from pyraft_fast.machines._state import Part
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast.machines._feed.feed import BufferedChange
+from pyraft_fast.machines._machines import Machines
+from pyraft_fast.machines._state.tables import StoreView
 
 
 class Mirror:
@@ -27,7 +27,7 @@ class Mirror:
         self.is_loaded = False
         self._machines = machines
         self._store = store
-        self._parts: dict[str, Part] = {}  # by title
+        self._parts: dict[str, StoreView] = {}  # by title
         self._history: list[list[Any]] = []
         self._waits: dict[asyncio.Future[None], Wait] = {}
         self._failures: dict[str, int] = {}
@@ -103,7 +103,7 @@ class Mirror:
 
     def run(self, name: str, function: Callable[[], object]) -> object:
         """Run a function as a read. The result may be an error, or a `Wait`."""
-        row = Row(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
+        row = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, self._failures)
         return handed_out(row.perform(None, [name]))
 
     async def wait(self, wait: Wait) -> None:

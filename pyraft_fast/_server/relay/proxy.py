@@ -31,7 +31,7 @@ from pyraft_fast.client._retrier import answer_of
 from pyraft_fast.client._rules import ENDED_AT_ONCE, ClientSession
 from pyraft_fast.errors import SURELY_NOT, CommandError, RaftException, TryAgain, Uncertain
 from pyraft_fast.future import Future
-from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._machines import Machines
 from pyraft_fast.protocol.replies import NilArray
 
 TAKEOVER_SECONDS_MAX: Final = 8.0  # that a call waits for a node; less than `Answer.get` does
@@ -317,7 +317,11 @@ class Proxy:
         self.use(None)
         if link is not None and not link.is_leaving and self._sessions:
             ended = self._sessions[:ENDED_AT_ONCE]  # any others expire on their own
-            words = [END, max(one.until_ms for one in ended), *(one.name for one in ended)]
+            words = [
+                END,
+                max(session.until_ms for session in ended),
+                *(session.name for session in ended),
+            ]
             with contextlib.suppress(asyncio.TimeoutError):
                 farewell = value_of(link.submit([], pack(words), 0))
                 await asyncio.wait_for(farewell, FAREWELL_SECONDS_MAX)

@@ -37,7 +37,7 @@ from pyraft_fast._server.relay.proxy import Proxy
 from pyraft_fast._storage.lock import LOCK_POLL_SECONDS, LOCK_SECONDS, lock_folder
 from pyraft_fast.errors import RaftException, StartError
 from pyraft_fast.future import Future
-from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._machines import Machines
 
 BUSY_SECONDS_MAX: Final = 30.0  # that a starting process waits for the owner's greeting
 PAUSE_SECONDS: Final = 0.1  # before a takeover: the whole server may be about to stop

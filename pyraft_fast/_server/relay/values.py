@@ -28,7 +28,7 @@ BASES: Final[dict[type, Any]] = {
     dict: dict, list: list, tuple: list, set: list, frozenset: list, str: str.__str__,
     bytes: bytes, int: hex, float: float,
 }  # fmt: skip
-BASES_BY_NAME: Final = {one.__name__: one for one in BASES}
+BASES_BY_NAME: Final = {base.__name__: base for base in BASES}
 
 
 class _Kind(NamedTuple):
@@ -62,7 +62,7 @@ def unpack(data: bytes | bytearray) -> Any:
 
 def _lower(value: object) -> list[object]:
     kind: Any = type(value)
-    base = next((one for one in kind.__mro__ if one in BASES), None)
+    base = next((cls for cls in kind.__mro__ if cls in BASES), None)
     if isinstance(value, Enum):
         content = value.value
     elif kind in SCALARS:
@@ -73,7 +73,7 @@ def _lower(value: object) -> list[object]:
             kind = base
     elif kind.__new__ is object.__new__:
         content = dict(getattr(value, "__dict__", ()))
-        for name, slot in (item for one in kind.__mro__ for item in vars(one).items()):
+        for name, slot in (item for cls in kind.__mro__ for item in vars(cls).items()):
             if isinstance(slot, MemberDescriptorType):
                 with contextlib.suppress(AttributeError):  # it is not set
                     content[name] = slot.__get__(value)

@@ -166,7 +166,7 @@ class Agent:
         This is done once after that voter or this node has started, so RAFT TRANSFER is not undone.
         """
         replica, now = self.replica, self.replica.loop.time()
-        voters = sorted(one["nid"] for one in replica.members() if one["role"] == "voter")
+        voters = sorted(member["nid"] for member in replica.members() if member["role"] == "voter")
         if replica.settings.group_count == 1 or len(voters) < 2:
             return
         wanted = voters[state.number % len(voters)]
@@ -181,7 +181,7 @@ class Agent:
 
     def _may_lead(self, nid: str) -> bool:
         """Whether this node leads, `nid` is fit, and priorities would not move the lead on."""
-        voters = [one for one in self.replica.members() if one["role"] == "voter"]
-        fit = {one["nid"]: one.get("priority", 0) for one in voters if one.get("fit")}
+        voters = [member for member in self.replica.members() if member["role"] == "voter"]
+        fit = {voter["nid"]: voter.get("priority", 0) for voter in voters if voter.get("fit")}
         highest = max([self.replica.settings.priority, *fit.values()])
         return self.replica.is_leading and fit.get(nid) == highest

@@ -52,7 +52,7 @@ def take_chunk(store: Store, waiting: DirtyKeys, touched: DirtyKeys) -> Chunk:
     `touched` records the writes. If it is an `EditRecorder`, the chunk also gets some of its edits.
     """
     chunk, size = Chunk(), 0
-    stores = [one for one in store.databases.selectable() if one.data]
+    stores = [database for database in store.databases.selectable() if database.data]
     editor = touched if isinstance(touched, EditRecorder) else None
     for names, items, pack in (
         (waiting.keys, chunk.keys, partial(_take_key, stores, touched)),

@@ -223,7 +223,7 @@ def _pieces(head: list[Any], value: Any, sends_fields: bool) -> Iterator[bytes]:
     if kind is dict:
         return _packed(head, iter(value.copy().items()), dict)
     if kind is ExpiringHash:
-        times, dates = (one.copy() for one in value.timetables)
+        times, dates = (timetable.copy() for timetable in value.timetables)
         items = value.copy().items()
         fields = ((f, text, -dates[f] if f in dates else times.get(f)) for f, text in items)
         return _packed(head, fields, _hash_of)

@@ -29,7 +29,7 @@ def member_id(token: str, nid: str) -> str:
 
 def listing_of(replica: Replica, token: str) -> Listing:
     """This node's group, as the directory should list it."""
-    addresses = {one["nid"]: one["addr"] for one in replica.members()}
+    addresses = {member["nid"]: member["addr"] for member in replica.members()}
     if replica.settings.nid in addresses:  # the log learns of a new address only after the start
         addresses[replica.settings.nid] = replica.settings.addr
     return Listing(token, [GroupMember(member_id(token, nid), at) for nid, at in addresses.items()])
@@ -51,10 +51,10 @@ class Gossip:
         first = member_id(token, replica.leader or nid)
         members = sorted(listing_of(replica, token).members, key=lambda one: one.id != first)
         down = [
-            member_id(token, one["nid"])
-            for one in replica.members()
-            if one["nid"] != replica.leader
-            and (is_down({"nid": nid}, one) or not one.get("ready", True))
+            member_id(token, member["nid"])
+            for member in replica.members()
+            if member["nid"] != replica.leader
+            and (is_down({"nid": nid}, member) or not member.get("ready", True))
         ]
         claims, version = self._topology.claims, state.directory.version
         report = Report(members, replica.is_current, down, claims, version, self._commands)

@@ -17,7 +17,7 @@ def has_keys(name: str) -> bool:
     """Whether calls of a command may have a slot."""
     spec = SPECS.get(name, UNDESCRIBED)
     specs = (spec, *spec.subcommands.values())
-    return name == ONCE or (spec.has_slot and any(one.keys != NO_KEYS for one in specs))
+    return name == ONCE or (spec.has_slot and any(spec.keys != NO_KEYS for spec in specs))
 
 
 def make_route(name: str, table: bytearray) -> Route:

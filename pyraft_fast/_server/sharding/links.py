@@ -113,7 +113,7 @@ class Links:
         known = []
         if group in router.topology.reports:
             listed = router.joined.directory.groups[group].members
-            known = [one.address for one in router.topology.reports[group].members + listed]
+            known = [member.address for member in router.topology.reports[group].members + listed]
         if group == FIRST and self._replica.settings.group_seeds:
             known += self._replica.settings.group_seeds.split(",")
         before = self._failed.get(group, {})

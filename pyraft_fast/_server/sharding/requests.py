@@ -39,7 +39,7 @@ class GroupRequest:
         if verb != "join":
             if receiver != state.token:
                 raise TryAgain("this node belongs to another group or cluster")
-            if all(one.token != self._sender for one in state.directory.groups.values()):
+            if all(group.token != self._sender for group in state.directory.groups.values()):
                 raise TryAgain(NOT_LISTED)
         if verb not in ("objection", "readiness", "load_users"):
             self._check_current()

@@ -45,8 +45,8 @@ class TopologyView:
         found: list[Any] = []
         for _, report, slots in self._groups:
             master, *replicas = report.members
-            shown = [master, *(one for one in replicas if _is_up(report, one))]
-            nodes = [[*split_addr(one.address), one.id, Map({})] for one in shown]
+            shown = [master, *(replica for replica in replicas if _is_up(report, replica))]
+            nodes = [[*split_addr(member.address), member.id, Map({})] for member in shown]
             found += [[first, last, *nodes] for first, last in slots.ranges]
         return sorted(found)
 
@@ -62,7 +62,12 @@ class TopologyView:
             })  # fmt: skip
 
         return [
-            Map({"slots": _flat(slots), "nodes": [node(report, one) for one in report.members]})
+            Map(
+                {
+                    "slots": _flat(slots),
+                    "nodes": [node(report, member) for member in report.members],
+                }
+            )
             for _, report, slots in self._groups
         ]
 
@@ -85,7 +90,9 @@ class TopologyView:
         return Verbatim("".join(lines))
 
     def _epoch(self, number: int) -> int:
-        return max((one.epoch for one in self._topology.claims if one.owner == number), default=0)
+        return max(
+            (claim.epoch for claim in self._topology.claims if claim.owner == number), default=0
+        )
 
     def info(self) -> Verbatim:
         """CLUSTER INFO. As with `cluster-require-full-coverage no`, other groups may be down."""

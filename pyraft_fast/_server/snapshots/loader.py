@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable, Iterator
 
 from pyraft_fast._ipc.system import System
-from pyraft_fast._server.replica import turn
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.consensus_link import Consensus
-from pyraft_fast._server.replica.lifecycle import Lifecycle
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.link.interface import Consensus
+from pyraft_fast._server.shard import turn
+from pyraft_fast._server.state import Lifecycle
 
 
 class SnapshotLoader:

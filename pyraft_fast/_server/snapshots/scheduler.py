@@ -11,12 +11,12 @@ from typing import Final
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.system import System
-from pyraft_fast._server.replica.apply import Applier
-from pyraft_fast._server.replica.lifecycle import Lifecycle
-from pyraft_fast._server.replica.link import Link
-from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.snapshots.backups import Backups
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
+from pyraft_fast._server.state import Lifecycle
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
@@ -30,8 +30,9 @@ class SnapshotScheduler:
     """The snapshots of one shard. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, settings: Settings, store: Store, rows: Rows,
-        applier: Applier, link: Link, lifecycle: Lifecycle, is_partial: Callable[[], bool],
+        self, loop: asyncio.AbstractEventLoop, settings: Settings, store: Store,
+        rows: DispatchTable, applier: Applier, link: Link, lifecycle: Lifecycle,
+        is_partial: Callable[[], bool],
         system: System, make_writer: Callable[..., SnapshotWriter],
     ) -> None:  # fmt: skip
         self._system = system

@@ -31,8 +31,8 @@ from pyraft_fast._server.tasks.runs import (
 )
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
-from pyraft_fast.machines._answer import Answer
 from pyraft_fast.machines._calls import Calls
+from pyraft_fast.machines._values.answer import Answer
 
 logger = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from pyraft_fast._commands.state.agreement import Lacking, Meaning
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import convert
-from pyraft_fast._server.replica.memory_status import MemoryStatus
+from pyraft_fast._server.link.memory_status import MemoryStatus
 
 # These notes share a channel with those of `digests`. Release 0.1 ignores version 2.
 PROGRAM_NOTE: Final = 3
@@ -70,12 +70,14 @@ class _Body(Struct, array_like=True):
 
 def encode(program: Program) -> bytes:
     """A program as a note for other nodes."""
-    offers = {name: [list(one[:3]) for one in offer] for name, offer in program.offers.items()}
+    offers = {
+        name: [list(meaning[:3]) for meaning in offer] for name, offer in program.offers.items()
+    }
     machines = {
         name: [[version, *offer] for version, offer in known.items()]
         for name, known in program.machines.items()
     }
-    reaches = [one.reach for offer in program.offers.values() for one in offer]
+    reaches = [meaning.reach for offer in program.offers.values() for meaning in offer]
     fields = [program.level, program.shift_ms, offers, *program.memory, machines, reaches]
     return packb([PROGRAM_NOTE, NOTE_VERSION, *fields])
 
@@ -88,11 +90,11 @@ def decode(note: bytes) -> Program | None:
     body = convert(fields[2:], _Body, "a note about a program")
     reaches = iter(body.reaches)
     offers = {
-        name: tuple(Meaning(*one, next(reaches, 0)) for one in offer)
+        name: tuple(Meaning(*fields, next(reaches, 0)) for fields in offer)
         for name, offer in body.offers.items()
     }
     machines = {
-        name: {one.version: MachineOffer(one.code, one.is_usable) for one in known}
+        name: {offer.version: MachineOffer(offer.code, offer.is_usable) for offer in known}
         for name, known in body.machines.items()
     }
     return Program(
@@ -102,7 +104,7 @@ def decode(note: bytes) -> Program | None:
 
 def can(offer: tuple[Meaning, ...], wanted: Meaning) -> bool:
     """Whether a node that offers this can run that version."""
-    return any(one.is_same(wanted) for one in offer)
+    return any(meaning.is_same(wanted) for meaning in offer)
 
 
 def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | Lacking:
@@ -111,10 +113,10 @@ def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | L
     `offers` is by node; if versions have the same number, node `first` breaks the tie.
     """
     order = sorted(offers, key=lambda nid: (nid != first, nid))
-    known = [one for nid in order for one in offers[nid]]
-    for one in sorted(known, key=lambda meaning: -meaning.version):
-        if all(can(offer, one) for offer in offers.values()):
-            return one
+    known = [meaning for nid in order for meaning in offers[nid]]
+    for candidate in sorted(known, key=lambda meaning: -meaning.version):
+        if all(can(offer, candidate) for offer in offers.values()):
+            return candidate
     # No version suits all nodes. Name those that lack the most widespread one.
     most = max(known, key=lambda one: sum(can(offer, one) for offer in offers.values()))
     return tuple(sorted(nid for nid, offer in offers.items() if not can(offer, most)))
@@ -136,7 +138,7 @@ def fitting(program: Program, stored: Mapping[str, int], level: int) -> Program:
         return offer is not None and offer.is_usable and stored[name] in (0, version)
 
     offers = {
-        name: tuple(one.at(level) for one in offer if fits(name, one.version))
+        name: tuple(meaning.at(level) for meaning in offer if fits(name, meaning.version))
         for name, offer in program.offers.items()
     }
     return program._replace(offers={name: offer for name, offer in offers.items() if offer})

@@ -6,11 +6,11 @@ acknowledged data. So the node stands still at entry 49:
 
 1. The program may add the handler a moment later, as it does after `start()`. Then it goes on.
 2. If another node has applied the entry, this one fetches a snapshot from it. If none has, because
-   all were killed and restarted with another program, an operator decides (`divergence.reload`).
+   all were killed and restarted with another program, an operator decides (`repair.reload`).
 3. A single node exits, and says which handler is missing and what to do.
 
-Steps 2 and 3 also apply if an entry has another outcome in a replay (`divergence.outcomes`), and
-step 2 if a repair replaces this node's data (`divergence.repair`).
+Steps 2 and 3 also apply if an entry has another outcome in a replay (`digests.outcomes`), and
+step 2 if a repair replaces this node's data (`repair`).
 """
 
 from __future__ import annotations

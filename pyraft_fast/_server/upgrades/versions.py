@@ -63,8 +63,8 @@ from pyraft_fast._commands.upgrades import (
 from pyraft_fast._commands.words import Words
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.replica.members import Members
-from pyraft_fast._server.replica.memory_status import MemoryStatus
+from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.upgrades.agreement import (
     LEGACY,
     Commands,
@@ -185,7 +185,7 @@ class Versions:
             MachineVersions() if machines is None else machines.versions
         )
         self.machines.attach(self)
-        self.computer = self.machines.computer
+        self.executor = self.machines.executor
 
     @property
     def has_others(self) -> bool:
@@ -207,9 +207,9 @@ class Versions:
                 with contextlib.suppress(TypeError, ValueError):
                     meaning = {str(name): read_value(value) for name, value in commands.items()}
                     self._before = {
-                        name: one
-                        for name, one in meaning.items()
-                        if isinstance(one, Meaning) and not self.machines.machine_of(name)
+                        name: agreed
+                        for name, agreed in meaning.items()
+                        if isinstance(agreed, Meaning) and not self.machines.machine_of(name)
                     }
         self.find_foreign()
 
@@ -222,7 +222,7 @@ class Versions:
             and new.keys() - self._before.keys()
         ):
             self._before = {**new, **self._before}
-            meaning = {name: plain_value(one) for name, one in self._before.items()}
+            meaning = {name: plain_value(agreed) for name, agreed in self._before.items()}
             write_small(self._path, [self._cluster, meaning], self._disk)
 
     def forget_before(self) -> None:
@@ -293,7 +293,7 @@ class Versions:
         for key, meaning in self._in_force().items():
             if isinstance(meaning, Meaning) and self._find(key, meaning) is None:
                 self.foreign[key] = meaning
-                versions = [one.version for one in self.mine.offers.get(key, ())]
+                versions = [meaning.version for meaning in self.mine.offers.get(key, ())]
                 if meaning.version in versions and self._fits(key, meaning):
                     self._warn(
                         f"handler {key!r} has changed since the log was written, but still has "
@@ -401,13 +401,14 @@ class Versions:
         for name, offer in program.offers.items():
             if is_computed and self.machines.machine_of(name):
                 continue
-            mine = {one.version: one for one in self.mine.offers.get(name, ())}
-            for one in offer:
-                own = mine.get(one.version)
-                if own is not None and not own.has_code_of(one):
+            mine = {meaning.version: meaning for meaning in self.mine.offers.get(name, ())}
+            for theirs in offer:
+                own = mine.get(theirs.version)
+                if own is not None and not own.has_code_of(theirs):
                     self._warn(
                         f"handler {name!r} has different code on node {nid}, but the same version "
-                        f"{one.version}: if it changes the data differently, give it a new version"
+                        f"{theirs.version}: if it changes the data differently, "
+                        "give it a new version"
                     )
 
     def _warn(self, text: str) -> None:
@@ -503,17 +504,19 @@ class Versions:
     def _agree(self, level: int) -> Commands:
         """The meanings that commands should have at a level."""
         counted, silent = self._counted()
-        named = {name for one in counted.values() for name in one.machines}
+        named = {name for program in counted.values() for name in program.machines}
         versions = {name: self.machines.stored_version(name) for name in named}
-        keys = {key for one in counted.values() for key in one.offers}
+        keys = {key for program in counted.values() for key in program.offers}
         stored = {key: versions[name] for key in keys if (name := self._machine_of(key)) in named}
-        programs = {nid: fitting(one, stored, level) for nid, one in counted.items()}
+        programs = {nid: fitting(program, stored, level) for nid, program in counted.items()}
         now = self.host.store.agreement.commands
         if level >= rules.COMPUTED_WRITES:
-            now = {key: one for key, one in now.items() if self._machine_of(key) not in named}
+            now = {
+                key: meaning for key, meaning in now.items() if self._machine_of(key) not in named
+            }
         commands = agree(now, programs, silent, self.host.nid)
         # An older release has checked that the code is deterministic, if it runs that code too.
-        is_checked = any(one.level < rules.COMPUTED_WRITES for one in counted.values())
+        is_checked = any(program.level < rules.COMPUTED_WRITES for program in counted.values())
         if level < rules.COMPUTED_WRITES and not is_checked:
             older = tuple(sorted(self._older(rules.COMPUTED_WRITES))) or (self.host.nid,)
             commands.update(dict.fromkeys(self._changed_writes(counted) & commands.keys(), older))
@@ -522,7 +525,9 @@ class Versions:
     def _changed_writes(self, programs: Mapping[str, Program]) -> set[str]:
         """The writes of machines that some node has with other code than the log has run."""
         agreed, found = self.host.store.agreement.commands, set()
-        in_use = {self._machine_of(key) for key, one in agreed.items() if isinstance(one, Meaning)}
+        in_use = {
+            self._machine_of(key) for key, meaning in agreed.items() if isinstance(meaning, Meaning)
+        }
         for program in programs.values():
             for key, offer in program.offers.items():
                 meaning, machine = agreed.get(key), self._machine_of(key)
@@ -531,7 +536,7 @@ class Versions:
                     continue  # a write that came with this release must not close the way back
                 if machine in program.machines and not (
                     isinstance(meaning, Meaning)
-                    and any(self._is_unchanged(key, one, meaning) for one in offer)
+                    and any(self._is_unchanged(key, offered, meaning) for offered in offer)
                 ):
                     found.add(key)
         return found
@@ -636,7 +641,7 @@ class Versions:
         return self.machines.refusal(key) or self._functions.find(key, active) or newest
 
     def is_computed(self, offset: int, name: str) -> bool:
-        """Whether a logged command stands for a result in its entry's heading."""
+        """Whether a logged command stands for a result in its entry's header."""
         agreement, key = self.host.store.agreement, unpinned(name.lower())
         if offset == SYSTEM_OFFSET:
             return name == COMPUTED_STEP
@@ -680,7 +685,7 @@ class Versions:
     def _without(self, key: str) -> list[str]:
         """The nodes that are not known to have a command."""
         counted, silent = self._counted()
-        return [*silent, *(nid for nid, one in counted.items() if key not in one.offers)]
+        return [*silent, *(nid for nid, program in counted.items() if key not in program.offers)]
 
     def elsewhere(self, offset: int, name: str) -> RaftException | None:
         """The error for a name that this node does not have, if others do."""

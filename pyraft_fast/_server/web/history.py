@@ -77,7 +77,7 @@ class SampleHistory:
             (name, round(max(calls - old.calls.get(name, 0), 0) / seconds, 1))
             for name, calls in new.calls.items()
         ]
-        chosen = sorted((one for one in rates if one[1] > 0), key=lambda one: -one[1])
+        chosen = sorted((rate for rate in rates if rate[1] > 0), key=lambda one: -one[1])
         return chosen[:COMMANDS_SHOWN]
 
     def _lately(self) -> tuple[Sample, Sample]:

@@ -47,8 +47,10 @@ def _members(name: str, scale: float = 1) -> Callable[[NodeInfo], Samples]:
     """Return a reader for one number per other member, as far as this node knows it."""
 
     def read(info: NodeInfo) -> Samples:
-        others = (one for one in info.get("members", ()) if one["nid"] != info["nid"])
-        return [((one["nid"],), one[name] * scale) for one in others if one.get(name, -1) >= 0]
+        others = (member for member in info.get("members", ()) if member["nid"] != info["nid"])
+        return [
+            ((other["nid"],), other[name] * scale) for other in others if other.get(name, -1) >= 0
+        ]
 
     return read
 
@@ -59,7 +61,11 @@ def _credentials(
     """Return a reader for one number per certificate or secret."""
 
     def read(info: NodeInfo) -> Samples:
-        return [((one["name"],), convert(one[name])) for one in info["credentials"] if name in one]
+        return [
+            ((credential["name"],), convert(credential[name]))
+            for credential in info["credentials"]
+            if name in credential
+        ]
 
     return read
 
@@ -68,14 +74,14 @@ def _groups(name: str) -> Callable[[NodeInfo], Samples]:
     """Return a reader for one number per group."""
 
     def read(info: NodeInfo) -> Samples:
-        return [((str(one["group"]),), int(one[name])) for one in info.get("groups", ())]
+        return [((str(group["group"]),), int(group[name])) for group in info.get("groups", ())]
 
     return read
 
 
 def _timers(name: str) -> Callable[[NodeInfo], Samples]:
     """Return a reader for one number per field of timers."""
-    return lambda info: [((one["field"],), one[name]) for one in info["timers"]]
+    return lambda info: [((timer["field"],), timer[name]) for timer in info["timers"]]
 
 
 def _services(info: NodeInfo) -> Samples:
@@ -100,14 +106,14 @@ def _called(info: NodeInfo) -> Iterator[tuple[str, Any]]:
 
 
 def _handler_seconds(info: NodeInfo) -> Samples:
-    """Estimated from a sample of runs; see `_server.replica.command_stats`."""
+    """Estimated from a sample of runs; see `_server.dispatch.command_stats`."""
     for name, stats in sorted(info["command_stats"].items()):
         if stats.times.count:
             yield (name,), stats.times.sum_ns / NS
 
 
 def _times(name: str) -> Callable[[NodeInfo], tuple[list[tuple[float, int]], float]]:
-    """Return a reader for the buckets and the sum of a `_server.replica.command_stats.Times`."""
+    """Return a reader for the buckets and the sum of a `_server.dispatch.command_stats.Times`."""
 
     def read(info: NodeInfo) -> tuple[list[tuple[float, int]], float]:
         ends = info[name].ends()

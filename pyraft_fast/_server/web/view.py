@@ -29,7 +29,7 @@ def status_of(info: Mapping[str, Any], history: SampleHistory) -> dict[str, obje
             "fsync": info["fsync"],
             "reads": info["reads"],
         },
-        "members": [_member(one, info) for one in info["members"]],
+        "members": [_member(member, info) for member in info["members"]],
         "groups": info.get("groups", []),
         "moves": info.get("moves", []),
         "machines": info.get("machines", []),
@@ -100,21 +100,21 @@ def _warnings(info: Mapping[str, Any]) -> list[str]:
     if info["commands_isolated"]:
         found.append(f"Crashed or hung: {', '.join(info['commands_isolated'])}; see the log.")
     for kind in ("failing", "held"):
-        if fields := [one["field"] for one in info["timers"] if one[kind]]:
+        if fields := [timer["field"] for timer in info["timers"] if timer[kind]]:
             found.append(f"Timers are {kind} in {', '.join(fields)}; RAFT.TIMERS lists them.")
-    down = [one["nid"] for one in info["members"] if _is_down(one)]
+    down = [member["nid"] for member in info["members"] if _is_down(member)]
     if lost := set(down).intersection(info["voters"]):
         voters = len(info["voters"])
         found.append(f"Only {voters - len(lost)} of {voters} voters can be reached.")
     if 0 < 0.9 * info["maxmemory"] < info["used_memory"] and not info["evicts"]:
         found.append("Memory use is close to maxmemory, where writes are refused.")
-    silent = (one["group"] for one in info.get("groups", ()) if not one["up"])
+    silent = (group["group"] for group in info.get("groups", ()) if not group["up"])
     found += [f"Group {number} has no leader or cannot be reached." for number in silent]
-    for one in info["credentials"]:
-        if one["problem"]:
-            found.append(f"The {one['name']} could not be reloaded; the log says why.")
-        days = (one.get("expires", float("inf")) - info["time"]) / DAY_SECONDS
+    for credential in info["credentials"]:
+        if credential["problem"]:
+            found.append(f"The {credential['name']} could not be reloaded; the log says why.")
+        days = (credential.get("expires", float("inf")) - info["time"]) / DAY_SECONDS
         if days < EXPIRY_WARNING_DAYS:
             when = f"expires in {days:.1f} days" if days > 0 else "has expired"
-            found.append(f"The {one['name']} {when}.")
+            found.append(f"The {credential['name']} {when}.")
     return found

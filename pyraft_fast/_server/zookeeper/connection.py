@@ -309,7 +309,9 @@ class ZkConnection(asyncio.Protocol):
             frees = [*map(_only_deletes, batch)]
             deletes = [*itertools.compress(batch, frees)]
             zxid, done = await self._send(self._server.tree.delete, deletes) if deletes else (0, [])
-            replies = [done.pop(0) if one else (Code.QUOTA_EXCEEDED, b"") for one in frees]
+            replies = [
+                done.pop(0) if is_allowed else (Code.QUOTA_EXCEEDED, b"") for is_allowed in frees
+            ]
         await self._mirror.reach(zxid)  # notifications come first, and later reads see the writes
         for request, (error, body) in zip(batch, replies, strict=True):
             self._reply(INT.unpack_from(request)[0], error, body)

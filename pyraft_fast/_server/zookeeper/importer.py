@@ -70,7 +70,7 @@ class _Source:
                     continue
                 copies.append(copy)
                 below = (f"{path.rstrip('/')}/{name}" for name in sorted(names.texts()))
-                paths += [one for one in below if one != "/zookeeper"]
+                paths += [child for child in below if child != "/zookeeper"]
             show(f"{len(copies):,} znodes read")
         return copies
 
@@ -94,7 +94,7 @@ def _copy(path: str, data_reply: FieldReader, acl_reply: FieldReader) -> Copy:
     data, acl = data_reply.buffer(), acl_reply.acl()
     stat = data_reply.fields(STAT)
     czxid, mzxid, ctime, mtime, version, cversion, aversion, owner, _, children, pzxid = stat
-    if not owner and any(one.scheme == "digest" and one.id.endswith(":x") for one in acl):
+    if not owner and any(entry.scheme == "digest" and entry.id.endswith(":x") for entry in acl):
         raise _hidden(path)
     znode = Znode(
         czxid, mzxid, pzxid, ctime, mtime, version, aversion, owner,
@@ -140,7 +140,10 @@ def copy_tree(
         raise StorageError(f"cannot read from {place[0]}:{place[1]}: {error}") from None
     if source.ephemerals:
         warn(f"left out {source.ephemerals:,} ephemeral znodes, which belong to their sessions")
-    if others := {one.scheme for copy in copies for one in copy.znode.acl} - {"world", "digest"}:
+    if others := {entry.scheme for copy in copies for entry in copy.znode.acl} - {
+        "world",
+        "digest",
+    }:
         warn(f"ACL entries of the schemes {sorted(others)} are copied, but let no client in")
     done = 0
     for batch in _batches(copies):

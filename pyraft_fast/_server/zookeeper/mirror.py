@@ -17,7 +17,7 @@ from pyraft_fast._server.zookeeper.tree import Session, events_in
 from pyraft_fast._server.zookeeper.watches import ZkWatches
 from pyraft_fast._server.zookeeper.wire import Acl, Event
 from pyraft_fast._server.zookeeper.znodes import BUILT_IN, CONFIG, READ, Znode, split
-from pyraft_fast.machines._followers import Change
+from pyraft_fast.machines._changes import Change
 
 READ_ONLY: Final = (Acl(READ, "world", "anyone"),)
 

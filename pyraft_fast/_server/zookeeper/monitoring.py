@@ -76,7 +76,7 @@ def answer_word(
         total.add(client)
     least, most = int(min(total.latency_ms_min, total.latency_ms_max)), int(total.latency_ms_max)
     average = round(total.latency_ms / max(1, total.replies), 4)
-    outstanding = sum(one.received - one.replies for one in clients)
+    outstanding = sum(client.received - client.replies for client in clients)
     mode = "leader" if node.is_leader else "follower"
     if word == "mntr":
         shown = {
@@ -89,9 +89,9 @@ def answer_word(
         }  # fmt: skip
         return "".join(f"zk_{name}\t{value}\n" for name, value in shown.items())
     lines = (
-        f" /{one.address}[1](queued={one.received - one.replies},recved={one.received},"
-        f"sent={one.sent})\n"
-        for one in clients
+        f" /{client.address}[1](queued={client.received - client.replies},recved={client.received},"
+        f"sent={client.sent})\n"
+        for client in clients
     )
     listed = f"Clients:\n{''.join(lines)}\n" if word == "stat" else ""
     return (

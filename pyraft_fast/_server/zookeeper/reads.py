@@ -67,9 +67,9 @@ def _get_acl(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes
     znode = require(mirror.znodes.get(request.text()), READ | ADMIN, client.identities)
     acl = list(znode.acl or OPEN)
     if not znode.allows(ADMIN, client.identities):  # hide the hashes of passwords
-        for at, one in enumerate(acl):
-            if one.scheme == "digest":
-                acl[at] = one._replace(id=one.id.partition(":")[0] + ":x")
+        for at, entry in enumerate(acl):
+            if entry.scheme == "digest":
+                acl[at] = entry._replace(id=entry.id.partition(":")[0] + ":x")
     return pack_acl(acl) + znode.stat()
 
 
@@ -106,8 +106,8 @@ def _count_descendants(mirror: TreeMirror, client: Watcher, request: FieldReader
 
 
 def _who_am_i(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:
-    names = [one.partition(":")[0] for one in client.identities if one != SUPER]
-    return INT.pack(len(names)) + b"".join(pack_text("digest") + pack_text(one) for one in names)
+    names = [identity.partition(":")[0] for identity in client.identities if identity != SUPER]
+    return INT.pack(len(names)) + b"".join(pack_text("digest") + pack_text(name) for name in names)
 
 
 def _add_watch(mirror: TreeMirror, client: Watcher, request: FieldReader) -> bytes:

@@ -62,7 +62,9 @@ class Reaper:
                     await self._sync()
                 if tick % (CONTAINER_TICKS * (1 if self._node.is_leader else 6)) == 0:
                     now_ms, znodes = time.time_ns() // 1_000_000, self._mirror.znodes
-                    paths = [one for one in self._mirror.expiring if znodes[one].is_expired(now_ms)]
+                    paths = [
+                        path for path in self._mirror.expiring if znodes[path].is_expired(now_ms)
+                    ]
                     await _run_all(self._tree.remove_container, paths)
             except Unavailable:
                 self._silent_ms.clear()

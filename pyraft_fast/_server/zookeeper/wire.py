@@ -221,7 +221,9 @@ def pack_texts(texts: Collection[str]) -> bytes:
 
 def pack_acl(acl: Collection[Acl]) -> bytes:
     """Encode an access control list."""
-    entries = (INT.pack(one.permissions) + pack_text(one.scheme) + pack_text(one.id) for one in acl)
+    entries = (
+        INT.pack(entry.permissions) + pack_text(entry.scheme) + pack_text(entry.id) for entry in acl
+    )
     return INT.pack(len(acl)) + b"".join(entries)
 
 

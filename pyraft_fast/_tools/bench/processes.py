@@ -94,7 +94,9 @@ def free_ports(count: int) -> int:
 def uninterrupted() -> Iterator[None]:
     """Defer Ctrl-C and its relatives until the block exits, so that no process is left behind."""
     received: list[int] = []
-    handlers = {one: signal.signal(one, lambda n, _: received.append(n)) for one in STOP_SIGNALS}
+    handlers = {
+        number: signal.signal(number, lambda n, _: received.append(n)) for number in STOP_SIGNALS
+    }
     try:
         yield
     finally:

@@ -55,8 +55,8 @@ def _rows(figures: Iterable[Figure]) -> list[Row]:
 
 def _reference(figure: Figure, row: Row) -> Figure | None:
     """The figure to compare with, if the row has one."""
-    references = [one for one in row if one.server == figure.server + BEFORE]
-    references += [one for one in row if one.server.startswith(("Valkey", "Redis"))]
+    references = [other for other in row if other.server == figure.server + BEFORE]
+    references += [other for other in row if other.server.startswith(("Valkey", "Redis"))]
     return references[0] if references and references[0] is not figure else None
 
 
@@ -119,7 +119,7 @@ def _details(figures: Sequence[Figure]) -> Iterator[str]:
 def as_markdown(session: Session, command: str) -> str:
     """Return the report. The summary comes last, where a terminal leaves it in view."""
     parts = [*_details(session.figures), f"{command}\n{machine()}", *_summaries(session.figures)]
-    return "\n\n".join([*parts, "\n".join(f"- {one}" for one in (LEGEND, *session.notes))]) + "\n"
+    return "\n\n".join([*parts, "\n".join(f"- {note}" for note in (LEGEND, *session.notes))]) + "\n"
 
 
 def as_json(session: Session, command: str) -> str:
@@ -129,7 +129,9 @@ def as_json(session: Session, command: str) -> str:
         "machine": machine(),
         "servers": session.command_lines,
         "notes": session.notes,
-        "figures": [{**dataclasses.asdict(one), "median": one.median()} for one in session.figures],
+        "figures": [
+            {**dataclasses.asdict(figure), "median": figure.median()} for figure in session.figures
+        ],
     }
     return json.dumps(whole, indent=1) + "\n"
 

@@ -37,7 +37,9 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     args = _parser().parse_args(argv)
     names = args.only or (QUICK_SUITES if args.quick else SUITES)
     _allow_clients()
-    handlers = {one: signal.signal(one, signal.default_int_handler) for one in STOP_SIGNALS}
+    handlers = {
+        number: signal.signal(number, signal.default_int_handler) for number in STOP_SIGNALS
+    }
     folder = Path(tempfile.mkdtemp(prefix="pyraft-fast-bench-", dir=args.dir)).resolve()
     session, status = Session(_options(args), folder, err), 0
     try:

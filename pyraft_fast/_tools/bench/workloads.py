@@ -11,9 +11,9 @@ from pyraft_fast._tools.bench.protocols import NUMBER, Commands
 VALUE: Final = "__data__"
 SET: Final = f"SET key:{NUMBER} {VALUE}"
 FIVE: Final = [f"{letter}:{NUMBER}" for letter in "abcde"]
-NEW_HASH: Final = f"HSET hash:{NUMBER} " + " ".join(f"{one[0]} {one}" for one in FIVE)
+NEW_HASH: Final = f"HSET hash:{NUMBER} " + " ".join(f"{word[0]} {word}" for word in FIVE)
 NEW_SET: Final = f"SADD set:{NUMBER} " + " ".join(FIVE)
-NEW_ZSET: Final = f"ZADD zset:{NUMBER} " + " ".join(f"{n} {one}" for n, one in enumerate(FIVE))
+NEW_ZSET: Final = f"ZADD zset:{NUMBER} " + " ".join(f"{n} {word}" for n, word in enumerate(FIVE))
 SCRIPT: Final = "redis.call('INCR', KEYS[1]) return redis.call('PEXPIRE', KEYS[1], ARGV[1])"
 
 
@@ -35,7 +35,7 @@ REQUESTS: Final = {
     "HSET": Request(f"HSET hash:{NUMBER} c c:{NUMBER}", NEW_HASH),
     "HGETALL": Request(f"HGETALL hash:{NUMBER}", NEW_HASH),
     "INCR": Request(f"INCR counter:{NUMBER}"),
-    "MSET": Request("MSET " + " ".join(f"{one} {VALUE}" for one in FIVE)),
+    "MSET": Request("MSET " + " ".join(f"{word} {VALUE}" for word in FIVE)),
     "RPUSH and LPOP": Request(f"RPUSH queue {VALUE}; LPOP queue"),
     "LRANGE": Request("LRANGE list 0 99", f"RPUSH list {VALUE}"),
     "SADD and SREM": Request(f"SADD set:{NUMBER} f; SREM set:{NUMBER} f", NEW_SET),
@@ -71,4 +71,6 @@ class Workload:
 def parse(text: str, value_bytes: int) -> Commands:
     """Split a request's text into commands and words, and fill in the value."""
     value = "x" * value_bytes
-    return [[word.replace(VALUE, value) for word in shlex.split(one)] for one in text.split(";")]
+    return [
+        [word.replace(VALUE, value) for word in shlex.split(command)] for command in text.split(";")
+    ]

@@ -85,7 +85,7 @@ def _ports(count: int, first: int) -> list[int]:
     ports = [first + PORT_STEP * number for number in range(count)]
     if first < 1 or ports[-1] > PORT_MAX:
         raise ConfigError(f"--port must be 1 to {PORT_MAX - PORT_STEP * (count - 1)}")
-    for port in (one + step for one in ports for step in (0, 1)):
+    for port in (port + step for port in ports for step in (0, 1)):
         if not free_port(port):
             raise StartError(
                 f"port {port} on {HOST} is not available; stop the program that holds it, or "
@@ -194,7 +194,7 @@ class Supervisor:
         if key in numbered:
             self._toggle(numbered[key])
         elif key == "k":
-            leader = next((one for one in self._members if one.passes("/leader")), None)
+            leader = next((member for member in self._members if member.passes("/leader")), None)
             if leader is None:
                 self._print("No node leads at the moment. A leader needs a majority of the nodes.")
             else:

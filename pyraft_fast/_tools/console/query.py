@@ -11,7 +11,7 @@ from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import client_options, explained
 from pyraft_fast.client._addresses import ParsedAddresses, read_members
-from pyraft_fast.client._line import Line
+from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import NoAnswer, NoAuth, ProtocolError, RaftException, ReplyError
 
 DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
@@ -34,7 +34,7 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
     commands = [["AUTH", named.user, named.password]] if named.password else []
     commands.append([*words])
     try:
-        line = Line(member, ANSWER_SECONDS, named.context)
+        line = ServerConnection(member, ANSWER_SECONDS, named.context)
         try:
             line.send(b"".join(map(encode_command, commands)))
             *login, reply = line.receive(len(commands))
@@ -63,6 +63,6 @@ def ask_any(named: ParsedAddresses, *words: Any) -> tuple[Address, Any]:
         return last, ask(named, last, *words)
     except NoAnswer as error:
         text = f"{error}, or at {', '.join(map(str, earlier))}" if earlier else str(error)
-        if ",".join(str(one.port) for one in named.members) == DEV_PORTS:
+        if ",".join(str(member.port) for member in named.members) == DEV_PORTS:
             text += "; name a node, or start a cluster with `pyraft-fast dev`"
         raise NoAnswer(text) from None

@@ -55,8 +55,8 @@ def fetch(named: ParsedAddresses) -> dict[str, Any]:
     groups = _groups(named, member) if info.get("cluster_enabled") == "1" else []
     status = summarize(info, str(member), groups)
     # Each node has its own memory and disk, so only it can say whether it takes writes.
-    own = [one["address"] for one in status["members"] if one["state"] != "down"]
-    parts = [own, *([at for at in one["members"] if at not in one["down"]] for one in groups)]
+    own = [member["address"] for member in status["members"] if member["state"] != "down"]
+    parts = [own, *([at for at in group["members"] if at not in group["down"]] for group in groups)]
     me = info.get("raft_node_addr", str(member))
     others = [*{address for part in parts for address in part} - {me}]
     with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
@@ -76,26 +76,30 @@ def _raft_info(named: ParsedAddresses, address: str) -> Info:
 
 def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     """Add what keeps the members of one group, given by address, from taking writes."""
-    refusing = {at: why for at, one in infos.items() if (why := one.get("raft_writes_refused"))}
+    refusing = {at: why for at, info in infos.items() if (why := info.get("raft_writes_refused"))}
     problems = [f"{address} refuses writes: {why}" for address, why in refusing.items()]
-    for one in infos.values():
-        if name := one.get("raft_leader_busy_with"):
+    for member in infos.values():
+        if name := member.get("raft_leader_busy_with"):
             problems.append(f"all writes wait for a slow call on the leader: {name}")
-        if names := one.get("raft_commands_refused"):
+        if names := member.get("raft_commands_refused"):
             problems.append(
                 f"these commands are refused until all nodes run the same code: {names}"
             )
-        if names := one.get("raft_commands_suspended"):
+        if names := member.get("raft_commands_suspended"):
             problems.append(
                 f"these commands are suspended, because nodes' results differed: {names}"
             )
-        if names := one.get("raft_commands_isolated"):
+        if names := member.get("raft_commands_isolated"):
             problems.append(f"these commands have crashed or hung, and run in isolation: {names}")
-        if int(one.get("raft_repairs_uncleared") or 0):
-            problems.append(f"data were repaired: {one.get('raft_last_repair', '')}")
+        if int(member.get("raft_repairs_uncleared") or 0):
+            problems.append(f"data were repaired: {member.get('raft_last_repair', '')}")
     # Members count at different moments, and some may lack the machine. One per field is enough.
-    timers = {one["field"]: one for info in infos.values() for one in _listed(info, "raft_timers")}
-    problems += [problem for one in timers.values() for problem in _timer_problems(one)]
+    timers = {
+        counts["field"]: counts
+        for info in infos.values()
+        for counts in _listed(info, "raft_timers")
+    }
+    problems += [problem for timer in timers.values() for problem in _timer_problems(timer)]
     status["problems"] = [*dict.fromkeys([*status["problems"], *problems])]
     if refusing and len(refusing) == len(infos):
         status["health"] = "unavailable"
@@ -140,7 +144,9 @@ def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
             "leader": group["addresses"][0] if group["is_up"] else None,
             "slots": sum(last - first + 1 for first, last in group["slots"]),
             "members": group["addresses"],
-            "down": [one for one in group["addresses"] if one.translate(_BARE) in failed],
+            "down": [
+                address for address in group["addresses"] if address.translate(_BARE) in failed
+            ],
         }
         for group in (dict(zip(flat[::2], flat[1::2], strict=True)) for flat in groups)
     ]
@@ -162,11 +168,11 @@ def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[st
     members = [me, *(_member(peer, leader) for peer in _listed(info, "raft_peer"))]
     members.sort(key=lambda one: (len(str(one["id"])), one["id"]))
     voters = info["raft_voters"].split(",")
-    up = [one for one in members if one["id"] in voters and one["state"] != "down"]
-    has_leader = any(one["id"] == leader for one in up) and 2 * len(up) > len(voters)
+    up = [member for member in members if member["id"] in voters and member["state"] != "down"]
+    has_leader = any(member["id"] == leader for member in up) and 2 * len(up) > len(voters)
     if not has_leader or any(group["slots"] and not group["leader"] for group in groups):
         health = "unavailable"
-    elif any(one["state"] != "ready" for one in members) or any(g["down"] for g in groups):
+    elif any(member["state"] != "ready" for member in members) or any(g["down"] for g in groups):
         health = "degraded"
     else:
         health = "healthy"
@@ -175,12 +181,16 @@ def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[st
         "problems": [],
         "leader": leader if has_leader else None,
         "term": int(info["raft_term"] or 0),
-        "keys": sum(int(one["keys"]) for one in _listed(info, "db")),
+        "keys": sum(int(db["keys"]) for db in _listed(info, "db")),
         "members": members,
         "groups": groups,
         "machines": [
-            {"name": one["name"], "version": int(one["version"]), "items": int(one["items"])}
-            for one in _listed(info, "raft_machine")
+            {
+                "name": machine["name"],
+                "version": int(machine["version"]),
+                "items": int(machine["items"]),
+            }
+            for machine in _listed(info, "raft_machine")
         ],
     }
 
@@ -203,23 +213,32 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     """Format the result of `fetch`."""
     leader = f"node {status['leader']} leads" if status["leader"] else "no leader"
     keys = f"{status['keys']:,} key" + ("" if status["keys"] == 1 else "s")
-    if items := sum(one["items"] for one in status["machines"]):
+    if items := sum(machine["items"] for machine in status["machines"]):
         keys += f", {items:,} item" + ("" if items == 1 else "s") + " of machines"
     scope = " in this group" if status["groups"] else ""
     yield f"{status['health']}: {leader} in term {status['term']}, {keys}{scope}"
     yield from (f"  {printable(problem)}" for problem in status["problems"])
     members = [
-        [one["id"], one["address"], "-" if one["state"] == "down" else one["role"], one["state"],
-         one["lag"]]
-        for one in status["members"]
+        [member["id"], member["address"], "-" if member["state"] == "down" else member["role"],
+         member["state"], member["lag"]]
+        for member in status["members"]
     ]  # fmt: skip
     yield from _table("NODE ADDRESS ROLE STATE LAG", members)
     groups = [
-        [one["group"], one["leader"], one["slots"], len(one["members"]), ",".join(one["down"])]
-        for one in status["groups"]
+        [
+            group["group"],
+            group["leader"],
+            group["slots"],
+            len(group["members"]),
+            ",".join(group["down"]),
+        ]
+        for group in status["groups"]
     ]
     yield from _table("GROUP LEADER SLOTS MEMBERS DOWN", groups)
-    machines = [[one["name"], one["version"] or None, one["items"]] for one in status["machines"]]
+    machines = [
+        [machine["name"], machine["version"] or None, machine["items"]]
+        for machine in status["machines"]
+    ]
     yield from _table("MACHINE VERSION ITEMS", machines)
 
 

@@ -52,7 +52,7 @@ def find_parts(name: str) -> AofFiles:
     if not manifest.exists():
         return AofFiles(_siblings(path, part[1]), True)
     paths = _read_manifest(manifest)
-    if path.name.removesuffix(".gz") not in [one.name.removesuffix(".gz") for one in paths]:
+    if path.name.removesuffix(".gz") not in [path.name.removesuffix(".gz") for path in paths]:
         raise StorageError(f"{path} is not a current part of {manifest}; import the manifest")
     return AofFiles(paths, True)
 

@@ -43,7 +43,7 @@ def copy_file(name: str, target: ImportTarget, show: Show, warn: Warn) -> None:
     try:
         parts = aof.find_parts(name)
         with ExitStack() as stack:
-            files = {str(one): stack.enter_context(unpacked(str(one))) for one in parts.paths}
+            files = {str(path): stack.enter_context(unpacked(str(path))) for path in parts.paths}
             first, path = next(iter(files.items()))
             top = read_top(path)
             if parts.is_aof or top.startswith(aof.STARTS):

@@ -11,12 +11,12 @@ from typing import Any, Final, TextIO
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
-from pyraft_fast._commands.state.computed import COMPUTED, PART, Heading
+from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._config.flags import tool_parser
 from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
+from pyraft_fast._server.apply.sessions import FRESH, Sessions
 from pyraft_fast._server.clients.redaction import REDACTED, quoted, without_secrets
-from pyraft_fast._server.replica.sessions import FRESH, Sessions
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
@@ -82,7 +82,7 @@ def _is_void(entry: timeline.TimedEntry) -> bool:
     It has no effect, and the batch follows again under the same number.
     """
     headings = timeline.system_commands(entry.record, COMPUTED)
-    return any(Heading._make(words[1:]).term != entry.head.term for words in headings)
+    return any(ResultHeader._make(words[1:]).term != entry.head.term for words in headings)
 
 
 def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:

@@ -43,16 +43,18 @@ class Outages:
                     if not client.groups():
                         return
                     groups = client.command("RAFT.GROUPS")
-                if [one["group"] for one in groups] != sorted(asked):
-                    asked = [one["group"] for one in groups]
+                if [group["group"] for group in groups] != sorted(asked):
+                    asked = [group["group"] for group in groups]
                 self._take(groups)
 
     def _take(self, groups: list[dict[str, Any]]) -> None:
         down = {
-            one["group"]: f"group {one['group']} ({', '.join(one['addresses'])}) has no leader or "
+            group[
+                "group"
+            ]: f"group {group['group']} ({', '.join(group['addresses'])}) has no leader or "
             "cannot be reached"
-            for one in groups
-            if not one["is_up"]
+            for group in groups
+            if not group["is_up"]
         }
         for group in sorted(down.keys() - self._down.keys()):
             if not self._is_over.is_set():

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from pyraft_fast._native._resp import ReplyParser, encode_command
 from pyraft_fast.client._addresses import ParsedAddresses, read_members
-from pyraft_fast.client._line import secured
+from pyraft_fast.client._server_connection import secured
 from pyraft_fast.errors import ConfigError, ProtocolError, ReplyError, StorageError
 
 SCHEMES: Final = {"redis": "redis", "valkey": "redis", "rediss": "rediss", "valkeys": "rediss"}

@@ -200,16 +200,16 @@ def _differing_runs(before: Iterable[bytes], after: Iterable[bytes]) -> dict[int
     """The runs that differ, keyed by the number of the command's name."""
     found: dict[int, _Runs] = {}
     number = 0
-    for one, other in zip(before, after, strict=True):
-        if one != other:
-            old, new = array("Q", one), array("Q", other)
+    for first, other in zip(before, after, strict=True):
+        if first != other:
+            old, new = array("Q", first), array("Q", other)
             for at in range(0, len(old), WORDS):
                 if old[at : at + WORDS] != new[at : at + WORDS]:
                     runs = found.setdefault(old[at], _Runs())
                     runs.count += 1
                     if len(runs.numbers) < EXAMPLES:
                         runs.numbers.append(number + at // WORDS)
-        number += len(one) // (WORDS * 8)
+        number += len(first) // (WORDS * 8)
     return found
 
 
@@ -218,8 +218,8 @@ def _example(before: list[Any], after: list[Any], plain: PlainBytes) -> Example:
     index, command, answer, held = before
     _, _, answer_now, held_now = after
     changes = [*answers_apart(answer, answer_now)]
-    old = {hashable(key): (changed, one) for key, changed, one in held}
-    new = {hashable(key): (changed, one) for key, changed, one in held_now}
+    old = {hashable(key): (changed, digest) for key, changed, digest in held}
+    new = {hashable(key): (changed, digest) for key, changed, digest in held_now}
     for key in {**old, **new}:
         if key in old and key in new:
             changes += keys_apart(key, old[key][1], new[key][1], plain)

@@ -164,7 +164,7 @@ def difference(before: Packed, after: Packed, is_packed: bool = False) -> tuple[
         where += f"[{name!r}]"
     if type(old) is type(new) is str and max(len(old), len(new)) > TEXT_MAX:
         pairs = enumerate(zip(old, new, strict=False))
-        at = next((at for at, (one, other) in pairs if one != other), min(len(old), len(new)))
+        at = next((at for at, (pair, other) in pairs if pair != other), min(len(old), len(new)))
         where += f"[{at}:]"
         old, new = old[at:], new[at:]
     return one_line(where), one_line(repr(old)), one_line(repr(new))
@@ -198,9 +198,9 @@ def _apart(old: Any, new: Any) -> Iterator[tuple[Any, Any, Any]]:
         pairs = ((name, old.get(name, NOTHING), new.get(name, NOTHING)) for name in {**old, **new})
     elif isinstance(old, list | tuple | RedisList):
         both = zip_longest(old, new, fillvalue=NOTHING)
-        pairs = ((place, one, other) for place, (one, other) in enumerate(both))
+        pairs = ((place, first, other) for place, (first, other) in enumerate(both))
     else:
         return
-    for name, one, other in pairs:
-        if type(one) is not type(other) or one != other:
-            yield name, one, other
+    for name, pair, other in pairs:
+        if type(pair) is not type(other) or pair != other:
+            yield name, pair, other

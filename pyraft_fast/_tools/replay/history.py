@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, header
 from pyraft_fast._platform import DESCRIPTORS
-from pyraft_fast._server.replica.members import Members, read_members
+from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import OsDisk, failed
 from pyraft_fast._storage.segments import find_segments, read_segment

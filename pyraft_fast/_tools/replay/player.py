@@ -19,13 +19,13 @@ from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._native._entry import header
 from pyraft_fast._serialization import packb, unpackb
+from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.divergence.running_digest import OFF, Track
+from pyraft_fast._server.digests.running_digest import OFF, Track
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.link.interface import Consensus, ConsensusEvents
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.replica.apply import Applier, NodeFailure
-from pyraft_fast._server.replica.consensus_link import Consensus, ConsensusEvents
-from pyraft_fast._server.replica.row import UNLIMITED, Row
 from pyraft_fast._server.upgrades.programs import CannotApply, Functions
 from pyraft_fast._storage.parts import hashable
 from pyraft_fast._storage.snapshot import write_snapshot
@@ -35,7 +35,7 @@ from pyraft_fast._tools.replay.history import History
 from pyraft_fast._tools.replay.states import blocks, words_of
 from pyraft_fast._tools.replay.tracer import Trace, Tracer, Words
 from pyraft_fast.errors import CommandError, DamagedFile, RaftException, broken
-from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._classes.shape import shape_of
 
 READY: Final = b"ready"  # the program has reached the start of its node
 END: Final = b""  # follows the last block
@@ -74,11 +74,11 @@ class _ReplayApplier(Applier):
             try:
                 return self._rows.find_logged(offset, words[0])
             except CannotApply:  # a migration that this program lacks
-                return Row(words[0], self._lack, 1, UNLIMITED, self._rows.failures)
+                return BoundCommand(words[0], self._lack, 1, UNLIMITED, self._rows.failures)
         try:
             return super().find_row(offset, words)
         except NodeFailure:
-            row = Row(str(words[0]).lower(), self._lack, 1, UNLIMITED, self._rows.failures)
+            row = BoundCommand(str(words[0]).lower(), self._lack, 1, UNLIMITED, self._rows.failures)
             return self._track.digested(row) if self._digesting else row
 
     def _lack(self, node: Any, words: Any) -> NoReturn:

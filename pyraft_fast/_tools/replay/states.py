@@ -61,9 +61,9 @@ def differing(before: Iterable[bytes], after: Iterable[bytes]) -> list[Any]:
     """The keys that differ between two states."""
     old: dict[Any, int] = {}
     new: dict[Any, int] = {}
-    for one, other in zip_longest(before, after, fillvalue=packb([])):
-        if one != other:
-            _settle(one, old, new)
+    for first, other in zip_longest(before, after, fillvalue=packb([])):
+        if first != other:
+            _settle(first, old, new)
             _settle(other, new, old)
     return [*old, *(key for key in new if key not in old)]
 

@@ -1,6 +1,6 @@
 """Records the effect of each command during a replay.
 
-A `Tracer` replaces the node's running digest (`_server.divergence.running_digest`). It uses the
+A `Tracer` replaces the node's running digest (`_server.digests.running_digest`). It uses the
 same notes of touched keys, but covers every command and also sees the replies.
 """
 
@@ -14,8 +14,8 @@ from typing import Any, Final, Protocol, TypeAlias
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._native._resp import encode
-from pyraft_fast._server.divergence.running_digest import ALL, Track
-from pyraft_fast._server.replica.row import UNLIMITED, Row
+from pyraft_fast._server.digests.running_digest import ALL, Track
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import command_line, held_by, name_of, pack_value
 from pyraft_fast._tools.replay.touched_keys import KeyRecorder
 
@@ -28,7 +28,7 @@ Function: TypeAlias = Callable[[Any, list[Any]], Any]
 class CommandObserver(Protocol):
     """Records something about each command in the log."""
 
-    def watch(self, row: Row) -> Function:
+    def watch(self, row: BoundCommand) -> Function:
         """Wrap a row in a function that runs it, records it, and returns its reply."""
 
 
@@ -42,9 +42,9 @@ class Tracer(Track):
     def begin(self) -> None:
         """An entry is about to apply."""
 
-    def digested(self, row: Row) -> Any:
+    def digested(self, row: BoundCommand) -> Any:
         """The row to run in place of `row`."""
-        return Row(row.name, self._watcher.watch(row), 1, UNLIMITED, row.failures)
+        return BoundCommand(row.name, self._watcher.watch(row), 1, UNLIMITED, row.failures)
 
     def end(self, index: int) -> None:
         """The entry is applied."""
@@ -61,7 +61,7 @@ class Words:
         self._names: dict[str, int] = {}
         self._counts: Counter[int] = Counter()
 
-    def watch(self, row: Row) -> Function:
+    def watch(self, row: BoundCommand) -> Function:
         """Wrap a row so that each run adds its three words."""
         touching = KeyRecorder(self._store, row.offset)
         block, name = self._block, row.name
@@ -104,7 +104,7 @@ class Trace:
         self._named: dict[Any, list[Any]] = {}  # or fetched: a possible writer
         self._wrote_all: list[Any] = []
 
-    def watch(self, row: Row) -> Function:
+    def watch(self, row: BoundCommand) -> Function:
         """Wrap a row so that its runs are traced."""
         touching = KeyRecorder(self._store, row.offset)
 

@@ -10,7 +10,7 @@ import msgspec
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast.machines._shape import VERSION
+from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._versions.schema import Labels, Schema
 
 

@@ -11,15 +11,15 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._limits import KIB
-from pyraft_fast.machines._forms import Form
-from pyraft_fast.machines._unknown_fields import UnknownFields
+from pyraft_fast.machines._values.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.machines._versions.lineage import Release
 
 PAGE_NAMES: Final = 1000  # a few milliseconds
 PAGE_BYTES: Final = 128 * KIB
 
 
-def _completed(form: Form, stored: bytes) -> Any:
+def _completed(form: ValueType, stored: bytes) -> Any:
     completed = form.completed(stored)
     if completed != stored:
         value, unknown = form.fetch(stored), UnknownFields()

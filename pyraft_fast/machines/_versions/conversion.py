@@ -13,14 +13,14 @@ from typing import Any, Final
 
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._forms import Form, explained
-from pyraft_fast.machines._shape import FieldMigration
-from pyraft_fast.machines._state import StoredDict
+from pyraft_fast.machines._classes.shape import FieldMigration
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.value_type import ValueType, explained
 
 SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 
 
-def converted(step: FieldMigration, form: Form, stored: Any, title: str, name: str) -> Any:
+def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:
     """The stored form of an old value after its conversion. Raises CommandError."""
     try:
         return form.keep(step.function(step.old.fetch(stored)))

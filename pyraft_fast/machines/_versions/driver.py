@@ -177,8 +177,10 @@ class MigrationDriver:
     def _convert_ahead(self, migration: Migration) -> Job:
         """Send converted values until few are left. The switch takes along the rest."""
         converters: dict[str, Converter] = migration.conversions
-        budget = PASSES_MAX * sum(one.left for one in converters.values())
-        while budget > 0 and sum(one.left for one in converters.values()) > SWITCH_ITEMS:
+        budget = PASSES_MAX * sum(converter.left for converter in converters.values())
+        while (
+            budget > 0 and sum(converter.left for converter in converters.values()) > SWITCH_ITEMS
+        ):
             name = max(converters, key=lambda name: converters[name].left)
             converter, size = converters[name], 0
             items: list[Any] = []

@@ -13,9 +13,9 @@ from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
-from pyraft_fast.machines._machine import Machine
-from pyraft_fast.machines._shape import VERSION, Method, shape_of
-from pyraft_fast.machines._state import Part, StoredDict, Work
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import VERSION, Method, shape_of
+from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict, StoreView
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.schema import (
@@ -35,16 +35,16 @@ FORMER_MAX: Final = 32  # releases to which a program can go back
 def classes_of(kind: type[Machine]) -> dict[int, type[Machine]]:
     """A class, its earlier classes and theirs, by version. Raises ConfigError."""
     version, found = kind.machine_version or 1, {}
-    for one in kind.machine_earlier:
-        if getattr(one, "machine_name", None) != kind.machine_name:
+    for earlier in kind.machine_earlier:
+        if getattr(earlier, "machine_name", None) != kind.machine_name:
             raise ConfigError(
-                f"{kind.__name__}: its earlier class {one!r} must be a machine of the same name; "
-                f"give it name={kind.machine_name!r}"
+                f"{kind.__name__}: its earlier class {earlier!r} must be a machine of the same "
+                f"name; give it name={kind.machine_name!r}"
             )
-        if (one.machine_version or 1) >= version:
-            raise ConfigError(f"{kind.__name__} needs a higher version than {one.__name__}")
-        found.update(classes_of(one))
-    found.update((one.machine_version or 1, one) for one in (*kind.machine_earlier, kind))
+        if (earlier.machine_version or 1) >= version:
+            raise ConfigError(f"{kind.__name__} needs a higher version than {earlier.__name__}")
+        found.update(classes_of(earlier))
+    found.update((cls.machine_version or 1, cls) for cls in (*kind.machine_earlier, kind))
     return dict(sorted(found.items()))
 
 
@@ -62,17 +62,17 @@ class Release:
         }
         self.has_migrate = self.shape.kind.migrate is not Machine.migrate
         # The version that `migrate` was written for; 0 if it comes from a general base class.
-        owner = next(vars(one) for one in self.shape.kind.__mro__ if "migrate" in vars(one))
+        owner = next(vars(cls) for cls in self.shape.kind.__mro__ if "migrate" in vars(cls))
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
         self._migrate_version: int = stated if is_own else 0
         self.level = self.shape.level
-        forms = {**self.shape.fields, **{name: one.form for name, one in self.tables.items()}}
+        forms = {**self.shape.fields, **{name: table.form for name, table in self.tables.items()}}
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.gaps]
         self.with_generated = [name for name, form in forms.items() if form.generated_gaps]
 
-    def part_of(self, field: str) -> Part:
+    def part_of(self, field: str) -> StoreView:
         """Where a field is stored."""
         return self.tables.get(field, self.machine._fields)
 
@@ -124,7 +124,7 @@ class Release:
         return {
             name: [
                 self.schema, self.labels, method.since, method.least, describe(method.answer.codec),
-                [describe(one.form.codec) for one in (*method.parameters, method.more) if one],
+                [describe(arg.form.codec) for arg in (*method.parameters, method.more) if arg],
             ]
             for name, method in self.methods.items()
         }  # fmt: skip
@@ -132,8 +132,8 @@ class Release:
     @cached_property
     def may_call_others(self) -> bool:
         """Whether `self.other` may be used, judging by the modules that define the class."""
-        bases = [one for one in self.shape.kind.__mro__ if issubclass(one, Machine)]
-        trees = [module_tree(one.__module__) for one in bases if one is not Machine]
+        bases = [cls for cls in self.shape.kind.__mro__ if issubclass(cls, Machine)]
+        trees = [module_tree(base.__module__) for base in bases if base is not Machine]
         return any(
             tree is None or any(getattr(node, "attr", "") == "other" for node in ast.walk(tree))
             for tree in trees
@@ -143,7 +143,7 @@ class Release:
 class Lineage:
     """All versions of one machine on one node."""
 
-    def __init__(self, work: Work, machines: list[Machine]) -> None:
+    def __init__(self, work: MachineTransaction, machines: list[Machine]) -> None:
         self.work = work
         self.releases = {release.version: release for release in map(Release, machines)}
         self.newest = self.releases[max(self.releases)]
@@ -200,7 +200,7 @@ class Lineage:
         """The stored form of the defaults that a class cannot change any more."""
         defaults = self._entry.defaults
         names = defaults and self._kept_fields(release)
-        return {name: unpackb(one) for name, one in defaults.items() if name in names}
+        return {name: unpackb(default) for name, default in defaults.items() if name in names}
 
     def _complete(self, release: Release) -> set[str]:
         """The fields whose values lack none of the defaults of a class."""
@@ -293,16 +293,20 @@ class Lineage:
             return self.entry.version or self._fields.get(VERSION) or 1
         version, store = self.version, self.work.store
         if version < self.newest.version and (not version or store.level < rules.MACHINE_CATALOG):
-            names = (name for one in self.releases.values() for name in one.methods)
+            names = (name for release in self.releases.values() for name in release.methods)
             agreed = map(store.agreement.commands.get, names)
-            version = max([version, *(one.version for one in agreed if isinstance(one, Meaning))])
+            version = max(
+                [version, *(meaning.version for meaning in agreed if isinstance(meaning, Meaning))]
+            )
         return version or self.newest.version
 
     @property
     def next(self) -> Release | None:
         """The class that the next migration leads to."""
         version = self.version
-        return next((one for one in self.releases.values() if 0 < version < one.version), None)
+        return next(
+            (release for release in self.releases.values() if 0 < version < release.version), None
+        )
 
     @property
     def schema(self) -> Schema:
@@ -360,7 +364,9 @@ class Lineage:
         if active not in self.releases:
             return TryAgain(f"'{name}' was not executed: {self._unknown(active)}")
         if name not in self.releases[active].methods:
-            having = [one.version for one in self.releases.values() if name in one.methods]
+            having = [
+                release.version for release in self.releases.values() if name in release.methods
+            ]
             return self.mismatch(name, having[-1], active)
         return self.mismatch(name, version, active) if 0 < version < active else None
 

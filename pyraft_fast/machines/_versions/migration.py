@@ -11,10 +11,10 @@ from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._forms import explained
-from pyraft_fast.machines._machine import NothingYet
-from pyraft_fast.machines._shape import VERSION
-from pyraft_fast.machines._state import Part, TooManyItems
+from pyraft_fast.machines._classes.machine import NothingYet
+from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._state.tables import StoreView, TooManyItems
+from pyraft_fast.machines._values.value_type import explained
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted
 from pyraft_fast.machines._versions.lineage import Lineage, Release
@@ -45,7 +45,7 @@ def size_of(stored: Any) -> int:
     return len(stored) if isinstance(stored, str | bytes) else 8
 
 
-def _is_replaced(part: Part, name: str) -> bool:
+def _is_replaced(part: StoreView, name: str) -> bool:
     """Whether an item was set or removed. Merely fetching it as a new type also changes it."""
     return name in part.set_names or (name in part.changes and name not in part.held)
 
@@ -103,7 +103,7 @@ class Migration:
         tables = [store.data for store in stores_of(self._work.databases, self._lineage.name)]
         if sum(map(len, tables)) > ITEMS_MAX:
             return False
-        return sum(size_of(one) for data in tables for _, one in data.pairs()) <= SMALL_BYTES_MAX
+        return sum(size_of(item) for data in tables for _, item in data.pairs()) <= SMALL_BYTES_MAX
 
     def rehearse(self, items_max: int = ITEMS_MAX) -> bool:
         """Try it without changing anything; False if `migrate` is too large for one entry."""
@@ -138,7 +138,7 @@ class Migration:
 
     def _check_plan(self) -> None:
         if self.source != self.release.version - 1 and self.source not in (
-            one.machine_version or 1 for one in self.release.shape.kind.machine_earlier
+            cls.machine_version or 1 for cls in self.release.shape.kind.machine_earlier
         ):
             raise CommandError(
                 f"this program lacks version {self.release.version - 1}; deploy that first, or "
@@ -151,7 +151,7 @@ class Migration:
             if name in self.converting:
                 taken = {TABLE: {**self.release.schema[name][TABLE], "[]": taken}}
             names = labels(step.old.codec, "[]" if name in self.converting else "")
-            names |= {path: one for path, one in self.release.labels.get(name, {}).items()
+            names |= {path: label for path, label in self.release.labels.get(name, {}).items()
                       if path.startswith(".keys()") and name in self.converting}  # fmt: skip
             found = losses(step.source, self._schema[step.source], taken)
             old = self._stored.labels.get(step.source, {})
@@ -215,8 +215,8 @@ class Migration:
     def _rename(self) -> None:
         """Move renamed tables to their new stores, or back again."""
         self._lineage.stop_views()
-        for one, other in self.renames:
-            swap(self._work.databases, one, other)
+        for first, other in self.renames:
+            swap(self._work.databases, first, other)
 
     def _change(self) -> None:
         machine = self.release.machine
@@ -262,7 +262,9 @@ class Migration:
         for converter in self.conversions.values():
             converter.begin_switch()
         self.run(items_max)
-        return {self._title(name): one.values for name, one in self.conversions.items()}
+        return {
+            self._title(name): conversion.values for name, conversion in self.conversions.items()
+        }
 
     def switch_step(self, entry: CatalogEntry, is_all: bool) -> list[Any]:
         """The step that leads to `entry`, with its arguments."""

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.computed import Computer
+from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import (
     COMPUTED_STEP,
     MIGRATE,
@@ -20,14 +20,14 @@ from pyraft_fast._commands.upgrades import (
 )
 from pyraft_fast._legacy.machines.steps import EarlierSteps
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
-from pyraft_fast.machines._state import Work
+from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.completion import fills
 from pyraft_fast.machines._versions.driver import MigrationDriver
 from pyraft_fast.machines._versions.lineage import Lineage, Release
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, Migration
 from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
-from pyraft_fast.machines._views import END
 
 OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it needs them
 
@@ -35,8 +35,8 @@ OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it
 class Registry(MachineVersions):
     """See the base class for what its methods mean."""
 
-    def __init__(self, work: Work, computer: Computer) -> None:
-        self.computer = computer
+    def __init__(self, work: MachineTransaction, executor: Executor) -> None:
+        self.executor = executor
         self._work = work
         self.lineages: dict[str, Lineage] = {}
         self._owners: dict[str, Lineage] = {}  # by command
@@ -55,7 +55,7 @@ class Registry(MachineVersions):
 
     def _driver(self, lineage: Lineage) -> MigrationDriver:
         if lineage.name not in self._drivers:
-            needs = {name: one.newest.version for name, one in self.lineages.items()}
+            needs = {name: lineage.newest.version for name, lineage in self.lineages.items()}
             self._drivers[lineage.name] = MigrationDriver(lineage, self.cluster, needs)
         return self._drivers[lineage.name]
 
@@ -87,7 +87,11 @@ class Registry(MachineVersions):
         return ""
 
     def conflicts(self) -> list[str]:
-        return [one.conflict for one in self.lineages.values() if one.conflict and not one.next]
+        return [
+            lineage.conflict
+            for lineage in self.lineages.values()
+            if lineage.conflict and not lineage.next
+        ]
 
     def warnings(self) -> list[str]:
         databases = self._work.databases
@@ -121,7 +125,7 @@ class Registry(MachineVersions):
         """
         found: list[tuple[str, Any]] = []
         for lineage in self.lineages.values():
-            if not any(one.shape.timers for one in lineage.releases.values()):
+            if not any(release.shape.timers for release in lineage.releases.values()):
                 continue
             release = None if lineage.conflict else lineage.releases.get(lineage.active)
             if release is None and is_strict:
@@ -131,7 +135,7 @@ class Registry(MachineVersions):
             for field, method in release.shape.timers.items():
                 self._work.begin(method.name, False, False)
                 try:
-                    found += [(method.name, one) for one in look(release.tables[field])]
+                    found += [(method.name, timer) for timer in look(release.tables[field])]
                 except TryAgain:  # they are still being indexed
                     if is_strict:
                         raise
@@ -151,7 +155,9 @@ class Registry(MachineVersions):
         }
 
     def timer_counts(self, is_strict: bool = False) -> list[dict[str, Any]]:
-        return [one for _, one in self._read_timers(lambda table: [table.counts()], is_strict)]
+        return [
+            counts for _, counts in self._read_timers(lambda table: [table.counts()], is_strict)
+        ]
 
     def list_timers(self, field: str, which: str = "") -> Any:
         """The reply to RAFT.TIMERS for one field. Raises CommandError or TryAgain."""
@@ -191,8 +197,10 @@ class Registry(MachineVersions):
     @property
     def is_due(self) -> bool:
         return self.cluster.is_known(rules.COMPUTED_WRITES) and any(
-            one.next and not one.entry.problem and self._driver(one).is_shared(one.next)
-            for one in self.lineages.values()
+            lineage.next
+            and not lineage.entry.problem
+            and self._driver(lineage).is_shared(lineage.next)
+            for lineage in self.lineages.values()
         )
 
     @property
@@ -207,9 +215,13 @@ class Registry(MachineVersions):
                 driver.stop()
 
     def step(self, name: str, is_lenient: bool) -> Callable[..., Any] | None:
-        known = [one.step_name for each in self.lineages.values() for one in each.releases.values()]
+        known = [
+            release.step_name
+            for each in self.lineages.values()
+            for release in each.releases.values()
+        ]
         count = 3 if is_lenient else 4  # words of the name; the last is the class's checksum
-        if any(name.split()[:count] == one.split()[:count] for one in (MIGRATE, *known)):
+        if any(name.split()[:count] == step.split()[:count] for step in (MIGRATE, *known)):
             return self.apply
         return None
 
@@ -217,10 +229,10 @@ class Registry(MachineVersions):
         """Apply one of the log entries of `steps`."""
         level = self._work.store.level
         if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
-            self.computer.begin([])
-            data = self.computer.run(words, lambda name, error: CommandError(repr(error)))[0]
-            self.computer.end()
-            self.computer.apply(words, data, None, False)
+            self.executor.begin([])
+            data = self.executor.run(words, lambda name, error: CommandError(repr(error)))[0]
+            self.executor.end()
+            self.executor.apply(words, data, None, False)
         elif level >= rules.MACHINE_CATALOG:
             kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
             kind(self._work, words[1], self.lineages).apply(*words[2:])
@@ -292,9 +304,11 @@ class Registry(MachineVersions):
                 for nid, known in offers.items()
             }
             shared = set.intersection(
-                *({(at, one.code) for at, one in known.items()} for known in offers.values())
+                *({(at, offer.code) for at, offer in known.items()} for known in offers.values())
             )
-            doing = [f"converting {one}: {at / END:.0%}" for one, at in entry.converting.items()]
+            doing = [
+                f"converting {field}: {at / END:.0%}" for field, at in entry.converting.items()
+            ]
             doing += ["freeing old data"] if entry.spare else []
             conflict = self.lineages[name].conflict if name in self.lineages else ""
             machines[name] = {

@@ -12,7 +12,8 @@ from typing import Any, Final
 
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._codecs import (
+from pyraft_fast.machines._classes.shape import VERSION, Shape
+from pyraft_fast.machines._values.codecs import (
     Choice,
     Codec,
     Deque,
@@ -22,8 +23,7 @@ from pyraft_fast.machines._codecs import (
     Scalar,
     TupleCodec,
 )
-from pyraft_fast.machines._forms import Form
-from pyraft_fast.machines._shape import VERSION, Shape
+from pyraft_fast.machines._values.value_type import ValueType
 
 Type = dict[str, Any]
 Schema = dict[str, Type]  # by field of the machine
@@ -42,7 +42,7 @@ def schema_of(shape: Shape) -> Schema:
     return schema
 
 
-def stored_type(form: Form) -> Type:
+def stored_type(form: ValueType) -> Type:
     """The type of a whole value.
 
     An `int` is stored as it is, but as msgpack if a NewType, alias or type variable stands for it.
@@ -63,16 +63,16 @@ def describe(codec: Codec, outer: tuple[Codec, ...] = ()) -> Type:
             return {name: {"[]": describe(codec.item, outer)}}
         case TupleCodec():
             return {
-                "tuple": {f"[{at}]": describe(one, outer) for at, one in enumerate(codec.items)}
+                "tuple": {f"[{at}]": describe(item, outer) for at, item in enumerate(codec.items)}
             }
         case MapCodec():
             keys, values = describe(codec.key, outer), describe(codec.item, outer)
             return {"dict": {".keys()": keys, "[]": values}}
         case Choice():
             return {
-                " ".join([name, *map(str, codec.tags.get(one, {}).values())]): parts
-                for one in codec.members
-                for name, parts in describe(one, outer).items()
+                " ".join([name, *map(str, codec.tags.get(member, {}).values())]): parts
+                for member in codec.members
+                for name, parts in describe(member, outer).items()
             }
         case RecordCodec() if codec not in outer:
             fields = {}
@@ -97,7 +97,7 @@ def labels_of(shape: Shape) -> dict[str, Labels]:
     found = {name: labels(form.codec) for name, form in shape.fields.items()}
     for name, (keys, values) in shape.tables.items():
         found[name] = labels(keys.codec, ".keys()") | labels(values.codec, "[]")
-    return {name: one for name, one in found.items() if one}
+    return {name: names for name, names in found.items() if names}
 
 
 def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Labels:
@@ -107,26 +107,30 @@ def labels(codec: Codec, path: str = "", outer: tuple[Codec, ...] = ()) -> Label
     match codec:
         case Scalar():
             enums = [info.cls for info in codec.infos if isinstance(info, kinds.EnumType)]
-            own = {name: repr(one.value) for cls in enums for name, one in cls.__members__.items()}
+            own = {
+                name: repr(member.value)
+                for cls in enums
+                for name, member in cls.__members__.items()
+            }
         case ItemsCodec():
             inner = [("[]", codec.item)]
         case TupleCodec():
-            inner = [(f"[{at}]", one) for at, one in enumerate(codec.items)]
+            inner = [(f"[{at}]", item) for at, item in enumerate(codec.items)]
         case MapCodec():
             inner = [(".keys()", codec.key), ("[]", codec.item)]
         case Choice():
-            tags = {one: "".join(f"({tag})" for tag in codec.tags[one].values())
-                    for one in codec.tags}  # fmt: skip
-            inner = [(tags.get(one, ""), one) for one in codec.members]
+            tags = {member: "".join(f"({tag})" for tag in codec.tags[member].values())
+                    for member in codec.tags}  # fmt: skip
+            inner = [(tags.get(member, ""), member) for member in codec.members]
         case RecordCodec() if codec not in outer:
             slots, outer = [field for field, _ in codec.fields], (*outer, codec)
-            inner = [(f".{field.stored_name}", one) for field, one in codec.fields]
-            own = {one.name: one.stored_name for one in slots if one.name != one.stored_name}
+            inner = [(f".{field.stored_name}", child) for field, child in codec.fields]
+            own = {slot.name: slot.stored_name for slot in slots if slot.name != slot.stored_name}
             if path.startswith(".keys()"):  # a key is found by its JSON, to the letter
-                own[KEY_FIELDS] = f"({', '.join(one.stored_name for one in slots)})"
+                own[KEY_FIELDS] = f"({', '.join(slot.stored_name for slot in slots)})"
     found = {path: own} if own else {}
-    for step, one in inner:
-        for place, names in labels(one, path + step, outer).items():
+    for step, child in inner:
+        for place, names in labels(child, path + step, outer).items():
             found[place] = found.get(place, {}) | names
     return found
 
@@ -152,10 +156,10 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
         yield f"{where} is stored as {' | '.join(old)}, but declared as {' | '.join(new)}"
     else:
         for name, parts in old.items():
-            stored = {part.removesuffix(OPTIONAL): one for part, one in parts.items()}
-            declared = {part.removesuffix(OPTIONAL): one for part, one in new[name].items()}
-            for part, one in stored.items():
-                yield from differences(where + part, one, declared.get(part), may_grow)
+            stored = {part.removesuffix(OPTIONAL): schema for part, schema in parts.items()}
+            declared = {part.removesuffix(OPTIONAL): schema for part, schema in new[name].items()}
+            for part, schema in stored.items():
+                yield from differences(where + part, schema, declared.get(part), may_grow)
             for part in declared:
                 if part not in stored and not (may_grow and part + OPTIONAL in new[name]):
                     yield f"{where}{part} is declared, but not stored"

@@ -16,12 +16,12 @@ from pyraft_fast._commands.state.agreement import MACHINES, read_value
 from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast.machines._state import Work
+from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
 from pyraft_fast.machines._versions.conversion import SPARE
 from pyraft_fast.machines._versions.lineage import Lineage
 from pyraft_fast.machines._versions.migration import ITEMS_MAX, swap
-from pyraft_fast.machines._views import END
 
 
 def step_words(lineage: Lineage, name: str, step: str, *arguments: Any) -> list[Any]:
@@ -36,7 +36,9 @@ def _description(entry: CatalogEntry) -> tuple[Any, ...]:
 class MigrationSteps:
     """Applies one entry. Each step returns the new catalog entry."""
 
-    def __init__(self, work: Work, machine: str, lineages: dict[str, Lineage]) -> None:
+    def __init__(
+        self, work: MachineTransaction, machine: str, lineages: dict[str, Lineage]
+    ) -> None:
         self._work = work
         self._databases = work.databases
         self._machine = machine
@@ -119,8 +121,8 @@ class MigrationSteps:
             self._lineages[self._machine].stop_views()
         for title, items in values.items():
             self._databases.enter(title + SPARE).data.update(items)
-        for one, other in renames:
-            swap(self._databases, one, other)
+        for first, other in renames:
+            swap(self._databases, first, other)
         store_changes()
         for title in entry.spare:
             swap(self._databases, title, title + SPARE)

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from pyraft_fast import Leases, Machine, Timers, read, write
-from pyraft_fast._server.replica.suspects import SUSPECT_COMMAND_CALLS
+from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
 from tests.sim.cluster import Cluster
 
 

@@ -14,7 +14,7 @@ import pytest
 from pyraft_fast import Index, Machine, Table, converts, read, write
 from pyraft_fast._limits import RECORD_BYTES_MAX
 from pyraft_fast._native._entry import header
-from pyraft_fast._server.replica import stage
+from pyraft_fast._server.stage import stage
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncertain
 from pyraft_fast.protocol._failures import RemoteTraceback
 from tests.sim.bugs import named
@@ -270,7 +270,7 @@ def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
 
 def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
     stage = odd.leader().service.shard.stage
-    result = stage._computer.run(["odd.shout", RECORD_BYTES_MAX // 2], stage.failure)
+    result = stage._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], stage.failure)
     assert len(result[0]) > RECORD_BYTES_MAX
 
 
@@ -361,8 +361,8 @@ def test_results_do_not_count_without_all_their_parts(cluster: Cluster) -> None:
     leader = cluster.leader()
     results = leader.service.shard.applier.results
     head = header(leader.raft.log.read(leader.raft.log.last, leader.raft.log.last + 1, 1)[0].record)
-    heading = stage.Heading(b"id", results.state_id, head.term)
-    assert results.fits(heading, head) and not results.fits(heading._replace(parts=1), head)
+    whole = stage.ResultHeader(b"id", results.state_id, head.term)
+    assert results.fits(whole, head) and not results.fits(whole._replace(parts=1), head)
 
 
 def test_a_write_is_computed_again_if_its_item_expires_on_the_way(cluster: Cluster) -> None:

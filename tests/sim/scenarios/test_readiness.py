@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.replica import turn
+from pyraft_fast._server.shard import turn
 from pyraft_fast.node import RaftNode
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load

@@ -10,8 +10,8 @@ import pytest
 
 from pyraft_fast import Index, Machine, Timers, read, write
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.machines import _indexer as indexer
-from pyraft_fast.machines import _views as views
+from pyraft_fast.machines._indexes import indexer
+from pyraft_fast.machines._state import views
 from tests.sim.cluster import Cluster
 
 

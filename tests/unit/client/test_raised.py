@@ -19,8 +19,8 @@ from pyraft_fast._config.address import parse_address
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast.client import Client
 from pyraft_fast.client._failures import OURS, failure_of, failures_with
-from pyraft_fast.client._line import Line
 from pyraft_fast.client._rules import DETAILS
+from pyraft_fast.client._server_connection import ServerConnection
 from pyraft_fast.errors import CommandError, HandlerError, ReplyError, Unavailable
 from pyraft_fast.protocol._failures import CODE
 from pyraft_fast.testing import Cluster
@@ -169,7 +169,7 @@ def test_a_client_still_raises_a_command_error(node: Node) -> None:
 
 def ask(node: Node, *commands: list[Any]) -> Any:
     """The last reply on a new connection."""
-    line = Line(parse_address(node.addr), 30)
+    line = ServerConnection(parse_address(node.addr), 30)
     try:
         line.send(b"".join(map(encode_command, [["HELLO", 3], *commands])))
         return line.receive(len(commands) + 1)[-1]

@@ -19,7 +19,7 @@ from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import USER_CHARS_MAX
 from pyraft_fast.errors import RaftException
-from pyraft_fast.machines._commands import Machines
+from pyraft_fast.machines._machines import Machines
 from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode, shown
 from tests.unit.commands.redis_versions import reworded

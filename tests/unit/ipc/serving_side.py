@@ -16,10 +16,10 @@ from typing import Any
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._ipc.system import OS
 from pyraft_fast._native import _entry
-from pyraft_fast._server.replica import turn
-from pyraft_fast._server.replica.link import Link
-from pyraft_fast._server.replica.roles import Roles
-from pyraft_fast._server.replica.shard import Shard
+from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.shard import turn
+from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from tests.sim.loop import HandLoop
 from tests.unit.ipc.played import OTHER, OWN, Cluster, Files, Session, idle
@@ -37,7 +37,7 @@ class Batch:
 
 
 class Proposals:
-    """What `_server.replica.propose.Proposer` sends, without its commands and clocks."""
+    """What `_server.writes.propose.Proposer` sends, without its commands and clocks."""
 
     def __init__(self) -> None:
         self.start = 0

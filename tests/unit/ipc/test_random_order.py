@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from pyraft_fast._server.replica import turn
+from pyraft_fast._server.shard import turn
 from tests.unit.ipc.world import World
 
 SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100"))

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast._ipc.system import System
-from pyraft_fast._server.process.child import ConsensusChild
+from pyraft_fast._server.link.child import ConsensusChild
 from tests.unit.ipc.consensus_side import ME, PEER, Chief, Log, Process
 from tests.unit.ipc.played import SLOT_SIZES, Cluster, Files
 from tests.unit.ipc.serving_side import Server

@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast import Index, write
 from pyraft_fast.errors import CommandError, TryAgain
-from pyraft_fast.machines._views import END
+from pyraft_fast.machines._state.views import END
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch
 from tests.unit.machines.releases import account, release

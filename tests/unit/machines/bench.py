@@ -44,7 +44,7 @@ class Bench:
         """
         if self.store.level < rules.COMPUTED_WRITES:
             return self.directly(function)
-        computer, answers, errors = self.versions.computer, [], []
+        executor, answers, errors = self.versions.executor, [], []
 
         def write(*_: Any) -> None:
             try:
@@ -52,13 +52,13 @@ class Bench:
             except BaseException as error:
                 errors.append(error)
 
-        computer.writes["test"] = lambda _: SimpleNamespace(write=write)
-        computer.begin([])
-        result = computer.run(["test"], lambda _, error: errors.append(error))
-        computer.end()
+        executor.writes["test"] = lambda _: SimpleNamespace(write=write)
+        executor.begin([])
+        result = executor.run(["test"], lambda _, error: errors.append(error))
+        executor.end()
         if errors:
             raise errors[0]
-        computer.apply(["test"], result[0], None, False)
+        executor.apply(["test"], result[0], None, False)
         return answers[0]
 
     def directly(self, function: Callable[[Any], Any]) -> Any:

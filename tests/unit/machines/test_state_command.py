@@ -14,7 +14,7 @@ from pydantic import BaseModel
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.admin.machine_state import PAGE_BYTES, VALUE_BYTES_MAX
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._state import StoredDict
+from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.testing import Cluster
 
 

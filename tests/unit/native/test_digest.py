@@ -24,7 +24,7 @@ from pyraft_fast._commands.types import RedisList, RedisSet, SortedSet, TreeNode
 from pyraft_fast._commands.types.sets import SetReply
 from pyraft_fast._native import _entry
 from pyraft_fast._native._keyspace import DigestedRow, Keyspace, KeyTracker, digest, mix
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from tests.support.twins import digest_twin
 
 assert Store  # importing it registers the worker's types with the digest
@@ -394,7 +394,7 @@ def test_a_noted_handler_is_logged_by_name_and_effect() -> None:
             raise ValueError(f"at {id(words):#x}")
         return "done"
 
-    row = Row("put", put, 0, 9, {})
+    row = BoundCommand("put", put, 0, 9, {})
     noted = DigestedRow(row, store.tracker, store.data, store.deadlines)
     assert noted.name == "put" and noted.failure == row.failure
     assert noted.function(None, ["put", "good"]) == "done"

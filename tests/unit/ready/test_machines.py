@@ -12,7 +12,7 @@ import pytest
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.spec import declared
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.ready import Changed, Config, Limits, Queue, Schedule, TypedQueue
 from pyraft_fast.ready.schedule import Run
 from pyraft_fast.testing import Cluster

@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._server.process.restore import put_beside
 from pyraft_fast._server.tasks.lease import TaskLock
 from pyraft_fast._storage import names, snapshot
-from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.schema import schema_of
 from pyraft_fast.ready import Config, Locks, Queue

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET, Agreement
-from pyraft_fast._commands.state.computed import COMPUTED, PART, Heading, system_command
+from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader, system_command
 from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
@@ -200,8 +200,8 @@ def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
 
 def test_log_lists_a_batch_where_it_took_effect(tmp_path: Path) -> None:
     def computed(index: int, term: int, *commands: tuple[int, list[Any]]) -> bytes:
-        heading = SYSTEM_OFFSET, [COMPUTED, *Heading(b"id", term=term)]
-        return entry(index, heading, *commands, term=2, batch=1)
+        header = SYSTEM_OFFSET, [COMPUTED, *ResultHeader(b"id", term=term)]
+        return entry(index, header, *commands, term=2, batch=1)
 
     call = 0, ["orders.clear"]
     returned, of_old_leader = computed(1, 0), computed(2, 1, call)

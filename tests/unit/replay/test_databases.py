@@ -9,7 +9,7 @@ import pytest
 
 from pyraft_fast._commands.data.strings import do_set
 from pyraft_fast._commands.state.databases import within
-from pyraft_fast._server.replica.row import Row
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._storage import dump, snapshot
 from pyraft_fast._tools.replay import states
 from pyraft_fast._tools.replay.differences import held_by, held_in, keys_apart
@@ -52,7 +52,7 @@ def test_a_snapshot_shows_where_a_database_begins(written: str) -> None:
 
 
 def run(watcher: Any, node: FakeNode) -> None:
-    row = Row("set in database 3", within(do_set, 3), 1, 9, {})
+    row = BoundCommand("set in database 3", within(do_set, 3), 1, 9, {})
     row.offset = -3
     watcher.watch(row)(node, ["set", "k", "other"])
 

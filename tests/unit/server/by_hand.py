@@ -16,7 +16,8 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._server.replica import apply, turn
+from pyraft_fast._server.apply import applier as apply
+from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import snapshot
 from pyraft_fast._storage.disk import OS_DISK
 from pyraft_fast._storage.snapshot import Meta, write_snapshot

@@ -27,11 +27,12 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._native._system import steady_ms
+from pyraft_fast._server.link.interface import ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
-from pyraft_fast._server.replica import propose, reads
-from pyraft_fast._server.replica.consensus_link import ConsensusEvents, ConsensusRequest
-from pyraft_fast._server.replica.propose import Shortcut
+from pyraft_fast._server.reads import queue as reads
+from pyraft_fast._server.writes import propose
+from pyraft_fast._server.writes.propose import Shortcut
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
@@ -227,8 +228,8 @@ class FakeConsensus:
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
-    def set_has_waiters(self, is_so: bool) -> None:
-        self.has_waiters = is_so
+    def set_has_waiters(self, has_waiters: bool) -> None:
+        self.has_waiters = has_waiters
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
         self.log.snapshots.append((path, index, term))

@@ -18,9 +18,9 @@ import pytest
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.link.interface import ConsensusRequest
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.system import ServingSystem
-from pyraft_fast._server.replica.consensus_link import ConsensusRequest
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 from tests.sim.loop import TURN_SECONDS, HandLoop

@@ -16,7 +16,7 @@ from typing import Any
 from pyraft_fast._commands.state.codes import thaw
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._native import _entry
-from pyraft_fast._server.replica.consensus_link import ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.link.interface import ConsensusEvents, ConsensusRequest
 from pyraft_fast._storage.snapshot import read_items, verify_snapshot
 from tests.unit.server.fake import INCARNATION, FakeConsensus, FakeLog
 from tests.unit.server.log_model import CLUSTER, LogModel
@@ -116,7 +116,7 @@ class LateLog(FakeLog):
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
-    def set_has_waiters(self, is_so: bool) -> None:
+    def set_has_waiters(self, has_waiters: bool) -> None:
         """Ignored, since this fake never holds back notifications."""
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:
@@ -193,7 +193,7 @@ class LateConsensus(FakeConsensus):
     def clock(self, follows_wall: bool, advance_ms: int) -> None:
         """Ignored by this fake."""
 
-    def set_has_waiters(self, is_so: bool) -> None:
+    def set_has_waiters(self, has_waiters: bool) -> None:
         """Ignored, since this fake never holds back notifications."""
 
     def snapshot_taken(self, path: str, index: int, term: int) -> None:

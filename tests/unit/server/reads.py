@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._ipc.pipe import RoleStatus
-from pyraft_fast._server.replica.reads import ReadQueue
+from pyraft_fast._server.reads.queue import ReadQueue
 from tests.unit.server.fake import FakeNode, service
 
 NO_LEADER = RoleStatus("candidate", 2, "", "", False)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from pyraft_fast._server.clients.connection_commands import COMMANDS
-from pyraft_fast._server.replica.rows import Rows
+from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
 from tests.sim.loop import HandLoop
 
 
-def rows_of(host: Any) -> Rows:
-    return Rows(host, Versions(host, HandLoop(), VersionOwner(), ""), COMMANDS)
+def rows_of(host: Any) -> DispatchTable:
+    return DispatchTable(host, Versions(host, HandLoop(), VersionOwner(), ""), COMMANDS)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyraft_fast import Machine, RaftException, read, write
-from pyraft_fast.machines._state import Table
+from pyraft_fast.machines._state.tables import Table
 from pyraft_fast.testing import Cluster, fuzz
 
 

@@ -24,7 +24,7 @@ from unittest import mock
 from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.client._typed import written
 from pyraft_fast.errors import CommandError, Duplicate, RaftException
-from pyraft_fast.machines._shape import shape_of
+from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.programs.kinds import NEW
 from tests.unit.machines.programs.plain import Plain

@@ -1,0 +1,89 @@
+cimport cython
+
+from pyraft_fast._native._ahead cimport warm_entry
+from pyraft_fast._native._entry cimport Header, header
+from pyraft_fast._native._system cimport monotonic_ns, tick_ns
+from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.writes.propose cimport Proposer
+from pyraft_fast._server.reads.queue cimport ReadQueue
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.apply.sessions cimport Sessions
+from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
+
+cdef int KIND_COMMANDS, KIND_READ
+cdef Py_ssize_t AT_ONCE_MAX, SIGNATURE_AT
+
+
+cdef class Applier:
+    cdef public object _system
+    cdef public object _host
+    cdef object _store, _data_lock
+    cdef public object _rows
+    cdef public Stopwatch _stopwatch
+    cdef public Proposer _proposer
+    cdef public ReadQueue _read_queue
+    cdef public list _dirty
+    cdef public object _membership_changed
+    cdef public object _track
+    cdef public bint _digesting
+    cdef list _checked
+    cdef object _outcomes
+    cdef unsigned long long _recorded_index, _digests_every
+    cdef bint _are_ttls_paused
+    cdef public dict _foreign
+    cdef public object _has_new_others
+    cdef public object founded_ms
+    cdef public Sessions sessions
+    cdef public object results
+    cdef public unsigned long long incarnation
+    cdef public unsigned long long index
+    cdef public unsigned long long term
+    cdef public unsigned long long time_ms
+    cdef public long long position
+    cdef public bint applying
+    cdef public list ops
+    cdef tuple _authors
+    cdef public bytes membership
+    cdef public object members
+    cdef public long long commands
+    cdef public long long log_bytes
+    cdef public long long commands_total
+    cdef public object snapshot_wanted
+    cdef public object _rng
+    cdef public object _rng_seed
+    cdef public double _runs_until
+
+    @cython.locals(began=double, now=double, waited_for=bint)
+    cpdef give_way(self)
+    @cython.locals(head=Header)
+    cpdef record(self, record)
+    @cython.locals(count=cython.longlong)
+    cdef _take(self, Header head, record)
+    @cython.locals(kind=int)
+    cdef _other(self, Header head, record)
+    cdef _check_next(self, Header head)
+    cdef _advance(self, Header head)
+    @cython.locals(every=cython.ulonglong)
+    cdef _begin_digest(self, unsigned long long index)
+    @cython.locals(is_checked=bint)
+    cdef _moved(self, Header head)
+    @cython.locals(done=Py_ssize_t, answered=Py_ssize_t, piece=list)
+    cdef _execute(self, source, list ops, dict known)
+    cdef _apply(self, list commands, Py_ssize_t done, dict known)
+    @cython.locals(position=Py_ssize_t, total=Py_ssize_t, origin=Origin)
+    cdef Py_ssize_t _answer(
+        self, list commands, Py_ssize_t done, list ops, Py_ssize_t answered, dict known
+    ) except -1
+    @cython.locals(own=bint)
+    cdef list _own(self, Header head)
+    cdef _row_of(self, dict known, offset, words)
+    @cython.locals(
+        stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
+        now=cython.longlong
+    )
+    cdef _run_piggybacked(self, BoundCommand row, words, origin)
+    @cython.locals(
+        plain=BoundCommand, stopwatch=Stopwatch, stats=CommandStats, began=cython.longlong,
+        now=cython.longlong
+    )
+    cdef _run(self, row, words, origin)

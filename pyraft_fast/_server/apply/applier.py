@@ -1,0 +1,574 @@
+"""Applies committed records to the data, once each and in order.
+
+It decides which entries take effect (`sessions`), gives handlers their time and random numbers, and
+passes answers to local clients. Applying is deterministic: no clock or other local state affects
+the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final
+
+from pyraft_fast._commands.data.once import NAME as ONCE
+from pyraft_fast._commands.data.once import is_programs
+from pyraft_fast._commands.state import rules, ttl_pause
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, read_agreement, unpinned
+from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
+from pyraft_fast._commands.state.computed import SIGNATURE, ResultHeader
+from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Words
+from pyraft_fast._ipc.system import OS, System
+from pyraft_fast._native import _entry
+from pyraft_fast._native._ahead import AT_ONCE_MAX, warm_entry
+from pyraft_fast._native._entry import KIND_COMMANDS, KIND_READ, CommandDecoder, Header, header
+from pyraft_fast._native._keyspace import DigestedRow
+from pyraft_fast._native._system import monotonic_ns, tick_ns
+from pyraft_fast._server.apply.results import Results
+from pyraft_fast._server.apply.sessions import FRESH, GAP, STALE, Sessions
+from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.digests.running_digest import OFF, Track
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.members import NOBODY, read_members
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.upgrades.apply_stall import UNSTATED, check_known
+from pyraft_fast._server.upgrades.programs import lacking
+from pyraft_fast._server.writes.batches import Ops
+from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast._storage.snapshot import Item, Meta, items_in_steps, read_meta
+from pyraft_fast.errors import InvariantError, RaftException, check
+
+SIGNATURE_AT: Final = _entry.HEADER_SIZE
+POSITION_BITS: Final = 20  # low bits of a random seed: the command's position in its entry
+PIGGYBACKED: Final = 1 << 19  # set in the position of a read, so that it shares no write's seed
+RUN_SECONDS: Final = 0.0001  # of background applying before yielding the processor
+ITEMS_PER_SLICE: Final = 512  # snapshot items loaded between clock checks
+FOUNDING_INDEX_MAX: Final = 2  # the first membership is entry 1, or 2 after a restore
+LENGTH_PER_SLICE: Final = 64 * 1024  # total length of those items, in characters or elements
+
+
+class NodeFailure(RaftException):
+    """This node cannot apply the log and must stop. Other nodes may be unaffected."""
+
+
+def _is_local_failure(row: BoundCommand | DigestedRow, error: BaseException) -> bool:
+    """Whether the system has failed a write on this node.
+
+    A program's own handler may raise TimeoutError or FileNotFoundError on purpose, on every node.
+    """
+    if isinstance(error, MemoryError):
+        return True
+    return row.is_built_in and isinstance(error, (OSError, ImportError))
+
+
+class Applier:
+    """The state machine's driver. Loop thread only."""
+
+    def __init__(
+        self,
+        host: Host,
+        rows: DispatchTable,
+        proposer: Proposer,
+        read_queue: ReadQueue,
+        dirty: list[Origin],
+        membership_changed: Callable[[], None],
+        track: Track | None = None,
+        foreign: dict[str, Meaning] | None = None,
+        has_new_others: Callable[[], bool] | None = None,
+        system: System = OS,
+    ) -> None:
+        self._system = system
+        self._host, self._store, self._data_lock = host, host.store, host.data_lock
+        self._rows = rows
+        self._stopwatch: Stopwatch = rows.stopwatch
+        self._proposer = proposer
+        self._read_queue = read_queue
+        self._dirty = dirty
+        self._membership_changed = membership_changed
+        self._track = Track(OFF, host.store) if track is None else track
+        self._digests_every = self._track.every
+        self._digesting = False  # the entry being applied is digested
+        self._checked = host.store.outcome.log  # its commands whose outcomes are checked
+        self._outcomes: OutcomeLog | None = None
+        self._recorded_index = 0
+        self._are_ttls_paused = False
+        self._foreign = {} if foreign is None else foreign  # commands that only others have
+        self._has_new_others = has_new_others  # whether another node could send a snapshot
+        self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
+        self.sessions = Sessions()
+        self.results = Results(host.store, rows.executor)
+        rows.computed = self._answer_computed
+        self.incarnation = 0
+        self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
+        self.term = 0  # of that entry
+        self.time_ms = 0  # the cluster's clock at it
+        self.position = 0  # of a command in its entry
+        self.applying = False  # handlers are running
+        self.ops: Ops | None = None  # local recipients of the current entry's answers
+        self._authors: tuple[Ops, list[Origin]] = [], []
+        self.membership = b""
+        self.members = NOBODY
+        self.commands = 0  # applied since the last snapshot
+        self.log_bytes = 0  # of their entries
+        self.commands_total = 0
+        self.snapshot_wanted: tuple[str, int, int] | None = None
+        self._rng = SeededRandom(0)
+        self._rng_seed = 0
+        self._runs_until = 0.0
+
+    def check_with(self, outcomes: OutcomeLog) -> None:
+        """Record the outcomes of entries there, and compare those that it already has."""
+        self._outcomes, self._recorded_index = outcomes, outcomes.recorded_index
+
+    def give_way(self) -> None:
+        """Yield the processor between records, unless a local client is waiting.
+
+        A follower applies entries in bursts of milliseconds. With few processors, that would delay
+        its own consensus process and so the cluster's commits. After a long yield we run equally
+        long, to avoid falling behind. We never yield in digest mode `all`, where other nodes wait
+        for us.
+        """
+        if self._dirty:
+            return
+        began = now = self._system.monotonic()
+        if began >= self._runs_until:
+            waited_for = not (self._proposer.idle and self._read_queue.idle)
+            if not waited_for and self._digests_every != 1:
+                self._system.yield_cpu()
+                now = self._system.monotonic()
+            self._runs_until = now + max(RUN_SECONDS, now - began)
+
+    @property
+    def rng(self) -> SeededRandom:
+        """Random numbers that are the same on every node for the command being applied."""
+        seed = (self.index << POSITION_BITS) | self.position
+        if seed != self._rng_seed:
+            self._rng_seed = seed
+            self._rng.seed(seed)
+        return self._rng
+
+    def record(self, record: bytes | memoryview) -> None:
+        """Process one record from the ring. Raises NodeFailure if this node cannot apply it.
+
+        A SNAPSHOT record only sets `snapshot_wanted`. The caller must run `load` before going on.
+        """
+        head = header(record)
+        if head.kind != KIND_COMMANDS:
+            self._other(head, record)
+        elif head.index > self.index:
+            self._take(head, record)
+
+    def _take(self, head: Header, record: bytes | memoryview) -> None:
+        """Apply an entry of commands."""
+        self._check_next(head)
+        if self._foreign:
+            check_known(head.index, record, self._foreign)
+        source, result_header = CommandDecoder(record) if head.count else None, None
+        if source is not None and record[SIGNATURE_AT + 1] == SYSTEM_OFFSET:
+            result_header = self._take_header(record, source)
+        if result_header is None or self.results.fits(result_header, head):
+            verdict = self.sessions.judge(head.incarnation, head.start, head.batch)
+        else:
+            verdict = STALE
+        if verdict != FRESH:
+            self._skip(head, verdict, result_header)
+            return
+        ops = self.ops = self._own(head) if head.incarnation == self.incarnation else None
+        self.index = head.index  # the rng is seeded from it
+        self._begin_digest(self.index)
+        self.applying = True
+        self._stopwatch.start()
+        try:
+            with self._data_lock:
+                if self._are_ttls_paused:
+                    self._pause_ttls(head)
+                self._store.begin(head.time_ms)
+                known = self._rows.digested if self._digesting else self._rows.logged
+                if result_header is not None:
+                    self.results.begin(result_header)
+                self._execute(source, ops, known)
+                if result_header is not None:
+                    self.results.end()
+        finally:
+            self.applying = False
+        count = head.count - (result_header is not None)
+        self.commands += count
+        self.commands_total += count
+        self.log_bytes += head.length
+        self._moved(head)
+
+    def _take_header(
+        self, record: bytes | memoryview, source: CommandDecoder
+    ) -> ResultHeader | None:
+        """Take the first command from `source`, if it is the header of a computed entry."""
+        if record[SIGNATURE_AT : SIGNATURE_AT + len(SIGNATURE)] != SIGNATURE:
+            return None
+        return ResultHeader._make(source.take(1)[0][1][1:])
+
+    def _answer_computed(self, node: object, words: Any) -> object:
+        """The handler of every machine's write."""
+        return self.results.answer(self.position, words, self.ops is not None)
+
+    def _check_next(self, head: Header) -> None:
+        if head.index != self.index + 1:
+            check(False, "no gap in the log", self.index, head.index)
+
+    def _advance(self, head: Header) -> None:
+        """Move to the next entry and its time."""
+        self._check_next(head)
+        self._begin_digest(head.index)
+        with self._host.data_lock:
+            if self._are_ttls_paused or head.term != self.term:
+                self._pause_ttls(head)
+            self._host.store.begin(head.time_ms)
+        self._moved(head)
+
+    def _pause_ttls(self, head: Header) -> None:
+        """The time before this entry does not count in `Leases` tables; see `ttl_pause`."""
+        goes_on = head.term != self.term or head.count > 0
+        databases, gap_ms = self._host.store.databases, head.time_ms - self.time_ms
+        self._are_ttls_paused = ttl_pause.pause(databases, gap_ms, goes_on)
+
+    def _begin_digest(self, index: int) -> None:
+        """An entry is about to apply: digest it if its turn has come."""
+        every = self._digests_every
+        self._digesting = every != 0 and index % every == 0
+        if self._digesting:
+            self._track.begin()
+
+    def _moved(self, head: Header) -> None:
+        self.index = head.index
+        is_checked = len(self._checked) > 0
+        if (is_checked or self.index <= self._recorded_index) and self._outcomes is not None:
+            self._outcomes.check(self.index, head.term)
+        self.term = head.term
+        self.time_ms = head.time_ms
+        if self._digesting or is_checked:
+            self._digesting = False
+            self._track.end(self.index)
+        self._track.index = self.index
+        read_queue = self._read_queue
+        if head.time_ms > read_queue.clock_ms:
+            read_queue.clock_ms = head.time_ms
+        if read_queue.behind:
+            read_queue.applied(self.index)
+
+    def _execute(
+        self, source: CommandDecoder | None, ops: Ops | None, known: dict[str, Any]
+    ) -> None:
+        """Execute an entry in small pieces, so that each reuses memory that is still in cache."""
+        done = answered = 0
+        piece: Sequence[tuple[int, Words]] = []
+        while True:
+            if source is not None:
+                piece = source.take(AT_ONCE_MAX)
+                if len(piece) > 1:
+                    elsewhere = self._store.databases.first_keys
+                    data = elsewhere.get(piece[0][1][0]) if elsewhere else None
+                    warm_entry(self._store.data if data is None else data, piece)
+            if ops is None:
+                self._apply(piece, done, known)
+            else:
+                answered = self._answer(piece, done, ops, answered, known)
+            done += len(piece)
+            if len(piece) < AT_ONCE_MAX:
+                break
+        if ops is not None and answered < len(ops):
+            check(False, "a command for each op", len(ops), done)
+
+    def _apply(
+        self, commands: Sequence[tuple[int, Words]], done: int, known: dict[str, Any]
+    ) -> None:
+        """Execute commands that have no local client. `done` is the position of the first."""
+        for offset, words in commands:
+            self.position = done
+            done += 1
+            self._run(self._row_of(known, offset, words), words, None)
+
+    def _answer(
+        self,
+        commands: Sequence[tuple[int, Words]],
+        done: int,
+        ops: Ops,
+        answered: int,
+        known: dict[str, Any],
+    ) -> int:
+        """Execute local commands and the reads between them. Returns the new `answered`."""
+        position, total = 0, len(commands)
+        while answered < len(ops):
+            op = ops[answered]
+            if isinstance(op, Origin):
+                if position == total:
+                    break
+                origin = op
+                offset, words = commands[position]
+                self.position = done + position
+                position += 1
+                row = self._row_of(known, offset, words)
+                value = self._run(row, words, origin)
+            else:
+                origin, row, words = op
+                self.position = (done + position) | PIGGYBACKED
+                value = self._run_piggybacked(row, words, origin)
+            origin.take(value, row)
+            answered += 1
+            if not origin.dirty:
+                origin.wake(self._dirty)
+        if position != total:
+            check(False, "an op for each command", done + position, done + total)
+        return answered
+
+    def _row_of(self, known: dict[str, Any], offset: int, words: Words) -> Any:
+        """The row of a command, wrapped if this entry is digested."""
+        row = known.get(words[0]) if offset == 0 else None
+        return self.find_row(offset, words) if row is None else row
+
+    def _run_piggybacked(self, row: BoundCommand, words: Words, origin: Origin) -> object:
+        """Run a read."""
+        stopwatch, stats = self._stopwatch, row.stats
+        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
+        stats.rest -= 1
+        value = row.perform(self._host, words)
+        now = tick_ns()
+        if began or now != stopwatch.since:
+            stopwatch.end(stats, began, now, words, origin)
+        return value
+
+    def _run(self, row: BoundCommand | DigestedRow, words: Words, origin: Origin | None) -> object:
+        """Run a write handler. Exceptions become error replies, unless this node is to blame."""
+        stats: CommandStats
+        if isinstance(row, BoundCommand):
+            plain = row  # a typed local is faster when compiled
+            stats, function = plain.stats, plain.function
+        else:
+            stats, function = row.stats, row.function
+        stopwatch = self._stopwatch
+        began = monotonic_ns() if stats.rest == 0 or stopwatch.is_exact else 0
+        stats.rest -= 1
+        try:
+            value = function(self._host, words)
+        except RaftException as error:
+            stats.fail(error)
+            value = error
+        except BaseException as error:  # SystemExit too
+            if _is_local_failure(row, error):  # going on would leave this node with different data
+                what = "out of memory" if isinstance(error, MemoryError) else repr(error)
+                raise NodeFailure(f"{what} in handler {row.name!r}") from error
+            value = self._failure(row, error)
+        now = tick_ns()
+        if began or now != stopwatch.since:
+            stopwatch.end(stats, began, now, words, origin)
+        return value
+
+    def run_wrapped(self, node: Any, words: Any) -> object:
+        """Run the write that RAFT.ONCE wraps. A program's commands know only database 0."""
+        store = node.store
+        offset = -store.number
+        if offset and is_programs(self._host.store.agreement, unpinned(str(words[0]).lower())):
+            offset = 0
+        if store.tracker.is_digesting:  # the write is tracked by itself
+            store.tracker.end(ONCE, store.data, store.deadlines)
+        return self.run_inner(offset, words)
+
+    def run_inner(self, offset: int, words: Words) -> object:
+        """Run a write that another one wraps, as if it stood in the log. Errors are returned."""
+        known: dict[str, Any] = self._rows.digested if self._digesting else self._rows.logged
+        try:
+            row = self._row_of(known, offset, words)
+        except RaftException as error:  # only this node lacks the handler, so it must not go on
+            self._host.fail(str(error), 1)
+            return error
+        try:
+            return row.function(self._host, words)
+        except RaftException as error:
+            return error
+        except BaseException as error:  # SystemExit too
+            if _is_local_failure(row, error):
+                raise  # the carrying command is built in, so `_run` ends the node
+            return self._failure(row, error)
+
+    def _failure(self, row: BoundCommand | DigestedRow, error: BaseException) -> object:
+        """The reply for an unexpected exception. It is an outcome only if all nodes get it."""
+        if row.is_built_in:
+            self._host.store.outcome.add_failure(row.name, self.position)
+        return row.failure(error)
+
+    def author(self) -> object:
+        """The client at this node, if any, that sent the command which is being applied."""
+        if not (self.applying and self.ops):
+            return None
+        if self._authors[0] is not self.ops:
+            self._authors = self.ops, [op for op in self.ops if isinstance(op, Origin)]
+        place, authors = self.position & (PIGGYBACKED - 1), self._authors[1]
+        author = authors[place] if place < len(authors) else None
+        return getattr(author, "connection", author)  # of a transaction
+
+    def _other(self, head: Header, record: bytes | memoryview) -> None:
+        """Process a record that holds no commands."""
+        kind = head.kind
+        if kind == KIND_READ:
+            self._read_queue.came_back(head.batch, head.index, head.time_ms, self.index)
+        elif kind == _entry.KIND_READ_FAILED:
+            self._read_queue.failed(head.batch)
+        elif kind == _entry.KIND_NOOP:
+            if head.index > self.index:
+                self._advance(head)
+        elif kind == _entry.KIND_CONFIG:
+            if head.index > self.index:
+                self._advance(head)
+                if head.index <= FOUNDING_INDEX_MAX:
+                    self.founded_ms = head.time_ms
+                self._config(bytes(memoryview(record)[_entry.HEADER_SIZE : head.length]))
+        elif kind == _entry.KIND_SNAPSHOT:
+            payload = memoryview(record)[_entry.HEADER_SIZE : head.length]
+            path, index, term = _entry.unpackb(payload)
+            if index > self.index:
+                self.snapshot_wanted = (path, index, term)
+        else:
+            raise InvariantError(f"a record of kind {kind} in the ring")
+
+    def _own(self, head: Header) -> Ops | None:
+        """The recipients of an entry from this node, or None if it is from an earlier session."""
+        own = head.start == self._proposer.start
+        return self._proposer.applied(head.batch) if own else None
+
+    def _skip(self, head: Header, verdict: int, result_header: ResultHeader | None) -> None:
+        """Move past a duplicate, stale or out-of-order entry."""
+        self._advance(head)
+        self.results.on_skipped(head, result_header)
+        own = head.incarnation == self.incarnation and head.start == self._proposer.start
+        if own and verdict == GAP:
+            self._proposer.gap_seen(self.sessions.last(head.incarnation, head.start))
+
+    def find_row(self, offset: int, words: Words) -> BoundCommand | DigestedRow:
+        """Find the handler of a command. Raises CannotApply or NodeFailure if it is missing."""
+        version = self._rows.version
+        row: BoundCommand | None = self._rows.find_logged(offset, words[0])
+        if row is None and self._has_new_others and self._has_new_others():  # only at level 1
+            raise lacking(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
+        if row is None:
+            where = f" of the worker at offset {offset}" if offset else ""
+            raise NodeFailure(
+                f"no handler {str(words[0]).lower()!r}{where} for entry {self.index} of the log: "
+                "every node must have the same handlers; add it and start this node again"
+            )
+        if not self._digesting:
+            return row
+        digested: DigestedRow = self._track.digested(row)
+        if not offset:
+            self._rows.cache_digested(words[0], digested, version)
+        return digested
+
+    def _config(self, payload: bytes) -> None:
+        self._set_membership(payload)
+        self.sessions.keep(member.incarnation for member in self.members.members)
+        for store in self._host.store.databases.all():
+            store.watches.keep(member.incarnation for member in self.members.members)
+        self._membership_changed()
+
+    def _set_membership(self, payload: bytes) -> None:
+        self.membership = payload
+        self.members = read_members(payload)
+        self.sessions.bar(self.members.removed)
+
+    # Snapshots
+
+    def load(self, path: str) -> Iterator[None]:
+        """Replace the data with a snapshot, yielding between slices to keep the loop responsive.
+
+        Raises StorageError if the file cannot be read. The data are unusable after that.
+        """
+        store, lock = self._host.store, self._host.data_lock
+        meta = read_meta(path, self._system.disk)
+        with lock:
+            store.clear()
+            store.begin(meta.time_ms)
+        slice_: list[Item] = []
+        length = 0
+        for item in items_in_steps(path, PLAIN, self._system.disk):
+            if item is None:
+                yield
+                continue
+            if isinstance(item, dict):
+                self._load_slice(store, slice_)  # keep the keys in order
+                with lock:
+                    store.data.update(item)
+                yield
+                continue
+            if item.code == DATABASE:
+                self._load_slice(store, slice_)
+                store = self._host.store.databases.load(item.key, item.value)
+                continue
+            is_long = isinstance(item.value, (str, list, dict)) and item.code != SCRIPT
+            size = len(item.value) if is_long else 0
+            length += size
+            if size < LENGTH_PER_SLICE:
+                slice_.append(item)
+            if len(slice_) == ITEMS_PER_SLICE or length >= LENGTH_PER_SLICE:
+                length = 0
+                self._load_slice(store, slice_)
+                yield
+            if size >= LENGTH_PER_SLICE:
+                thawed = yield from thaw_in_steps(item.code, item.value)
+                with lock:
+                    store.load_thawed(item.key, thawed, item.deadline_ms)
+                item = thawed = None
+        self._load_slice(store, slice_)
+        self._take_over(meta)
+
+    def _load_slice(self, store: Store, items: list[Item]) -> None:
+        """Store a list of small items, and clear the list."""
+        with self._host.data_lock:
+            for key, code, value, deadline_ms in items:
+                store.load_item(key, code, value, deadline_ms)
+        items.clear()
+
+    def _take_over(self, meta: Meta) -> None:
+        if meta.agreement:
+            self._host.store.agree(read_agreement(meta.agreement))
+        self.index = self._host.store.version = meta.index
+        self.term = meta.term
+        self.time_ms = meta.time_ms
+        self.position = 0
+        self._are_ttls_paused = ttl_pause.is_paused(self._host.store.databases)
+        self.commands = self.log_bytes = 0
+        self.sessions.replace(meta.sessions)
+        self._track.replace(meta.index, meta.digests)
+        if self._outcomes is not None:
+            self._outcomes.skip_to(meta.index)
+        self._set_membership(meta.membership)
+        self._rows.router.load()
+        start = self._proposer.start
+        self._proposer.covered(self.sessions.last(self.incarnation, start) if start else 0)
+        self._read_queue.clock_ms = max(self._read_queue.clock_ms, meta.time_ms)
+        self._read_queue.applied(meta.index)
+        self._membership_changed()
+
+    def behind(self, snapshot_index: int) -> tuple[int, int, int]:
+        """Count the commands, bytes and entries since the newest snapshot."""
+        return self.commands, self.log_bytes, self.index - snapshot_index
+
+    def discount(self, commands: int, log_bytes: int) -> None:
+        """Subtract what a new snapshot covers from those counts."""
+        self.commands = max(0, self.commands - commands)
+        self.log_bytes = max(0, self.log_bytes - log_bytes)
+
+    def meta(self, cluster: int) -> Meta:
+        """The header for a snapshot of the current data."""
+        store = self._host.store
+        return Meta(
+            cluster=self.members.cluster or cluster,
+            index=self.index,
+            term=self.term,
+            time_ms=self.time_ms,
+            membership=self.membership,
+            sessions=self.sessions.copy(),
+            keys=store.databases.count_keys(),
+            digests=self._track.saved(),
+            agreement=b"" if store.level < rules.AGREEMENTS else store.agreement.encode(),
+        )

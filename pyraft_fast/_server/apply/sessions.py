@@ -1,0 +1,82 @@
+"""Applies each batch exactly once.
+
+Every serving process has a session, named by the node's incarnation and a growing start
+number. Its batches are numbered from 1. An entry takes effect only if it continues its session
+without a gap, or begins a newer one. This depends on the log alone, so every node skips the same
+entries, and resending is always safe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+FRESH: Final = 0  # takes effect
+DUPLICATE: Final = 1  # was applied before
+GAP: Final = 2  # an earlier batch of its session is missing
+STALE: Final = 3  # of a session that a newer one replaced, or of a removed member
+
+
+class _Session:
+    """A serving process, and the number of its last batch that was applied."""
+
+    def __init__(self, start: int, last: int) -> None:
+        self.start = start
+        self.last = last
+
+
+class Sessions:
+    """{incarnation: (start, last applied batch)}; part of every snapshot."""
+
+    def __init__(self) -> None:
+        self._known: dict[int, _Session] = {}
+        self._removed: frozenset[int] = frozenset()
+
+    def judge(self, origin: int, start: int, batch: int) -> int:
+        """Classify an entry, and record it if it is FRESH. Incarnation 0 has no session."""
+        if origin == 0:
+            return FRESH
+        if self._removed and origin in self._removed:
+            return STALE
+        known = self._known.get(origin)
+        if known is not None and start == known.start:
+            last = known.last
+            if batch == last + 1:
+                known.last = batch
+                return FRESH
+            return DUPLICATE if batch <= last else GAP
+        if known is None or start > known.start:
+            if batch == 1:
+                self._known[origin] = _Session(start, 1)
+                return FRESH
+            return GAP
+        return STALE
+
+    def last(self, origin: int, start: int) -> int:
+        """The number of a session's last applied batch, or 0."""
+        known = self._known.get(origin)
+        return known.last if known is not None and start == known.start else 0
+
+    def distance(self, origin: int, start: int, batch: int) -> int:
+        """1 for the batch that is next in its session; less for one that cannot take effect."""
+        known = self._known.get(origin)
+        if (known is not None and start < known.start) or origin in self._removed:
+            return 0
+        return batch - self.last(origin, start)
+
+    def bar(self, removed: Iterable[int]) -> None:
+        """Reject all further entries from removed incarnations."""
+        self._removed = frozenset(removed)
+
+    def keep(self, incarnations: Iterable[int]) -> None:
+        """Forget the sessions of all other incarnations."""
+        stay = set(incarnations)
+        self._known = {origin: session for origin, session in self._known.items() if origin in stay}
+
+    def replace(self, known: Mapping[int, tuple[int, int]]) -> None:
+        """Restore the sessions from a snapshot."""
+        self._known = {origin: _Session(pair[0], pair[1]) for origin, pair in known.items()}
+
+    def copy(self) -> dict[int, tuple[int, int]]:
+        """A copy for a snapshot."""
+        return {origin: (session.start, session.last) for origin, session in self._known.items()}

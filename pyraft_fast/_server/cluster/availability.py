@@ -1,0 +1,123 @@
+"""Decides what a shard can do for clients now: serve reads, propose writes, or hold them all."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Protocol
+
+from pyraft_fast._server.cluster.clocks import Clocks
+from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.reads.rounds import Barrier
+from pyraft_fast._server.shard.turn import Turn
+from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast.future import Future
+
+
+class AvailabilityOwner(Protocol):
+    """The service, which has the clients."""
+
+    def currency_changed(self) -> None: ...
+    def resume(self) -> None: ...
+
+
+class Availability:
+    """Loop thread only. Other threads may read `is_current`."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, turn: Turn, lifecycle: Lifecycle, roles: Roles,
+        versions: Versions, clocks: Clocks, guard: Guard, stall: ApplyStall, reader: Reader,
+        arm: Callable[[], None], owner: AvailabilityOwner,
+    ) -> None:  # fmt: skip
+        self._loop, self._arm, self._owner = loop, arm, owner
+        self._turn, self._lifecycle, self._roles = turn, lifecycle, roles
+        self._versions, self._clocks, self._guard, self._stall = versions, clocks, guard, stall
+        self._reader, self._read_queue, self._proposer = reader, reader.read_queue, reader.proposer
+        self.is_current = False  # it has caught up with the log since its data were replaced
+        self._barrier: Barrier | None = None
+        self.on_update: Callable[[], None] = lambda: None
+        clocks.on_settled = self.update_serving
+        guard.on_hold_changed = self.update_loading
+
+    def role_changed(self) -> None:
+        self.update_serving()
+        if self._reader.gate.loading != self._holds_clients():
+            self.update_loading()  # what blocks a follower does not block a leader
+
+    def update_serving(self) -> None:
+        """Serve if both the leader and the cluster's time are known."""
+        is_settled = self._clocks.is_settled and not self._versions.machines.is_switching
+        self._read_queue.set_serving(self._roles.current.serving and is_settled)
+        self._let_write()
+
+    def update_loading(self) -> None:
+        """Hold clients while the shard is blocked or incomplete, and resume them afterwards."""
+        if self._holds_clients():
+            self._hold()
+        else:
+            self._reader.gate.loading = False
+            self._reader.go_on()
+            self._owner.resume()
+        self._let_write()
+
+    def begin_load(self) -> None:
+        """Hold clients, because a snapshot is about to replace the data."""
+        self._set_current(False)
+        self._turn.is_loading = True
+        self._hold()
+
+    def may_compute(self) -> bool:
+        """Whether the stage may run the writes of machines."""
+        roles = self._roles
+        is_settled = self._clocks.is_settled and roles.current.role == roles.reported.role
+        is_sound = self._turn.is_whole() and not (self._is_blocked() or self._guard.is_undecided)
+        return is_settled and is_sound and self._proposer.start != 0
+
+    def _hold(self) -> None:
+        self._reader.begin_load(self._loop.time())
+        self._arm()
+
+    def _holds_clients(self) -> bool:
+        return self._is_blocked() or self._guard.is_undecided or not self._turn.is_whole()
+
+    def _is_blocked(self) -> bool:
+        """Whether the log contains, or may soon contain, commands that this program cannot run.
+
+        A write could then take effect elsewhere without an answer here. A leader is exempt: it
+        disables such commands through the log before it accepts any write.
+        """
+        is_foreign = self._versions.foreign and self._roles.current.role != "leader"
+        return bool(self._stall or is_foreign)
+
+    def _let_write(self) -> None:
+        """Allow proposals if this node will be able to answer them.
+
+        A program with its own commands knows that only after it has caught up with the log.
+        """
+        role = self._roles.current
+        serving = role.serving and self._clocks.is_settled
+        may_catch_up = self._turn.is_whole() and not self._lifecycle.is_stopping
+        if serving and may_catch_up and not self.is_current:
+            if role.role == "leader":  # it has applied an entry of its own term
+                self._set_current(True)
+            elif self._barrier is None:
+                self._barrier = Barrier(self._read_queue.linearizable)
+                self._barrier.future.add_done_callback(self._barrier_passed)
+        may_answer = self.is_current or not self._versions.mine.offers
+        self._proposer.set_serving(serving and may_answer and not self._is_blocked())
+        self.on_update()
+
+    def _barrier_passed(self, done: Future) -> None:
+        self._barrier = None
+        if done.value is True and self._turn.is_whole():
+            self._set_current(True)
+        self._loop.call_soon(self._let_write)
+
+    def _set_current(self, is_current: bool) -> None:
+        if is_current != self.is_current:
+            self.is_current = is_current
+            self._owner.currency_changed()

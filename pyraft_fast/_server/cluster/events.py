@@ -1,0 +1,55 @@
+"""Reports what happens to a shard: in the log, on the status page and through callbacks."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.cluster.roles import callbacks_of, line_of
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.members import Members
+
+RECENT_MAX: Final = 50
+
+
+class Events:
+    """Loop thread only."""
+
+    def __init__(self, host: Host, callbacks: Callbacks, system: System) -> None:
+        self._host = host
+        self.callbacks = callbacks
+        self._system = system
+        self.recent: deque[tuple[float, str]] = deque(maxlen=RECENT_MAX)  # (epoch, what happened)
+        self._named: list[str] = []  # the members last recorded in `recent`
+
+    def note(self, text: str) -> None:
+        """Record an event for the status page. `text` must not contain keys or values."""
+        self.recent.append((self._system.wall_ms() / 1000, text))
+
+    def role_changed(self, before: RoleStatus, now: RoleStatus, is_final: bool) -> None:
+        """`is_final` is False while the applied log still keeps the node from its new role."""
+        if is_final and now.term and (before.role, before.term) != (now.role, now.term):
+            self.note(line_of(now))
+            self._host.log_info(line_of(now))
+        if before.role != now.role:
+            for event in callbacks_of(before.role, now.role):
+                self.callbacks.notify(event)
+        if now.serving and not before.serving:
+            self.callbacks.notify("on_ready")
+
+    def members_changed(self, members: Members) -> None:
+        self.callbacks.notify("on_membership")
+        names = [
+            member.nid if member.role == "voter" else f"{member.nid} (learning)"
+            for member in members.members
+        ]
+        if names != self._named:
+            self._named = names
+            self.note(f"members are {', '.join(names)}")
+
+    def snapshot_taken(self, index: int) -> None:
+        self.note(f"wrote a snapshot of entry {index}")
+        self.callbacks.notify("on_snapshot")

@@ -1,0 +1,1 @@
+"""Compares this node's data with those of the other nodes."""

@@ -1,0 +1,78 @@
+"""Finds the first entry, and the commands in it, whose results differ from another node's.
+
+Later commands may differ only because they read what the first one stored, so they are not blamed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._server.digests.judge import (
+    PAIRS_MAX,
+    DigestReply,
+    DigestRequest,
+    PeerDigests,
+    encode,
+    first_difference,
+)
+from pyraft_fast._server.digests.running_digest import ENTRIES_MAX, Track
+
+NAMES_SHOWN: Final = 10
+
+
+class CulpritSearch:
+    """Asks for the digests of a range of entries, and then for those of one entry's commands."""
+
+    def __init__(self, track: Track, send_note: Callable[[str, bytes], None]) -> None:
+        self._track = track
+        self._send_note = send_note
+        self.index = 0  # the first entry that is known to differ
+        self.names: list[str] = []  # its commands that differ, in order
+
+    def clear(self) -> None:
+        """Forget the result."""
+        self.index, self.names = 0, []
+
+    def begin(self, nid: str, peer: PeerDigests) -> None:
+        """Ask a node that differs. Digests of single entries mean the same only in one mode."""
+        if peer.mode == self._track.mode:
+            self._ask(nid, min(peer.agreed + 1, peer.differs), peer.differs)
+
+    def _ask(self, nid: str, low: int, high: int) -> None:
+        self._send_note(nid, encode(DigestRequest(low, high)))
+
+    def answer(self, nid: str, ask: DigestRequest) -> None:
+        """Answer the request of another node's search."""
+        details = self._track.details(ask.low) if ask.low == ask.high else None
+        commands = [] if details is None else list(details.digests)
+        pairs = self._track.between(ask.low, ask.high, PAIRS_MAX)
+        self._send_note(nid, encode(DigestReply(ask.low, ask.high, pairs, commands)))
+
+    def receive(self, nid: str, reply: DigestReply) -> None:
+        """Narrow the search down."""
+        mine = self._track.between(reply.low, reply.high, ENTRIES_MAX)
+        index = first_difference(mine, reply.pairs)
+        if not index:
+            if len(reply.pairs) == PAIRS_MAX:
+                self._ask(nid, reply.pairs[-1][0] + 1, reply.high)
+        elif index <= (self.index or index) and not (index == self.index and self.names):
+            self.index, self.names = index, []
+            if reply.low != reply.high:
+                self._ask(nid, index, index)
+            elif (details := self._track.details(index)) and (theirs := set(reply.commands)):
+                self.names = [
+                    name for name, digest in zip(*details, strict=True) if digest not in theirs
+                ]
+
+    def describe(self, peers: list[PeerDigests]) -> str:
+        """Say where these nodes began to differ, as exactly as it is known."""
+        if self.names:
+            return f"in entry {self.index}, {self.names[0]!r} had a different result"
+        high = self.index or min(peer.differs for peer in peers)
+        low = self.index or min(high, *(peer.agreed + 1 for peer in peers))
+        where = f"entry {high}" if low == high else f"entries {low} to {high}"
+        names = self._track.names_between(low, high)
+        more = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
+        what = f"one of {', '.join(map(repr, names[:NAMES_SHOWN]))}{more}" if names else "a command"
+        return f"in {where}, {what} had a different result"

@@ -1,0 +1,237 @@
+"""Exchanges digests with the other nodes, and keeps clients away from data that may be wrong.
+
+It connects `running_digest` and `digests` to the serving loop. When a node differs, `repair`
+decides what follows: the guard holds clients until a majority has confirmed the data, or it stops
+this node with a message that names the entry and the command.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.digests.culprit import CulpritSearch
+from pyraft_fast._server.digests.held_replies import HeldReplies
+from pyraft_fast._server.digests.judge import (
+    DigestReport,
+    DigestRequest,
+    Judge,
+    decode,
+    encode,
+)
+from pyraft_fast._server.digests.marker import mark_diverged, way_on
+from pyraft_fast._server.digests.peers import Peers
+from pyraft_fast._server.digests.running_digest import ALL, Track
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.link.members import Members
+from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._storage.disk import Disk
+from pyraft_fast.errors import ProtocolError
+
+logger = logging.getLogger(__name__)
+
+REPORT_SECONDS: Final = 0.1  # between notes in mode `sampled`: each wakes every process there is
+HALT_SECONDS: Final = 0.5  # between serving nothing and stopping: time to ask, and to be asked
+EXIT_DIVERGED: Final = 4
+CURE: Final = (
+    "A write handler must not use the clock, random or the order of a set (use node.now(), "
+    "node.random and sorted() instead), and all nodes must have the same handlers, settings, time "
+    "zone and kind of processor"
+)
+
+
+class Guard:
+    """Loop thread only. `halted` from the moment this node is going to stop."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, disk: Disk,
+        link: Link, lifecycle: Lifecycle, is_partial: Callable[[], bool], arm: Callable[[], None],
+    ) -> None:  # fmt: skip
+        mode = settings.digests
+        self.track = Track(mode, host.store)
+        self.judge = Judge(host.nid, self.track)
+        self.search = CulpritSearch(self.track, link.send_note)
+        self.peers = Peers(loop.time)
+        self.on_difference: Callable[[], None] = lambda: None
+        self.on_wrong: Callable[[], None] = lambda: None  # no answer that is under way may leave
+        self.on_hold_changed: Callable[[], None] = lambda: None  # see `is_undecided`
+        self.halted = False
+        self.is_undecided = False  # clients are held, because this node may be wrong
+        self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
+        self.holder: HeldReplies | None = None
+        if mode == ALL:
+            self.holder = HeldReplies(loop, lambda: self.track.index, lambda: self.agreed, arm)
+        self._host = host
+        self._loop = loop
+        self._link, self._lifecycle, self._is_partial = link, lifecycle, is_partial
+        self._folder, self._disk = settings.folder, disk
+        self._reported_at = 0.0  # loop time of the last note about this node
+        self._will_report = False
+        self._judged = 0  # the index at the last `turn`
+        self._warned: set[str] = set()
+        self._awaited = 0  # the entry up to which a majority must agree before clients are served
+        self._has_dropped = False  # the answers that were under way
+
+    def members(self, members: Members) -> None:
+        """The membership changed."""
+        self.judge.members(
+            (member.nid, member.incarnation, member.role == "voter") for member in members.members
+        )
+        self.track.has_peers = not self.judge.alone
+        self._changed()
+
+    def turn(self) -> None:
+        """Compare and report newly applied entries, before any reply is sent."""
+        track, judge = self.track, self.judge
+        if track.every and track.index != self._judged and not self.halted:
+            self._judged = track.index
+            waited = judge.waits
+            if waited:
+                judge.applied()
+            if judge.is_asked_for_all or (track.fresh and self._is_due()):
+                self._send_report()
+            elif (track.fresh or track.has_new_outcomes) and not self._will_report:
+                self._will_report = True
+                wait = self._reported_at + REPORT_SECONDS - self._loop.time()
+                self._loop.call_later(max(wait, 0.0), self._send_late)
+            if waited or self.holder is not None:
+                self._changed()
+        track.needs_guard = judge.waits or judge.is_asked_for_all
+
+    def _is_due(self) -> bool:
+        """Whether to report now. Reports are batched unless replies are waiting for them."""
+        return self.holder is not None or self._loop.time() - self._reported_at >= REPORT_SECONDS
+
+    def _send_late(self) -> None:
+        self._will_report = False
+        if self.track.fresh or self.track.has_new_outcomes:
+            self.tick()
+
+    def tick(self) -> None:
+        """Repeat our report and our questions about once a second, since notes can be lost."""
+        if not self.halted:
+            self._send_report()
+        for nid, peer in self.judge.differing().items() if not self.search.names else ():
+            self.search.begin(nid, peer)
+
+    def _send_report(self) -> None:
+        self._reported_at = self._loop.time()
+        if self.judge.alone:
+            self.track.take_fresh(0)
+        elif not self._is_partial():
+            self._link.send_note("", encode(self.judge.report()))
+
+    def receive(self, nid: str, data: bytes) -> None:
+        """Handle a note from another node."""
+        try:
+            note = decode(data)
+            if note is None:
+                self.peers.receive(nid, data)
+                return
+        except ProtocolError as error:
+            logger.warning("node %s: %s", nid, error)
+            return
+        if isinstance(note, DigestReport):
+            self.peers.reported(nid, note.index)
+            if not self.halted:
+                self.judge.receive(nid, note)
+                self.track.needs_guard = bool(self.track.every)
+                self._changed()
+        elif isinstance(note, DigestRequest):
+            self.search.answer(nid, note)
+        elif self._warned:
+            self.search.receive(nid, note)
+
+    def _changed(self) -> None:
+        """Act on new information: warn of a difference, or release clients and replies."""
+        judge = self.judge
+        if self.halted or self._is_partial():
+            return
+        if self.track.mode == ALL:
+            self.agreed = judge.agreed()
+        differing = judge.differing()
+        for nid in sorted(differing.keys() - self._warned):
+            self._warn(nid, differing[nid].differs)
+            self.search.begin(nid, differing[nid])
+        self._warned = set(differing)
+        if differing:
+            self.on_difference()
+        elif self.search.index:
+            self.search.clear()
+        if self.is_undecided and judge.agreed() >= self._awaited and not judge.is_undecided():
+            self.is_undecided = self._has_dropped = False
+            self._host.log_info("a majority has confirmed this node's data; serving clients again")
+            self.on_hold_changed()
+        if self.holder is not None:
+            self.holder.release()
+
+    def _warn(self, nid: str, index: int) -> None:
+        self._host.log_warn(
+            f"node {nid} has differed from this node since entry {index} or earlier; "
+            f"a majority agrees with this node up to entry {self.judge.agreed()}"
+        )
+
+    def hold(self, is_wrong: bool) -> None:
+        """Serve no clients until a majority has confirmed the data as they are now.
+
+        With `is_wrong`, the answers that are under way never leave.
+        """
+        self._awaited = self.track.index
+        if is_wrong and not self._has_dropped:
+            self._has_dropped = True
+            self.on_wrong()
+        if not self.is_undecided:
+            self.is_undecided = True
+            self.on_hold_changed()
+
+    def forget(self) -> None:
+        """Compare afresh from this entry on, because some node's data are being replaced."""
+        self.judge.forget()
+        self.search.clear()
+        self._warned.clear()
+        self._loop.call_soon(self.tick)
+
+    def halt(self, text: str, describe: Callable[[], str]) -> None:
+        """Stop this node for good. `describe` is asked last, when the search has had its time."""
+
+        def stop() -> None:
+            advice = way_on(self._folder, self._host.nid)
+            reason = f"this node's {text}: {describe()}. {CURE}. {advice}"
+            self._lifecycle.fail(reason, EXIT_DIVERGED)
+
+        self.hold(is_wrong=True)
+        self.halted = True
+        self._host.log_error(f"{text}; no longer serving clients")
+        try:
+            mark_diverged(self._folder, self._host.nid, text, self._disk)
+        except OSError as error:  # the sums in the next snapshot still show it
+            self._host.log_error(f"cannot write the divergence marker: {error.strerror}")
+        self._loop.call_later(HALT_SECONDS, stop)
+
+    def stop(self) -> None:
+        """Drop all unconfirmed replies, because the node is stopping."""
+        if self.holder is not None:
+            self.holder.drop()
+
+    def sweep(self, now: float) -> bool:
+        """Drop replies that were held too long. Returns whether any are still held."""
+        if self.holder is None:
+            return False
+        self.holder.sweep(now)
+        return not self.holder.idle
+
+    def info(self) -> dict[str, object]:
+        """The guard's fields for INFO."""
+        judge = self.judge
+        return {
+            "digests": self.track.mode,
+            "digests_count": self.track.count,
+            "digests_agreed": judge.agreed() if self.track.every else 0,
+            "digests_agreed_by_all": judge.agreed_by_all() if self.track.every else 0,
+            "digests_differing": sorted(judge.differing()),
+            **self._host.store.databases.repairs.info(),
+        }

@@ -1,0 +1,108 @@
+"""In digest mode `all`, holds back replies until a majority confirms the data behind them.
+
+Each reply is tagged with the applied index at the time it was made. Replies are sent in order, once
+a majority of voters agrees up to that index. A reply that is not confirmed in time may be wrong, so
+its connection is closed instead, which means the same to a client as UNCERTAIN.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, Protocol
+
+from pyraft_fast._limits import OUTPUT_BYTES_MAX
+from pyraft_fast._server.writes.propose import ANSWER_SECONDS
+from pyraft_fast.errors import Uncertain
+
+LAPSED: Final = (
+    "no majority confirmed in time that it has the same data (--digests all); the command may "
+    "have been executed"
+)
+
+
+class ReplyRecipient(Protocol):
+    """The recipient of a held reply."""
+
+    def release(self, answer: Any) -> None:
+        """Send the reply."""
+
+    def lapse(self, error: Uncertain) -> None:
+        """The reply will never be sent."""
+
+
+class HeldReply(NamedTuple):
+    """One answer on hold until `due` is agreed on."""
+
+    due: int
+    deadline: float
+    receiver: ReplyRecipient
+    answer: Any
+    nbytes: int
+
+
+class HeldReplies:
+    """Answers of one node on hold, oldest first. Loop thread only.
+
+    `applied` and `agreed` tell how far this node and a majority are; `arm` asks for `sweep`.
+    """
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        applied: Callable[[], int],
+        agreed: Callable[[], int],
+        arm: Callable[[], None],
+    ) -> None:
+        self._loop = loop
+        self._applied = applied
+        self._agreed = agreed
+        self._arm = arm
+        self._held: deque[HeldReply] = deque()
+        self._nbytes = 0
+
+    @property
+    def idle(self) -> bool:
+        """Whether nothing is on hold."""
+        return not self._held
+
+    def hold(self, receiver: ReplyRecipient, answer: object, nbytes: int = 0) -> bool:
+        """Keep an answer back; False when it may leave at once."""
+        due = self._applied()
+        if not self._held and self._agreed() >= due:
+            return False
+        if self._nbytes + nbytes > OUTPUT_BYTES_MAX:
+            receiver.lapse(Uncertain(LAPSED))
+            return True
+        self._nbytes += nbytes
+        deadline = self._loop.time() + ANSWER_SECONDS
+        self._held.append(HeldReply(due, deadline, receiver, answer, nbytes))
+        self._arm()
+        return True
+
+    def release(self) -> None:
+        """Send the replies that are now confirmed."""
+        held = self._held
+        if not held:
+            return
+        agreed = self._agreed()
+        while held and held[0].due <= agreed:
+            first = held.popleft()
+            self._nbytes -= first.nbytes
+            first.receiver.release(first.answer)
+
+    def sweep(self, now: float) -> None:
+        """Drop the replies that have waited too long."""
+        while self._held and self._held[0].deadline <= now:
+            self._lapse_first()
+
+    def drop(self) -> None:
+        """Give up everything."""
+        while self._held:
+            self._lapse_first()
+
+    def _lapse_first(self) -> None:
+        first = self._held.popleft()
+        self._nbytes -= first.nbytes
+        first.receiver.lapse(Uncertain(LAPSED))

@@ -1,0 +1,312 @@
+"""Decides from the other nodes' digests whether this node still has the majority's data.
+
+There is no I/O or clock here, and every node decides for itself. Each voter agrees with us,
+differs, or has not been heard. We are outvoted once the voters that do not differ are no longer
+a majority: either a majority has other data, or there is no majority for any data.
+
+Reports can be late, early, repeated or lost. A bounded number of digests for entries that we have
+not applied yet wait here, and those too old to compare are ignored. A difference is remembered
+until a repair, until the other node leaves, or until our sums agree from the same starting index.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import takewhile
+from typing import Any, Final, NamedTuple
+
+from msgspec import DecodeError, Struct, msgpack
+
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._queues import Numbers
+from pyraft_fast._native._quorum import commit_index
+from pyraft_fast._serialization import Unsigned, convert
+from pyraft_fast._server.digests.running_digest import (
+    ALL,
+    ENTRIES_MAX,
+    MODES,
+    OFF,
+    WORD,
+    Sum,
+    Track,
+)
+from pyraft_fast.errors import ProtocolError
+
+VERSION: Final = 1  # of digests and their encoding; other versions are ignored
+PAIRS_MAX: Final = 512  # digests per message
+WAITING_MAX: Final = 64  # sums of a node that is ahead
+REPORT: Final = 0
+ASK: Final = 1
+ANSWER: Final = 2
+NEVER: Final = (1 << 63) - 1
+
+
+class DigestReport(NamedTuple):
+    """A node's applied index, its sums at that index, and its latest digests."""
+
+    mode: str
+    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+    sampled: Sum
+    every: Sum | None
+    pairs: list[tuple[int, int]]
+
+
+class DigestRequest(NamedTuple):
+    """A request for the digests of a range of entries, or of one entry and its commands."""
+
+    low: int
+    high: int
+
+
+class DigestReply(NamedTuple):
+    """The remaining details of the entries that were asked for."""
+
+    low: int
+    high: int
+    pairs: list[tuple[int, int]]
+    commands: list[int]
+
+
+class _Head(Struct, array_like=True):
+    """The start of any note, whatever follows."""
+
+    kind: object
+    version: object
+
+
+_BODY: Final = tuple[Unsigned, Unsigned, list[Unsigned], list[Unsigned]]  # of a report or an answer
+
+
+# Reports are by far the most frequent notes, so they are recognized and decoded in one step each.
+REPORT_PREFIX: Final = packb([REPORT, VERSION, 0, 0, 0, 0])[:-4]
+_decode_report: Final = msgpack.Decoder(
+    tuple[int, int, Unsigned, Unsigned, list[Unsigned], list[Unsigned]]
+).decode
+
+
+def encode(note: DigestReport | DigestRequest | DigestReply) -> bytes:
+    """A note as bytes; msgpack."""
+    if isinstance(note, DigestReport):
+        sums = [*note.sampled, *(note.every or ())]
+        flat = [word for pair in note.pairs for word in pair]
+        return packb([REPORT, VERSION, MODES.index(note.mode), note.index, sums, flat])
+    if isinstance(note, DigestRequest):
+        return packb([ASK, VERSION, note.low, note.high])
+    flat = [word for pair in note.pairs for word in pair]
+    return packb([ANSWER, VERSION, note.low, note.high, flat, note.commands])
+
+
+def decode(data: bytes) -> DigestReport | DigestRequest | DigestReply | None:
+    """The note in bytes of another node; None for one of another version.
+
+    Raises ProtocolError for anything malformed.
+    """
+    what = "a note about digests"
+    try:
+        if data.startswith(REPORT_PREFIX):
+            return _report(*_decode_report(data)[2:])
+        return _decode_other(unpackb(data), what)
+    except (ValueError, IndexError, DecodeError) as error:
+        raise ProtocolError(f"{what} is malformed: {error}") from error
+
+
+def _report(mode: int, index: int, sums: list[int], flat: list[int]) -> DigestReport:
+    every = Sum(sums[2], sums[3]) if len(sums) == 4 else None
+    return DigestReport(MODES[mode], index, Sum(sums[0], sums[1]), every, _pairs(flat))
+
+
+def _decode_other(fields: Any, what: str) -> DigestReport | DigestRequest | DigestReply | None:
+    head = convert(fields, _Head, what)
+    if head.version != VERSION:
+        return None
+    if head.kind == ASK:
+        return DigestRequest(*convert(fields[2:4], tuple[Unsigned, Unsigned], what))
+    low, high, first, second = convert(fields[2:6], _BODY, what)
+    if head.kind == REPORT:  # of a later release, with more fields
+        return _report(low, high, first, second)
+    if head.kind == ANSWER:
+        return DigestReply(low, high, _pairs(first), second)
+    raise ProtocolError(f"{what} of kind {head.kind!r:.40}")
+
+
+def _pairs(words: list[int]) -> list[tuple[int, int]]:
+    return list(zip(words[::2], words[1::2], strict=True))
+
+
+class PeerDigests:
+    """The result of comparing digests with one other node."""
+
+    __slots__ = ("agreed", "bases", "differs", "early", "mode", "waiting")
+
+    def __init__(self) -> None:
+        self.mode = ""  # unheard of
+        self.agreed = 0  # the newest index at which its data were this node's
+        self.differs = 0  # the first index at which they were known not to be; 0: never
+        self.early: dict[int, int] = {}  # digests of entries that are not applied here yet
+        self.waiting: list[DigestReport] = []  # sums at such indexes
+        # Differences of sums that began at different places: (over all entries, begins) -> words
+        self.bases: dict[tuple[bool, int, int], int] = {}
+
+    def same_sums(self, mine: Sum, theirs: Sum, every: bool) -> tuple[bool, bool]:
+        """Whether the sums agree, and whether they cover the same entries."""
+        apart = (mine.total - theirs.total) & WORD
+        if mine.since == theirs.since:
+            return apart == 0, True
+        if len(self.bases) > WAITING_MAX:
+            self.bases.clear()
+        base = self.bases.setdefault((every, mine.since, theirs.since), apart)
+        return base == apart, False
+
+    def differ(self, index: int) -> None:
+        """Record a difference."""
+        self.differs = min(self.differs or index, index)
+
+
+class Judge:
+    """Compares this node's digests with those of the others. One thread."""
+
+    def __init__(self, nid: str, track: Track) -> None:
+        self._nid = nid
+        self._track = track
+        self._peers: dict[str, PeerDigests] = {}
+        self._incarnations: dict[str, int] = {}
+        self.voters: list[str] = []
+        self._floor = 0  # earlier entries are not compared any more
+        self.waits = False  # we hold reports about entries not yet applied here
+        # Some node holds back replies until the others have reported every entry.
+        self.is_asked_for_all = track.mode == ALL
+
+    def members(self, members: Iterable[tuple[str, int, bool]]) -> None:
+        """The membership: (node, incarnation, whether it votes), this node included."""
+        now = list(members)
+        self.voters = [nid for nid, _, votes in now if votes]
+        incarnations = {nid: incarnation for nid, incarnation, _ in now if nid != self._nid}
+        for nid in list(self._peers):
+            if self._incarnations.get(nid) != incarnations.get(nid):
+                del self._peers[nid]
+        self._incarnations = incarnations
+        self._check()
+
+    def forget(self) -> None:
+        """Drop all differences, and ignore reports about the entries before the current one."""
+        self._floor = self._track.index
+        for peer in self._peers.values():
+            peer.differs = 0
+            peer.bases.clear()
+
+    def _check(self) -> None:
+        peers = self._peers.values()
+        self.waits = any(peer.early or peer.waiting for peer in peers)
+        self.is_asked_for_all = ALL in (self._track.mode, *(peer.mode for peer in peers))
+
+    @property
+    def alone(self) -> bool:
+        """Whether there is nobody to compare with."""
+        return not self._incarnations
+
+    def receive(self, nid: str, report: DigestReport) -> None:
+        """Process another node's report. Reports from non-members are ignored."""
+        if nid not in self._incarnations or not self._track.every:
+            return
+        peer = self._peers.get(nid)
+        if peer is None:
+            peer = self._peers[nid] = PeerDigests()
+        peer.mode = report.mode
+        if report.mode == OFF:
+            return
+        for index, digest in report.pairs[-PAIRS_MAX:]:
+            if index > self._track.index:
+                if len(peer.early) < ENTRIES_MAX:
+                    peer.early[index] = digest
+            else:
+                self._compare(peer, index, digest)
+        if report.index <= self._track.index:
+            self._compare_sums(peer, report)
+        elif len(peer.waiting) < WAITING_MAX:
+            peer.waiting.append(report._replace(pairs=[]))
+        self._check()
+
+    def applied(self) -> None:
+        """Compare newly applied entries with the reports that arrived early."""
+        index = self._track.index
+        for peer in self._peers.values():
+            for at in list(takewhile(lambda at: at <= index, peer.early)):
+                self._compare(peer, at, peer.early.pop(at))
+            if peer.waiting:
+                due = [report for report in peer.waiting if report.index <= index]
+                peer.waiting = [report for report in peer.waiting if report.index > index]
+                for report in due:
+                    self._compare_sums(peer, report)
+        self._check()
+
+    def _compare(self, peer: PeerDigests, index: int, digest: int) -> None:
+        mine = self._track.digest_of(index)
+        if mine is not None and mine != digest and index >= self._floor:
+            peer.differ(index)
+
+    def _compare_sums(self, peer: PeerDigests, report: DigestReport) -> None:
+        mine = self._track.at(report.index)
+        if mine is None or report.index < self._floor:
+            return
+        if mine.every is not None and report.every is not None:
+            same, whole = peer.same_sums(mine.every, report.every, True)
+        else:
+            same, whole = peer.same_sums(mine.sampled, report.sampled, False)
+        if not same:
+            peer.differ(report.index)
+        elif whole or not peer.differs:
+            peer.agreed = max(peer.agreed, report.index)
+            if whole and report.index > peer.differs:
+                peer.differs = 0
+
+    # Conclusions
+
+    def verdict(self) -> list[str]:
+        """The voters that differ, if the rest are no majority. They may differ among themselves."""
+        others = sorted(nid for nid in self.differing() if nid in self.voters)
+        return others if len(self.voters) - len(others) <= len(self.voters) // 2 else []
+
+    def is_undecided(self) -> bool:
+        """Whether a voter differs from us, and no majority is known to be on our side."""
+        differs = [peer.differs for nid, peer in self.differing().items() if nid in self.voters]
+        return bool(differs) and (self.agreed() < max(differs) or bool(self.verdict()))
+
+    def differing(self) -> dict[str, PeerDigests]:
+        """The nodes whose data are known to differ from ours."""
+        return {nid: peer for nid, peer in self._peers.items() if peer.differs}
+
+    def agreed(self) -> int:
+        """The highest index up to which a majority is known to have this node's data.
+
+        A node that digests nothing cannot object.
+        """
+        if not self.voters:
+            return self._track.index
+        indexes = Numbers()
+        for nid in self.voters:
+            indexes.append(self._agreed_of(nid))
+        return commit_index(indexes)
+
+    def agreed_by_all(self) -> int:
+        """The highest index up to which every voter is known to have this node's data."""
+        return min((self._agreed_of(nid) for nid in self.voters), default=self._track.index)
+
+    def _agreed_of(self, nid: str) -> int:
+        if nid == self._nid:
+            return self._track.index
+        peer = self._peers.get(nid)
+        if peer is None:
+            return 0
+        return NEVER if peer.mode == OFF else peer.agreed
+
+    def report(self) -> DigestReport:
+        """Build this node's report."""
+        track = self._track
+        pairs = track.take_fresh(PAIRS_MAX)
+        return DigestReport(track.mode, track.index, track.sampled, track.all, pairs)
+
+
+def first_difference(mine: list[tuple[int, int]], theirs: list[tuple[int, int]]) -> int:
+    """The first index that both know with different digests; 0 when there is none."""
+    known = dict(mine)
+    return next((index for index, digest in theirs if known.get(index, digest) != digest), 0)

@@ -1,0 +1,227 @@
+"""This node's running digest of what its handlers changed, entry by entry.
+
+It chooses the entries to digest. For a bounded number of them it keeps the entry's digest, the
+digests of its commands, and the sums so far. It knows nothing of other nodes, never changes data,
+and never raises into a handler.
+
+A sum adds up mix(index, digest) of each digested entry, modulo 2**64. Two sums that started at
+different indexes can still be compared, because their difference must stay constant. One sum covers
+every 16th entry, and the outcomes of the checked commands in all others (`_keyspace.Outcome`).
+It is kept in both modes. Mode `all` also keeps one over every entry.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+from collections import deque
+from typing import Any, Final, NamedTuple
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._native._keyspace import DigestedRow, mix
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+
+OFF: Final = "off"
+SAMPLED: Final = "sampled"
+ALL: Final = "all"
+MODES: Final = (OFF, SAMPLED, ALL)
+SAMPLE_EVERY: Final = 16  # entries; this costs less than 2 % of the serving side's CPU
+ENTRIES_MAX: Final = 4096  # digests that are kept
+COMMANDS_MAX: Final = 64 * 1024  # digests of commands that are kept
+WORD: Final = (1 << 64) - 1
+
+
+class Sum(NamedTuple):
+    """A running sum over the entries after index `since`."""
+
+    since: int
+    total: int
+
+
+class DigestedEntry(NamedTuple):
+    """A digested entry and the sums up to it. `every` is None except in mode `all`.
+
+    For the last entry of a snapshot only the sums are known, and `digest` is None.
+    """
+
+    index: int  # type: ignore[assignment]  # in place of tuple.index, which nobody calls
+    digest: int | None
+    sampled: Sum
+    every: Sum | None
+
+
+class EntryDetails(NamedTuple):
+    """The commands of one digested entry."""
+
+    names: list[str]
+    digests: list[int]
+
+
+class Track:
+    """The digests of this node's entries. Not thread-safe.
+
+    Indexes that are multiples of `every` are digested, or none if it is 0. Call `begin` and `end`
+    around applying such an entry, and `end` alone after any other entry that has an outcome.
+    """
+
+    def __init__(self, mode: str, store: Store) -> None:
+        self.mode = mode
+        self.every = {OFF: 0, SAMPLED: SAMPLE_EVERY, ALL: 1}[mode]
+        self.count = 0  # entries digested since the start
+        self.index = 0  # of the last entry that was applied, digested or not
+        self._since = self._total = 0  # the sum over every 16th entry and all outcomes
+        self._all_since = self._all_total = 0  # and in mode `all` over all of them
+        self.fresh: list[tuple[int, int]] = []  # (index, digest) not yet told to others
+        self.has_peers = True  # somebody may ask for details
+        self.has_new_outcomes = False  # the others have not been told the sum that includes them
+        self.needs_guard = bool(self.every)  # the next entries give `Guard.turn` something to do
+        self._store = store
+        self._known: dict[int, tuple[int | None, int, int]] = {}  # digest, totals
+        self._order: deque[int] = deque()
+        # Command names and digests. The digests are in an array: thousands of int objects would be
+        # scattered among the data, and would pin its memory after it is deleted.
+        self._details: dict[int, tuple[list[str], array[int]]] = {}
+        self._details_order: deque[int] = deque()
+        self._commands = 0  # in `_details`
+        self._removed = 0
+
+    def begin(self) -> None:
+        """An entry that is digested is about to apply."""
+        self._store.tracker.take()
+        self._store.databases.is_digesting = True
+        self._removed = self._store.removed
+
+    def digested(self, row: BoundCommand) -> DigestedRow:
+        """The row to run in place of `row` inside this entry."""
+        digested = row.digested
+        if digested is None:
+            store = self._store.databases.at(row.offset)
+            digested = row.digested = DigestedRow(row, store.tracker, store.data, store.deadlines)
+        return digested
+
+    def end(self, index: int) -> None:
+        """The entry is applied."""
+        outcome, log = self._store.outcome.take()
+        if not self.every:
+            return
+        digest, self.needs_guard = outcome, True
+        if self._store.databases.is_digesting:
+            digest, digested = self._digest_touched(index)
+            digest, log = mix(digest, outcome) if outcome else digest, digested + log
+            self._all_total = (self._all_total + mix(index, digest)) & WORD
+            self.fresh.append((index, digest))
+        if index % SAMPLE_EVERY == 0:
+            self._total = (self._total + mix(index, digest)) & WORD
+        elif outcome:
+            self._total = (self._total + mix(index, outcome)) & WORD
+        if outcome:
+            self.has_new_outcomes = self.has_peers
+        self.count += 1
+        order = self._order
+        self._known[index] = (digest, self._total, self._all_total)
+        order.append(index)
+        if len(order) > ENTRIES_MAX:
+            del self._known[order.popleft()]
+        if log and self.has_peers:
+            self._keep_details(index, log)
+
+    def _digest_touched(self, index: int) -> tuple[int, list[object]]:
+        """The digest of the keys that the entry changed, and its commands with their digests."""
+        self._store.databases.is_digesting = False
+        log = self._store.databases.take_touched()
+        digest = mix(index, self._store.removed - self._removed)
+        for word in log[1::2]:
+            digest = mix(digest, word)
+        return digest, log
+
+    def _keep_details(self, index: int, log: list[Any]) -> None:
+        order = self._details_order
+        self._details[index] = log[::2], array("Q", log[1::2])
+        order.append(index)
+        self._commands += len(log) // 2
+        while len(order) > ENTRIES_MAX or (self._commands > COMMANDS_MAX and len(order) > 1):
+            self._commands -= len(self._details.pop(order.popleft())[0])
+
+    @property
+    def sampled(self) -> Sum:
+        """The sum over every 16th entry and all outcomes."""
+        return Sum(self._since, self._total)
+
+    @property
+    def all(self) -> Sum | None:
+        """The sum over all entries, or None except in mode `all`."""
+        return Sum(self._all_since, self._all_total) if self.mode == ALL else None
+
+    def take_fresh(self, most: int) -> list[tuple[int, int]]:
+        """Take the unreported digests, keeping only the newest `most`."""
+        fresh, self.fresh, self.has_new_outcomes = self.fresh, [], False
+        return fresh[-most:]
+
+    def at(self, index: int) -> DigestedEntry | None:
+        """The newest digested entry up to `index`, with the sums as they were at `index`.
+
+        None where that is not known: not applied yet, or too long ago.
+        """
+        place = bisect_right(self._order, index)
+        if index > self.index or not place:
+            return None
+        at = self._order[place - 1]
+        digest, total, all_total = self._known[at]
+        every = Sum(self._all_since, all_total) if self.mode == ALL else None
+        return DigestedEntry(at, digest, Sum(self._since, total), every)
+
+    def is_sampled(self, index: int) -> bool:
+        """Whether all commands of an entry are digested."""
+        return self.every != 0 and index % self.every == 0
+
+    def digest_of(self, index: int) -> int | None:
+        """The digest of this very entry, if it is known and covers more than its outcome."""
+        known = self._known.get(index) if self.is_sampled(index) else None
+        return None if known is None else known[0]
+
+    def between(self, low: int, high: int, most: int) -> list[tuple[int, int]]:
+        """(index, digest) of the known entries from `low` to `high`, the first `most` of them."""
+        known = self._known
+        found = sorted(index for index in known if low <= index <= high)
+        pairs = ((index, known[index][0]) for index in found)
+        return [(index, digest) for index, digest in pairs if digest is not None][:most]
+
+    def details(self, index: int) -> EntryDetails | None:
+        """The commands of an entry, if they are still known."""
+        known = self._details.get(index)
+        return None if known is None else EntryDetails(known[0], list(known[1]))
+
+    def names_between(self, low: int, high: int) -> list[str]:
+        """The digested commands in the entries from `low` to `high`, as far as they are known."""
+        found = (names for index, (names, _) in self._details.items() if low <= index <= high)
+        return sorted({name for names in found for name in names})
+
+    # Snapshots
+
+    def saved(self) -> tuple[int, ...]:
+        """The sums, for the head of a snapshot."""
+        if not self.every:
+            return ()
+        return (*self.sampled, *(self.all or ()))
+
+    def differs(self, index: int, saved: list[int]) -> bool:
+        """Whether the sums at `index` are known to differ from what another node `saved` there."""
+        known = self.at(index)
+        mine = () if known is None else (known.sampled, known.every)
+        pairs = zip(mine, saved[::2], saved[1::2], strict=False)
+        return any(own and own.since == since and own.total != total for own, since, total in pairs)
+
+    def replace(self, index: int, saved: tuple[int, ...]) -> None:
+        """The data are those of a snapshot of `index` now; unknown sums begin there."""
+        self.index = index
+        self._since, self._total = saved[:2] if len(saved) >= 2 else (index, 0)
+        self._all_since, self._all_total = saved[2:4] if len(saved) == 4 else (index, 0)
+        self.fresh = []
+        for kept in (self._known, self._order, self._details, self._details_order):
+            kept.clear()
+        self._commands = 0
+        self._store.outcome.take()  # an apply stall leaves its entry unfinished
+        self._digest_touched(index)
+        if self.every:
+            self._known[index] = (None, self._total, self._all_total)
+            self._order.append(index)

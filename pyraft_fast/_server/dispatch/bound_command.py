@@ -1,0 +1,112 @@
+"""A command's entry in the dispatch table: its arity, its route and its handler."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._commands.fingerprint import is_own_exception
+from pyraft_fast._commands.gate import Signature
+from pyraft_fast._commands.words import Words
+from pyraft_fast._limits import DATABASES_MAX
+from pyraft_fast._native._keyspace import DigestedRow
+from pyraft_fast._server.dispatch.command_stats import CommandStats
+from pyraft_fast.errors import HandlerError, RaftException, text_of
+
+logger = logging.getLogger(__name__)
+
+UNLIMITED: Final = sys.maxsize
+NOWHERE: Final = -DATABASES_MAX  # the offset of a client with no database selected
+
+
+def fail(error: RaftException, node: object, words: Words) -> None:
+    """With `error` bound, a handler that raises it."""
+    raise error
+
+
+class BoundCommand(Signature):
+    """A command as one node dispatches it: a spec, bound to a database by `DispatchTable`.
+
+    At most one of `write`, `read` and `connection` is set. With none, the command runs locally.
+    `at_once` marks connection commands that need not wait for earlier ones. `offset` selects the
+    worker or, if negative, the database (`_commands.state.databases`).
+
+    For a write, `noop` gives the answer when nothing would change (see `reader`). `estimate_reply`
+    estimates the reply size of calls with at least `estimate_least` words.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        function: Callable[..., Any],
+        least: int,
+        most: int,
+        failures: dict[str, int],
+        stats: CommandStats | None = None,
+    ) -> None:
+        Signature.__init__(self, name, least, most)
+        self.function = function
+        self.failures = failures
+        self.stats = (
+            stats or CommandStats()
+        )  # `DispatchTable` shares it among rows of the same name
+        self.offset = 0
+        self.connection = self.at_once = False
+        self.read_count = 1  # a transaction that runs as one read counts as all its commands
+        self.is_built_in = False  # set for the log: it runs none of the program's code
+        self.noop: Callable[[Any, Any], Any] | None = None
+        self.noop_if: Callable[[Any], bool] | None = None  # which calls may be no-ops, if not all
+        self.noop_least = 0  # calls with fewer words never are
+        self.noop_score = self.noop_rest = 0
+        self.estimate_reply: Callable[[Any, Any], int] | None = None
+        self.estimate_least = 0
+        self.digested: DigestedRow | None = None  # the wrapper for entries that are digested
+        self.whole = self  # for a blocking row, the underlying command
+        self.waits_if: Callable[[Any], bool] | None = None  # which calls block, if not all
+        self.is_long: Callable[[Any], bool] | None = None  # which reads to run in steps
+
+    def chosen_by(self, words: Words) -> BoundCommand:
+        """The row that runs these words: XREAD without BLOCK, for example, is a plain read."""
+        return self if self.waits_if is None or self.waits_if(words) else self.whole
+
+    def as_read(self, function: Callable[[Any, Any], Any]) -> BoundCommand:
+        """A read that runs `function` under the name of this command."""
+        row = BoundCommand(self.name, function, 1, UNLIMITED, self.failures, self.stats)
+        row.read, row.offset, row.spec = True, self.offset, self.spec
+        return row
+
+    def failing(self, error: RaftException) -> BoundCommand:
+        """A read that answers with `error` in place of this command."""
+        return self.as_read(partial(fail, error))
+
+    def perform(self, subject: object, words: Words) -> object:
+        """Run the handler; its exceptions become error values."""
+        try:
+            value = self.function(subject, words)
+            if value is None:
+                self.stats.missed += 1
+            return value
+        except RaftException as error:
+            self.stats.fail(error)
+            return error
+        except BaseException as error:  # sys.exit() in a handler must not end the loop
+            return self.failure(error)
+
+    def failure(self, error: BaseException) -> HandlerError:
+        """The error value for an exception of the handler.
+
+        The first is logged in full. The program's own classes are answers, and not failures.
+        """
+        failures = self.failures
+        if not is_own_exception(error):
+            failures[self.name] = failures.get(self.name, 0) + 1
+            if failures[self.name] == 1:
+                logger.warning("handler %r failed", self.name, exc_info=error)
+        text = f"{type(error).__name__}: {text_of(error)}"
+        failure = HandlerError(f"handler {self.name!r} failed: {text}")
+        failure.__cause__ = error
+        self.stats.fail(failure)
+        return failure

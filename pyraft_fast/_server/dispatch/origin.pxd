@@ -1,0 +1,38 @@
+cimport cython
+
+from pyraft_fast._native._queues cimport Queue
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+
+cdef Queue NO_READS
+cdef double EVER
+
+
+cdef class Origin:
+    cdef readonly Py_ssize_t waiting
+    cdef readonly Queue reads
+    cdef readonly Py_ssize_t queued_count
+    cdef readonly Py_ssize_t noop_writes
+    cdef readonly long long batch_serial
+    cdef readonly Py_ssize_t piggybacks
+    cdef readonly bint dirty
+    cdef public double counts_from
+    cdef public object read_mode
+    cdef public bytearray out
+    cdef public bint writing_paused
+
+    cpdef expect(self, Py_ssize_t count)
+    cdef wrote(self, long long serial, Py_ssize_t count)
+    cdef piggybacked(self, BoundCommand row)
+    cdef count_piggybacks(self, Py_ssize_t count)
+    cpdef queue_read(self, group, BoundCommand row, words)
+    cpdef bint may_read(self) except -1
+    cdef pop_read(self, BoundCommand row)
+    cdef take(self, value, source)
+    cpdef wake(self, list dirty)
+    cpdef deliver(self, value, source)
+    cpdef proceed(self)
+    cpdef settle(self)
+
+
+@cython.locals(origin=Origin, woken=list)
+cpdef settle_all(list dirty)

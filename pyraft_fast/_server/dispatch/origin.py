@@ -1,0 +1,127 @@
+"""The order of one sender's commands, from their admission to their answers.
+
+Batches and reads report to the origin through its methods. Nothing else changes its fields.
+Example: a client sends `SET a 1`, `GET a` and, a turn later, `GET b`. The SET is in a batch
+(`wrote`) and the first GET piggybacks on it (`piggybacked`). The second is queued (`queue_read`),
+and may run only when both are answered (`may_read`).
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, TypeAlias
+
+from pyraft_fast._commands.words import Words
+from pyraft_fast._native._queues import Queue
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast.errors import RaftException
+
+EVER: Final = float("-inf")
+Reads: TypeAlias = "Queue[tuple[Any, BoundCommand, Any]]"  # (group, row, words)
+NO_READS: Final[Reads] = Queue()  # most calls and transactions never need a queue
+
+
+class Origin:
+    """A connection, an in-process call or a transaction."""
+
+    def __init__(self) -> None:
+        self.waiting = 0  # commands without an answer
+        self.reads: Reads = NO_READS  # the newest of them, which wait for a round
+        self.queued_count = 0  # the commands that `reads` stand for
+        self.noop_writes = 0  # among `reads`
+        self.batch_serial = -1  # of the batch that has its newest write
+        self.piggybacks = 0  # its reads in that batch
+        self.dirty = False  # it is due to be settled
+        self.counts_from = EVER  # until this loop time it waited for its client, not the cluster
+        self.read_mode: Any = None  # its read level
+        self.out = bytearray()
+        self.writing_paused = False  # its client must read before more is produced
+
+    def expect(self, count: int) -> None:
+        """Expect `count` more answers."""
+        self.waiting += count
+
+    def wrote(self, serial: int, count: int) -> None:
+        """Record that `count` writes joined batch `serial`."""
+        if self.batch_serial != serial:
+            self.batch_serial = serial
+            self.piggybacks = 0
+        self.waiting += count
+
+    def piggybacked(self, row: BoundCommand) -> None:
+        """A read went into the same batch."""
+        self.piggybacks += row.read_count
+        self.waiting += 1
+
+    def count_piggybacks(self, count: int) -> None:
+        """Its newest write is a transaction that includes `count` reads."""
+        self.piggybacks += count
+
+    def queue_read(self, group: Any, row: BoundCommand, words: Words) -> None:
+        """A read, or a write that is likely to change nothing, waits for the round of `group`."""
+        if self.reads is NO_READS:
+            self.reads = Queue()
+        self.reads.append((group, row, words))
+        self.queued_count += row.read_count
+        self.noop_writes += row.write
+        self.waiting += 1
+
+    def may_read(self) -> bool:
+        """Whether every command before the queued reads is answered."""
+        return self.waiting == self.reads.size
+
+    def pop_read(self, row: BoundCommand) -> None:
+        """The oldest queued read runs now, and `take` follows."""
+        self.reads.popleft()
+        self.queued_count -= row.read_count
+        self.noop_writes -= row.write
+
+    def withdraw_reads(self) -> Reads:
+        """Remove and return the queued reads, as if they had not been sent yet."""
+        reads, self.reads = self.reads, NO_READS
+        self.waiting -= reads.size
+        self.queued_count = self.noop_writes = 0
+        return reads
+
+    def take(self, value: object, source: object) -> None:
+        """Answer the oldest unanswered command; `source` is the row that made the answer."""
+        self.waiting -= 1
+        self.deliver(value, source)
+
+    def refuse(self, error: RaftException) -> None:
+        """Answer the oldest unanswered command with an error that is not its handler's."""
+        self.take(error, None)
+
+    def wake(self, dirty: list[Origin]) -> None:
+        """Have `settle` called at the end of this turn."""
+        if not self.dirty:
+            self.dirty = True
+            dirty.append(self)
+
+    def settle(self) -> None:
+        """Pass the answers on, and go on with further commands."""
+        self.dirty = False
+        self.proceed()
+
+    # For subclasses
+
+    def deliver(self, value: object, source: object) -> None:
+        """Keep an answer. Handlers may be running."""
+
+    def proceed(self) -> None:
+        """Do the work of `settle`."""
+
+    def lapse(self, error: RaftException) -> None:
+        """Drop the answers: they must not leave this node."""
+
+    def crowded(self) -> bool:
+        """Pass the answers on; returns whether no more may be produced for now."""
+        return False
+
+
+def settle_all(dirty: list[Origin]) -> None:
+    """Settle the origins that were woken, and those that they wake in turn."""
+    while dirty:
+        woken = dirty[:]
+        dirty.clear()
+        for origin in woken:
+            origin.settle()

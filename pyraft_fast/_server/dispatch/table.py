@@ -1,0 +1,361 @@
+"""Binds specs to this node, and caches them as rows so that dispatch costs one dictionary lookup.
+
+Rows are cached under the name as typed, which saves a `lower()` per command. The caches are cleared
+when a table changes, or when too many spellings appear.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from pyraft_fast._commands.data.once import do_once
+from pyraft_fast._commands.growth import may_grow
+from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
+from pyraft_fast._commands.state import agreement, rules
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.databases import database_at, name_in, within
+from pyraft_fast._commands.state.value_check import writing
+from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._commands.words import Handler, Words, int32
+from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
+from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
+from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
+from pyraft_fast._server.dispatch.once import wrap_once
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.sharding.router import Router
+from pyraft_fast._server.sharding.slot_checks import slot_checked, slot_checked_entry
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
+
+SPELLINGS_MAX: Final = 4096
+
+RowT = TypeVar("RowT")
+NameT = TypeVar("NameT")
+
+
+class DispatchTable:
+    """Cached rows by worker offset and name.
+
+    `known` serves clients, and prefers connection commands. `logged` serves the log at offset 0,
+    where a name must mean the same on every node (see `versions`).
+
+    Negative offsets select databases (`state.databases`). Built-in commands have a row for
+    each database. A program's commands always use offset 0.
+    """
+
+    def __init__(self, host: Host, versions: Versions, about_connections: Commands) -> None:
+        self._host = host
+        self._versions = versions
+        self.waits: Any = None  # `Waits`
+        self.executor = versions.executor
+        self.computed: Handler = partial(fail, too_early())  # the applier's, for machines' writes
+        self.failures: dict[str, int] = {}  # exceptions by handler
+        self.stopwatch = Stopwatch()
+        self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its rows
+        self.unknown = CommandStats()  # counts unknown commands
+        self._connection = {
+            name: self._row(spec, spec.function) for name, spec in about_connections.items()
+        }
+        for row in self._connection.values():
+            row.connection, row.at_once = True, row.spec.at_once
+        self.known: dict[str, BoundCommand] = {}
+        self.logged: dict[str, BoundCommand] = {}
+        # Wrappers of `logged` for entries that are digested.
+        self.digested: dict[str, DigestedRow] = {}
+        self.for_calls: dict[
+            str, BoundCommand
+        ] = {}  # the cache of `find_at(0, ...)`; any thread may look
+        self._known: dict[int, dict[str, BoundCommand]] = {0: self.for_calls}
+        self._inside: dict[int, dict[str, BoundCommand]] = {}  # as `known`, of other databases
+        self._logged_inside: dict[tuple[int, str], BoundCommand] = {}
+        self._watched: dict[int, Any] = {}
+        self.version = 0  # grows with every change of a table
+        self.router = Router(host.store, self._changed)
+        host.store.agreed = self.agreed
+        host.store.changes.on_switch = self._changed
+        for offset in host.worker_map:
+            self._watch(offset)
+
+    def select(self, word: str) -> int:
+        """Return the offset of database `word`. Raises RaftException if it is unavailable."""
+        databases, number = self._host.store.databases, int32(word)
+        if 0 < number < max(databases.count, self._versions.databases):  # not agreed on yet
+            error = self._versions.need(rules.DATABASES, f"select {number}")
+            if error is not None:
+                raise error
+        return -databases.find(word)
+
+    def known_at(self, offset: int) -> dict[str, BoundCommand]:
+        """The `known` cache of a database. Callers may keep it; it is never replaced."""
+        return self._inside.setdefault(offset, {}) if offset else self.known
+
+    def find(self, name: str, offset: int = 0) -> BoundCommand | None:
+        """Look up a client's command, ignoring case. Returns None if it is unknown."""
+        version = self.version
+        low = name.lower()
+        row = self._connection.get(low)
+        if row is None or (row.spec.gives_way and self._is_replaced(low)):
+            row = self.find_at(offset, name)
+        if row is not None and row.refusal is None:
+            self._cache(self.known_at(offset), name, row, version)
+        return row
+
+    def reset_stats(self) -> None:
+        for stats in (*self.command_stats.values(), self.unknown):
+            stats.reset()
+
+    def hidden(self) -> list[str]:
+        """List the program's handlers that are shadowed by connection commands."""
+        names = (name for name, row in self._connection.items() if not row.spec.gives_way)
+        return sorted(filter(self._is_replaced, names))
+
+    def _is_replaced(self, name: str) -> bool:
+        spec = self._spec(0, name)
+        return spec is not None and spec.source is not Source.BUILT_IN
+
+    def find_at(self, offset: int, name: object) -> BoundCommand | None:
+        """Look up a new call in one worker's table."""
+        if not isinstance(name, str):
+            return None
+        known = self._known.get(offset)
+        row = known.get(name) if known is not None else None
+        return row or self._resolve(offset, name)
+
+    def _resolve(self, offset: int, name: str) -> BoundCommand | None:
+        version, worker = self.version, max(0, offset)
+        spec = self._spec(worker, name)
+        if spec is None:
+            error = self._versions.elsewhere(worker, name)
+            return None if error is None else self._refusing(name, error)
+        if spec.name in self.router.commands and spec.source is Source.BUILT_IN:
+            spec = replace(spec, function=self.router.commands[spec.name], kind=LOCAL)
+        if spec.logged:
+            chosen = self._versions.dispatch(worker, spec.name, spec.function)
+            if isinstance(chosen, RaftException):
+                return self._refusing(spec.name, chosen)
+            if chosen is not spec.function:
+                spec = spec_for(spec.name, chosen, WRITE, spec.least, spec.most)
+        if offset == NOWHERE and not spec.local:
+            return self._refusing(name, nowhere())
+        uses_database = spec.source is Source.BUILT_IN and not spec.local
+        row = self._for_calls(spec, offset if uses_database else worker)
+        self._cache(self._known.setdefault(offset, {}), name, row, version)
+        return row
+
+    def _for_calls(self, spec: CommandSpec, offset: int) -> BoundCommand:
+        """The row for new calls. A write's function runs only if another handler calls it."""
+        run = spec.function
+        if spec.logged:
+            run = self._inside_of(offset, self._writing(spec))
+        elif not spec.local:
+            run = self._host.store.changes.observed_read(spec, self._reading(spec, run))
+            run = self._bind(spec, offset, run, writes=False)
+        else:
+            run = self._reading(spec, run)
+        row = self._row(spec, run)
+        row.offset, row.route = offset, self.router.route(spec.name)
+        if spec.is_long is not None:
+            row.is_long = partial(spec.is_long, self._host.store.databases.at(offset))
+        if spec.logged:
+            if spec.idle is not None:
+                row.noop = self._bind(spec, offset, self._reading(spec, spec.idle), writes=False)
+            if spec.weigh is not None:
+                row.estimate_reply = self._inside_of(offset, spec.weigh)
+            row.noop_if, row.noop_least = spec.idle_if, spec.idle_least
+            row.estimate_least, row.prepare = spec.weigh_least, spec.prepare
+            if spec.level_for is not None and self._host.store.level < agreement.LEVEL:
+                row.prepare = partial(self._need_level, spec.name, spec.level_for)
+                row.prepare_if = spec.level_for
+            if spec.grows is not False:
+                row.grows = partial(may_grow, spec, self._host)
+        if spec.is_blocking:
+            return self._waiting(row, spec.waits_if)
+        return wrap_once(self, row) if spec.function is do_once else row
+
+    def _need_level(self, name: str, level_for: Callable[[Words], int], words: Words) -> None:
+        error = self._versions.need(level_for(words), name)
+        if error is not None:
+            raise error
+
+    def find_logged(self, offset: int, name: object) -> BoundCommand | None:
+        """Look up a command from the log. Returns None if this node lacks it."""
+        if not isinstance(name, str):
+            return None
+        if offset < 0 and (known := self._logged_inside.get((offset, name))) is not None:
+            return known
+        version, level = self.version, self._host.store.level
+        spec = self._logged_spec(max(0, offset), name)
+        if spec is None:
+            return None
+        if offset < 0 and level < rules.DATABASES:
+            return self._refusing(name, too_early())
+        if spec.source is Source.HANDLER and (
+            refusal := self._host.store.databases.repairs.refusal(spec.name)
+        ):
+            return self._refusing(name, refusal)
+        # Digests include the name that is shown.
+        shown = spec.name if level >= rules.MACHINE_CATALOG else name.lower()
+        if offset < 0:
+            shown = name_in(name.lower(), database_at(offset))
+        if offset == SYSTEM_OFFSET or (
+            offset < 0 and spec.source is not Source.BUILT_IN
+        ):  # its EXEC has commands, which are observed
+            run = self._checked(shown, spec, spec.function)
+        else:
+            run = self._checked(shown, spec, self._writing(spec))
+            run = self._bind(
+                spec, offset, self._host.store.changes.observed(spec, run), writes=True
+            )
+        row = BoundCommand(shown, run, 1, UNLIMITED, self.failures)
+        row.spec, row.write, row.offset = spec, True, min(0, offset)
+        row.is_built_in = spec.source is Source.BUILT_IN
+        self._count(row, name.lower() if offset < 0 else shown)
+        if offset < 0:
+            self._cache(self._logged_inside, (offset, name), row, version)
+        elif not offset:
+            self._cache(self.logged, name, row, version)
+        return row
+
+    def _logged_spec(self, offset: int, name: str) -> CommandSpec | None:
+        """The meaning of a name at this point of the log."""
+        spec = self._spec(offset, name)
+        if self._versions.is_computed(offset, name):  # it runs none of the program's code
+            shown = name.lower() if offset else unpinned(name.lower())
+            return CommandSpec(
+                shown, self.computed, WRITE, source=Source.BUILT_IN, applied=self.computed
+            )
+        function = self._versions.logged(offset, name, None if spec is None else spec.function)
+        if offset == SYSTEM_OFFSET:
+            function = slot_checked_entry(self.router, name, function)
+            runs_code = name.startswith(MIGRATE) and self._host.store.level < rules.COMPUTED_WRITES
+            source = Source.MACHINE if runs_code else Source.BUILT_IN
+            return function and CommandSpec(name.lower(), function, WRITE, source=source)
+        if function is None:
+            return None
+        if spec is not None and spec.function is function:
+            return spec
+        return spec_for(unpinned(name.lower()), function, WRITE, 0, ANY)
+
+    def _bind(self, spec: CommandSpec, offset: int, run: Handler, writes: bool) -> Handler:
+        """Make `run`, which stands for a command, check its slot and work in its database."""
+        return self._inside_of(offset, slot_checked(self.router, spec, run, writes))
+
+    def _inside_of(self, offset: int, run: Handler) -> Handler:
+        return within(run, database_at(offset)) if offset < 0 else run
+
+    def _spec(self, offset: int, name: str) -> CommandSpec | None:
+        worker = self._watch(offset)
+        found: CommandSpec | None = None if worker is None else worker.table.resolve(name)
+        return found
+
+    def _watch(self, offset: int) -> Any:
+        """Return the worker at `offset`, and subscribe to changes of its table."""
+        worker: Any = self._host.worker_map.get(offset)
+        if worker is not None and self._watched.get(offset) is not worker:
+            self._watched[offset] = worker
+            worker.watch(self._changed)
+            worker.watch(self._versions.changed)
+            self._versions.changed()
+        return worker
+
+    def used_anew(self) -> None:
+        """A snapshot begins: start recording which handler versions the log uses after it."""
+        self._versions.used.clear()
+        self.logged.clear()
+        self._logged_inside.clear()
+        self.digested.clear()
+
+    def _row(self, spec: CommandSpec, function: Handler) -> BoundCommand:
+        row = BoundCommand(spec.name, function, 0, 0, self.failures)
+        row.follow(spec)
+        self._count(row, spec.name)
+        return row
+
+    def _waiting(self, whole: BoundCommand, waits_if: Callable[[Any], bool] | None) -> BoundCommand:
+        """A row that runs `whole` until it finds something; its connection is blocked meanwhile."""
+        row = BoundCommand(
+            whole.name, partial(self._wait, whole), whole.least, whole.most, self.failures
+        )
+        row.whole, row.stats, row.spec = whole, whole.stats, whole.spec
+        row.offset, row.waits_if = whole.offset, waits_if
+        return row
+
+    def _wait(self, whole: BoundCommand, node: object, words: Words) -> object:
+        return self.waits.begin(whole, words, whole.offset)
+
+    def _count(self, row: BoundCommand, name: str) -> None:
+        """Share one `CommandStats` among all rows of a handler."""
+        row.stats = self.command_stats.setdefault(name, row.stats)
+
+    def _refusing(self, name: str, error: RaftException) -> BoundCommand:
+        """A row that answers with `error`, at once and on this node alone."""
+        row = BoundCommand(name.lower(), partial(fail, error), 1, UNLIMITED, self.failures)
+        row.refusal = error
+        return row
+
+    def _reading(self, spec: CommandSpec, function: Handler) -> Handler:
+        """Wrap a program's read to catch changes to the data. Tests check the built-in ones."""
+        store = self._host.store
+        if spec.source is Source.BUILT_IN:
+            return function
+        return ReadHandler(function, store.tracker, store.data)
+
+    def _writing(self, spec: CommandSpec) -> Handler:
+        """Wrap a program's write to check that its values can be stored."""
+        if spec.applied is not None and self._host.store.level >= rules.DATABASES:
+            return spec.applied
+        if spec.source is not Source.HANDLER:
+            return spec.function
+        return writing(spec.function, self._host.store)
+
+    def _checked(self, name: str, spec: CommandSpec, run: Handler) -> Handler:
+        """Wrap `run`, which stands for a command, if nodes compare each of its outcomes."""
+        outcome = self._host.store.outcome
+        if not outcome.is_on or (spec.source is Source.BUILT_IN and spec.group != "scripting"):
+            return run
+        return OutcomeHandler(name, spec.source, run, outcome).call
+
+    def cache_digested(self, name: str, digested: DigestedRow, version: int) -> None:
+        """Cache the digesting wrapper of a row that was looked up at `version`."""
+        self._cache(self.digested, name, digested, version)
+
+    def _cache(self, known: dict[NameT, RowT], name: NameT, row: RowT, version: int) -> None:
+        """Cache a row that was looked up at `version`, under its name as typed."""
+        if len(known) >= SPELLINGS_MAX:
+            known.clear()
+        known[name] = row
+        if version != self.version:  # another thread has changed a table meanwhile
+            self._changed()
+
+    def agreed(self) -> None:
+        """A new agreement is in force, so names may refer to different handlers."""
+        self._changed()
+        self._versions.agreed()
+
+    def _changed(self) -> None:
+        self.version += 1
+        for known in self._known.values():  # first: the others are filled from these
+            known.clear()
+        self.known.clear()
+        for known in self._inside.values():
+            known.clear()
+        self.logged.clear()
+        self._logged_inside.clear()
+        self.digested.clear()
+
+
+def nowhere() -> CommandError:
+    """The error for commands that follow a refused SELECT."""
+    return CommandError(
+        "the last SELECT was refused, so this was not executed: it may not be meant for database "
+        "0; SELECT one first"
+    )
+
+
+def too_early() -> TryAgain:
+    """The error for a command that some nodes may not understand."""
+    return TryAgain("other databases came into the log before all nodes knew them; try again")

@@ -1,1 +1,0 @@
-"""Digests of the data, and what a node does when its own differ from the majority's."""

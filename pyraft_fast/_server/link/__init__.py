@@ -1,0 +1,1 @@
+"""The link to the consensus process, and what it reports."""

@@ -1,0 +1,100 @@
+"""The interface between the serving loop and consensus. `child.ConsensusChild` implements it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
+from pyraft_fast._server.writes.propose import ProposalSink, Shortcut
+
+
+@dataclass(slots=True)
+class ConsensusEvents:
+    """Callbacks for messages from consensus. They run in the loop's thread."""
+
+    ready: Callable[[Ready], None]
+    role: Callable[[RoleStatus], None]
+    resend: Callable[[], None]
+    done: Callable[[int, Any, str, str], None]
+    log: Callable[[int, str], None]
+    fatal: Callable[[int, str], None]
+    records: Callable[[], None]
+    ended: Callable[[str], None]  # the process is gone; the text says how
+    digests: Callable[[str, bytes], None]  # a note from another node
+    snapshot: Callable[[], None]  # consensus needs a new snapshot
+    compute: Callable[[Uncomputed], None] = lambda batch: None  # a batch for the stage
+
+
+@dataclass(slots=True)
+class ConsensusRequest:
+    """A request that consensus answers with DONE."""
+
+    name: str
+    fields: Sequence[Any] = ()
+
+
+class Consensus(ProposalSink, Protocol):
+    """One running consensus process."""
+
+    shortcut: Shortcut | None  # None if only the loop's thread can propose
+
+    @property
+    def pid(self) -> int:
+        """Its process id."""
+
+    def pass_on(self, batch: Uncomputed | Computed) -> None:
+        """Send a batch to the leader's stage, or from this node's stage to the log."""
+
+    def read(self, context: int, by_lease: bool) -> None:
+        """Ask for a read index, by the leader's lease if it holds one; may be lost."""
+
+    def lease(self) -> tuple[int, int, int] | None:
+        """This node's lease: (commit index, cluster clock, expiry by the steady clock), in ms.
+
+        The expiry includes `_ipc.ring.SOLE_VOTER` on a sole voter, and a loan's horizon in
+        `HORIZON_UNIT`s. All zeros means no lease. None means that it cannot be read right now.
+        """
+
+    def applied(self, index: int) -> None:
+        """Report the applied index: at the start, and after each snapshot from the ring.
+
+        Records follow from that index, and the snapshot's file may now be deleted.
+        """
+
+    def snapshot_taken(self, path: str, index: int, term: int) -> None:
+        """Report that a snapshot is durable."""
+
+    def fetch(self, index: int, nid: str) -> None:
+        """Fetch a snapshot that covers entry `index` from node `nid`; see `pipe.Fetch`."""
+
+    def clock(self, follows_wall: bool, advance_ms: int) -> None:
+        """Adjust the log's clock; see `clocks`."""
+
+    def set_has_waiters(self, has_waiters: bool) -> None:
+        """Ask for each commit without delay, while local clients wait for others' writes."""
+
+    def request(self, request_id: int, request: ConsensusRequest) -> None:
+        """Ask for a membership change, a transfer, the status, or to leave the other nodes."""
+
+    def digests(self, nid: str, note: bytes) -> None:
+        """Send a note to node `nid`, or to all others if it is "". It may be lost."""
+
+    def shutdown(self) -> None:
+        """Ask the process to exit."""
+
+    def take(self, bytes_max: int) -> Sequence[bytes | memoryview]:
+        """Records that have arrived, valid until `release`."""
+
+    def release(self) -> None:
+        """Free the ring space of the records that were taken."""
+
+    def sleep(self) -> bool:
+        """Ask to be woken for the next record. Returns False if one has already arrived."""
+
+    def kill(self) -> None:
+        """End the process now and reap it."""
+
+    def close(self) -> None:
+        """Release descriptors and mappings after the process has ended."""

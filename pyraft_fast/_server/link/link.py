@@ -1,0 +1,106 @@
+"""The shard's link to consensus, which outlasts the restarts of that process."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+from pyraft_fast._commands.state.computed import system_command
+from pyraft_fast._ipc.pipe import Computed
+from pyraft_fast._ipc.readiness import KEEP_LEAD
+from pyraft_fast._server.link.interface import Consensus, ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.link.requests import Requests
+from pyraft_fast._server.link.restarts import Restarts
+from pyraft_fast._server.shard.turn import Turn
+from pyraft_fast._server.state import Lifecycle
+from pyraft_fast.errors import ClusterDown, RaftException, TryAgain
+from pyraft_fast.future import Future
+
+Spawn: TypeAlias = Callable[[asyncio.AbstractEventLoop, ConsensusEvents], Consensus]
+
+
+class Link:
+    """Starts the consensus process, and sends it messages while it runs. Loop thread only."""
+
+    _events: ConsensusEvents
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, spawn: Spawn, turn: Turn, lifecycle: Lifecycle,
+        arm: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self._loop = loop
+        self._spawn = spawn
+        self._turn = turn  # it holds the process, which it needs for every entry
+        self._lifecycle = lifecycle
+        self.requests = Requests(loop, arm)
+        self.restarts = Restarts(loop, self._start)
+        self.cluster = 0  # its id, as consensus reported it
+
+    @property
+    def process(self) -> Consensus | None:
+        """The consensus process, while it runs."""
+        return self._turn.consensus
+
+    def begin(self, events: ConsensusEvents) -> None:
+        """Start the first process. It and its successors report to `events`."""
+        self._events = events
+        self._start()
+
+    def _start(self) -> None:
+        try:
+            self._turn.consensus = self._spawn(self._loop, self._events)
+        except (OSError, RaftException) as error:
+            self._lifecycle.fail(f"the consensus process cannot be started: {error}", 1)
+
+    def ask(self, future: Future, request: ConsensusRequest) -> None:
+        """Pass a request on to consensus."""
+        if self._lifecycle.is_stopping:
+            future.set(TryAgain("the node is stopping; nothing was done"))
+        elif self.process is None:
+            future.set(ClusterDown("the consensus process is not running; nothing was done"))
+        else:
+            self.process.request(self.requests.add(future), request)
+
+    def ask_status(self, callback: Callable[[dict[str, Any]], None]) -> None:
+        """Pass the status of consensus to `callback`, unless the request fails."""
+        future = Future(("status",))
+        future.add_done_callback(
+            lambda done: callback(done.value) if isinstance(done.value, dict) else None
+        )
+        self.ask(future, ConsensusRequest("status"))
+
+    def transfer(self, nid: str) -> None:
+        """Ask for `nid` to lead, or with "" for whichever other node is most up to date."""
+        self.ask(Future(("transfer",)), ConsensusRequest("transfer", [nid]))
+
+    def propose_control(self, words: list[object]) -> None:
+        """Propose a system command outside of any session, so that no client's write holds it up.
+
+        It may be lost or repeated. The caller must check for its effect.
+        """
+        if (process := self._turn.consensus) is not None:
+            process.pass_on(Computed(0, 0, 0, 1, 0, system_command(words)))
+
+    def choose_leader(self, future: Future, nid: str) -> None:
+        """Make a transfer for an operator, and tell the new leader to stay despite priorities."""
+        future.add_done_callback(
+            lambda done: self.send_note("", KEEP_LEAD) if done.value is True else None
+        )
+        self.ask(future, ConsensusRequest("transfer", [nid]))
+
+    def send_note(self, nid: str, note: bytes) -> None:
+        """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""
+        if (process := self._turn.consensus) is not None:
+            process.digests(nid, note)
+
+    def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
+        """Adjust the log's clock; see `clocks`."""
+        if self.process is not None:
+            self.process.clock(follows_wall, advance_ms)
+
+    def fetch(self, index: int, nid: str) -> None:
+        """Fetch a snapshot with entry `index` from `nid`. With this node's id, go on without."""
+        if self.process is not None:
+            self.process.fetch(index, nid)
+        self._turn.drain_soon()  # entries are skipped until it arrives

@@ -1,0 +1,1 @@
+"""Enforces `maxmemory`, and removes expired keys."""

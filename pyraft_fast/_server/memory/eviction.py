@@ -1,0 +1,112 @@
+"""Evicts keys through the log: the leader names them in commands of bounded size.
+
+Memory is measured again after each command, and keys in flight count as already gone, so no more
+are evicted than necessary. `memory` decides how much to evict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import accumulate
+from typing import Final
+
+from pyraft_fast._commands.data.eviction import ALL, EVICT, Policy
+from pyraft_fast._commands.spec import level_of
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._memory import Rng, Uses
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast.errors import CommandError, RaftException
+
+KEYS_MAX: Final = 2000  # per command; choosing them takes a few milliseconds
+KEYS_BYTES_MAX: Final = MIB  # of key names per command
+
+
+class Removal(Origin):
+    """Waits for the replies to one round of eviction commands."""
+
+    def __init__(self, done: Callable[[], None]) -> None:
+        super().__init__()
+        self._done = done
+
+    def proceed(self) -> None:
+        if not self.waiting:
+            self._done()
+
+
+class Evictor:
+    """Chooses keys and proposes their eviction. Loop thread only."""
+
+    def __init__(
+        self,
+        store: Store,
+        proposer: Proposer,
+        need: Callable[[int, str], RaftException | None],
+        seed: int,
+    ) -> None:
+        self._store = store
+        self._proposer = proposer
+        self._need = need  # raises the agreement level, or returns why it cannot
+        self._rng = Rng(seed)
+        self.under_way = 0  # keys in commands that have not been answered yet
+        self.finds_none = False  # the policy has no candidates
+
+    def remove(
+        self,
+        policy: Policy,
+        share: float,
+        samples: int,
+        uses: Uses | None,
+        then: Callable[[], None],
+    ) -> bool:
+        """Evict about this share of the candidate keys, up to KEYS_MAX.
+
+        Returns whether the caller should continue right away.
+        """
+        stores = [store for store in self._store.databases.selectable() if policy.keys(store)]
+        total = sum(len(policy.keys(store)) for store in stores)
+        self.finds_none = not total
+        wanted = min(total, int(share * total) + 1) - self.under_way
+        if wanted <= 0:
+            return False
+        count, named = min(KEYS_MAX, wanted), 0
+        removal = Removal(lambda: self._ended(named, then))
+        for store in stores:
+            part = -(-count * len(policy.keys(store)) // total)
+            keys = _bounded(policy.choose(store, part, samples, uses, self._rng))
+            try:
+                for words in self._commands(policy, store, keys):
+                    self._proposer.write(removal, words, offset_of(store))
+                named += len(keys)
+            except CommandError:  # a key that cannot be logged; the next round picks others
+                continue
+        self.under_way += named
+        return 0 < named < wanted
+
+    def _ended(self, named: int, then: Callable[[], None]) -> None:
+        self.under_way -= named
+        then()
+
+    def _commands(self, policy: Policy, store: Store, keys: list[str]) -> Iterator[list[str]]:
+        """The commands that evict these keys, in a form that every member can apply."""
+        if not keys:
+            return
+        if self._need(level_of(EVICT.lower()), EVICT.lower()) is None:
+            yield [EVICT, policy.which, *keys]
+        elif policy.which == ALL:
+            yield ["DEL", *keys]
+        else:
+            yield from (["PEXPIRE", key, "0", "XX"] for key in keys)
+
+
+def offset_of(store: Store) -> int:
+    """The worker offset that addresses a numbered database in the log."""
+    return -store.number if isinstance(store.number, int) else 0
+
+
+def _bounded(keys: list[str]) -> list[str]:
+    """As many keys as fit into one command, and always at least the first."""
+    sizes = accumulate(map(len, keys))
+    return [key for at, (key, size) in enumerate(zip(keys, sizes, strict=True))
+            if not at or size <= KEYS_BYTES_MAX]  # fmt: skip

@@ -1,0 +1,212 @@
+"""Enforces maxmemory, using the measurements of `_commands.state.footprint`.
+
+Near the limit the leader evicts keys (`evictor`) if the policy allows it, both for itself and for
+nodes that are fuller. Above the limit, commands that may need more memory are refused before they
+reach the log. A full leader makes all nodes refuse them. A full follower refuses only its own
+clients; it still has to apply the writes of other nodes, and logs a warning about that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final
+
+from pyraft_fast._commands.data.eviction import Policy
+from pyraft_fast._commands.notifications.changes import TICKS_PER_SECOND
+from pyraft_fast._commands.state.footprint import Footprint
+from pyraft_fast._config.settings import NO_EVICTION, Settings
+from pyraft_fast._ipc.system import System
+from pyraft_fast._limits import MIB
+from pyraft_fast._native._memory import Uses
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.memory_status import MemoryStatus
+from pyraft_fast._server.memory.eviction import Evictor
+from pyraft_fast._server.upgrades.versions import Versions
+
+POLL_SECONDS: Final = 0.1
+POLL_SECONDS_NEAR: Final = 0.01  # when close to the limit
+POLL_SHARE_MAX: Final = 0.02  # of the time may be spent on measuring
+NEAR: Final = 0.9  # of the limit
+REMOVE_FROM: Final = 0.97  # eviction starts at this share of the limit
+REMOVE_TO: Final = 0.95
+REMOVING_SHARE_MAX: Final = 0.1  # like `POLL_SHARE_MAX`, between eviction commands
+AHEAD_MAX: Final = 0.2  # the leader makes up for a node that is fuller by up to this share
+BEHIND_MAX: Final = 0.05  # writes may exceed the limit by this share during eviction,
+BEHIND_BYTES_MAX: Final = 16 * MIB  # plus this much, since a small limit is exceeded quickly
+POSTPONED_MAX: Final = 10  # checks in a row that may wait for the memory of evicted clients
+WARN_AGAIN_SECONDS: Final = 600.0
+
+
+class Memory:
+    """Measures memory periodically, and refuses writes or evicts keys. Loop thread only."""
+
+    def __init__(
+        self,
+        host: Host,
+        loop: asyncio.AbstractEventLoop,
+        settings: Settings,
+        evictor: Evictor,
+        versions: Versions,
+        system: System,
+    ) -> None:
+        self._system = system
+        self._host = host
+        self._loop = loop
+        self._settings = settings
+        self._evictor = evictor
+        self._versions = versions
+        self._leader = ""
+        self._timer: asyncio.TimerHandle | None = None
+        self._check_at = 0.0  # when the timer fires
+        self._leads = False
+        self._footprint = Footprint(host.store)
+        self._received: dict[str, tuple[float, float]] = {}  # how much fuller others are, and when
+        self._is_removing = False
+        self._cost_seconds = 0.0  # of one measurement
+        self._warned_at: dict[str, float] = {}
+        self._postponed = 0
+        self.evict_clients: Callable[[], bool] = lambda: False  # see `ClientMemory.enforce`
+        self.uses: Uses | None = None
+        self.used_bytes = 0  # at the last measurement
+        self.fill = MemoryStatus()
+
+    def lead(self, leads: bool, leader: str) -> None:
+        """Note whether this node leads, and which one does."""
+        self._leader = leader
+        if leads != self._leads:
+            self._leads = leads
+            self.check()
+
+    def second_passed(self) -> None:
+        """Return free memory, and run a check unless one is scheduled."""
+        self._footprint.second_passed()
+        if self._timer is None:
+            self.check()
+
+    def check(self) -> None:
+        """Check memory use against the limit, act on it, and schedule the next check."""
+        self.stop()
+        self._track_uses()
+        limit, share = self._settings.memory_bytes_max, 0.0
+        if limit or self._settings.clients_bytes_max:
+            began = self._system.cpu_seconds()
+            if self.evict_clients() and self._postponed < POSTPONED_MAX:
+                self._postponed += 1  # no key should go for memory that is about to be free
+                self._check_in(POLL_SECONDS_NEAR)
+                return
+            self._postponed = 0
+            self.used_bytes = self._footprint.used_bytes()
+            self._cost_seconds = self._system.cpu_seconds() - began
+            share = self.used_bytes / limit if limit else 0.0
+            pause = POLL_SECONDS_NEAR if share > NEAR else POLL_SECONDS
+            self._check_in(max(pause, self._cost_seconds / POLL_SHARE_MAX))
+        if self._leads:
+            self._remove(share)
+        self._judge(share)
+
+    def _check_in(self, seconds: float) -> None:
+        """Schedule a check, unless an earlier one is already scheduled."""
+        at = self._loop.time() + seconds
+        if self._timer is None or at < self._check_at:
+            self.stop()
+            self._check_at = at
+            self._timer = self._loop.call_later(seconds, self.check)
+
+    def stop(self) -> None:
+        """Cancel the next check."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    # Refusing
+
+    def _judge(self, share: float) -> None:
+        evicts = self._evicts and not (self._leads and self._evictor.finds_none)
+        limit = self._settings.memory_bytes_max
+        spare = BEHIND_MAX * limit + BEHIND_BYTES_MAX if evicts else 0
+        is_full = limit > 0 and self.used_bytes > limit + spare
+        was_full = self.fill.is_full
+        self.fill = MemoryStatus(is_full, round(1000 * share) if evicts else 0)
+        if is_full != was_full:
+            self._versions.announce()
+        others = {} if self._leads else self._versions.fills()
+        leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
+        self._host.store.databases.gate.is_full = is_full or leader.is_full
+        if is_full:
+            self._warn(share)
+
+    def _warn(self, share: float) -> None:
+        """Warn that this node is full, at most once every ten minutes."""
+        used = f"this node uses {self.used_bytes // MIB:,} MB, {share:.0%} of its maxmemory"
+        if self._leads:
+            more = "writes that may need more memory are refused on all nodes"
+        else:
+            more = (
+                "writes of its own clients are refused, but it still has to apply those of other "
+                "nodes. Give it more memory, or lower the leader's maxmemory"
+            )
+        now = self._loop.time()
+        if now - self._warned_at.get(more, -WARN_AGAIN_SECONDS) >= WARN_AGAIN_SECONDS:
+            self._warned_at[more] = now
+            self._host.log_warn(f"{used}: {more}")
+
+    # Evicting
+
+    @property
+    def _evicts(self) -> bool:
+        return self._settings.eviction != NO_EVICTION and self._settings.memory_bytes_max > 0
+
+    def _track_uses(self) -> None:
+        """Track key accesses for as long as the policy needs them."""
+        how = Policy.of(self._settings.eviction).how if self._evicts else ""
+        uses = None
+        if how in TICKS_PER_SECOND:
+            now = int(self._system.monotonic() * TICKS_PER_SECOND[how]) + 1
+            uses = self.uses
+            if uses is None or uses.counts != (how == "lfu"):
+                uses = Uses(how == "lfu", now, self._system.wall_ms())
+            uses.now = now
+            uses.fit(self._host.store.databases.count_keys())
+        if uses is not self.uses:
+            self.uses = uses
+            self._host.store.changes.track_uses(uses)
+
+    def _remove(self, share: float) -> None:
+        """Evict keys if this node, or a fuller one, is too close to its limit."""
+        if not self._evicts:
+            return
+        share += self._ahead(share)
+        if share <= (REMOVE_TO if self._is_removing else REMOVE_FROM):
+            self._is_removing = False
+            return
+        self._is_removing = True
+        settings = self._settings
+        if self._evictor.remove(
+            Policy.of(settings.eviction), 1 - REMOVE_TO / share, settings.eviction_samples,
+            self.uses, self._removed,
+        ):  # fmt: skip
+            self._check_in(0)  # continue after the next turn, to keep pace with incoming writes
+
+    def _removed(self) -> None:
+        """Called when an eviction command has finished."""
+        self._check_in(self._cost_seconds / REMOVING_SHARE_MAX)
+
+    def _ahead(self, share: float) -> float:
+        """How much fuller than this node the fullest other node is, capped at AHEAD_MAX."""
+        fills = self._versions.fills()
+        for nid, (fill, at) in fills.items():
+            if self._received.get(nid, (0.0, 0.0))[1] != at:
+                self._received[nid] = fill.permille / 1000 - share, at
+        ahead = [more for nid, (more, _) in self._received.items() if nid in fills]
+        return min(AHEAD_MAX, max(0.0, *ahead)) if ahead else 0.0
+
+    def info(self) -> dict[str, Any]:
+        """The figures for INFO."""
+        return {
+            **self._footprint.info(),
+            "maxmemory": self._settings.memory_bytes_max,
+            "maxmemory_policy": self._settings.eviction,
+            "evicted_keys": self._host.store.changes.evicted,
+            "expired_keys": self._host.store.databases.expired_keys,
+        }

@@ -1,0 +1,1 @@
+"""Holds reads until the data are current enough, and runs them."""

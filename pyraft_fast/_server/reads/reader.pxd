@@ -1,0 +1,46 @@
+cimport cython
+
+from pyraft_fast._native._ahead cimport warm_reads
+from pyraft_fast._native._queues cimport Queue
+from pyraft_fast._native._system cimport monotonic_ns, tick_ns
+from pyraft_fast._server.bounds cimport Bounds
+from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.writes.propose cimport Proposer
+from pyraft_fast._server.reads.queue cimport ReadQueue
+from pyraft_fast._server.reads.rounds cimport ReadMode, ReadGroup, Rounds, read_group
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
+from pyraft_fast._commands.gate cimport Gate
+
+cdef Bounds bounds
+
+
+cdef class Reader:
+    cdef public object host
+    cdef object _store, _data_lock
+    cdef public Proposer proposer
+    cdef public ReadQueue read_queue
+    cdef public Stopwatch stopwatch
+    cdef public Gate gate
+    cdef public object holder
+    cdef public bint alone
+    cdef double _patient_until
+    cdef public list postponed
+    cdef public bint reading
+
+    cpdef read(self, Origin origin, BoundCommand row, words)
+    @cython.locals(level=ReadMode)
+    cdef ReadGroup join(self, Origin origin, BoundCommand row, words, ReadGroup group)
+    cdef ReadGroup run_joined(self, Origin origin, ReadGroup group)
+    @cython.locals(
+        group=ReadGroup, row=BoundCommand, warm=Py_ssize_t, stopwatch=Stopwatch, stats=CommandStats,
+        is_timed=cython.bint, began=cython.longlong, now=cython.longlong, reads=Queue
+    )
+    cpdef run_reads(self, Origin origin)
+    cdef bint is_noop(self, Origin origin, BoundCommand row, words) except -1
+    @cython.locals(rounds=Rounds, own=ReadGroup)
+    cdef ReadGroup join_noop(self, Origin origin, BoundCommand row, words, ReadGroup group)
+    cpdef bint write_noop(self, Origin origin, BoundCommand row, words) except -1
+    cdef bint _answer_noop(self, Origin origin, ReadGroup group, BoundCommand row, words) except -1
+    cpdef sample_noop(self, BoundCommand row, words)
+    cdef _try_noop(self, BoundCommand row, words)

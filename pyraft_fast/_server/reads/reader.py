@@ -1,0 +1,262 @@
+"""Runs reads, and writes that change nothing, in order with the other commands of their origin.
+
+A no-op, a write that would change nothing, can skip the log. It waits for a linearizable round
+like a read, and then the row's `noop` function computes its answer. If that returns NotImplemented,
+the write goes through the log after all, along with the commands behind it.
+
+A wrong guess costs an extra round, so each row keeps a score. We sample its writes until many in a
+row were no-ops, and then treat all of them as no-ops. Each wrong guess cancels several right ones.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from pyraft_fast._commands.gate import still_loading
+from pyraft_fast._commands.words import Words
+from pyraft_fast._native._ahead import warm_reads
+from pyraft_fast._native._system import monotonic_ns, tick_ns
+from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.digests.held_replies import HeldReplies
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.command_stats import Stopwatch
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.reads.rounds import Barrier, ReadGroup, ReadMode, Rounds, read_group
+from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast.errors import RaftException
+from pyraft_fast.future import Future
+
+PATIENCE_SECONDS: Final = 0.1  # how long admitted reads wait for a snapshot to load
+NOOP_SCORE_MAX: Final = 48
+NOOP_SCORE_MIN: Final = 16  # from this score on, writes are treated as no-ops
+NOOP_FINE: Final = 16  # the penalty for a wrong guess
+NOOP_REST: Final = 3  # writes between samples
+NOOP_REST_VAIN: Final = 15  # the same after a sample that was not a no-op
+
+
+class Reader:
+    """The reads of one node. Loop thread only."""
+
+    def __init__(
+        self, host: Host, proposer: Proposer, read_queue: ReadQueue, stopwatch: Stopwatch
+    ) -> None:
+        self.host, self._store, self._data_lock = host, host.store, host.data_lock
+        self.gate = host.store.databases.gate
+        self.proposer = proposer
+        self.read_queue = read_queue
+        self.stopwatch = stopwatch
+        # Keeps answers back until they are known to be right.
+        self.holder: HeldReplies | None = None
+        self.postponed: list[Origin] = []  # their reads run when the data are complete
+        self.reading = False  # read handlers are running
+        self.alone = False  # an admin command is running, and may send commands of its own
+        self._patient_until = 0.0
+
+    def run_alone(self, origin: Origin, row: BoundCommand, words: Words) -> object:
+        """Run an admin command now, at the newest time that this node knows."""
+        self.alone = True
+        try:
+            with self.host.data_lock:
+                self.host.store.begin_read(self.read_queue.clock_ms)
+                return self.stopwatch.run(row, self.host, words, origin)
+        finally:
+            self.alone = False
+
+    def catch_up(self) -> Future:
+        """Done when this node has every write that was acknowledged before, or with an error."""
+        if self.gate.closed is None:
+            return Barrier(self.read_queue.linearizable).future
+        refused = Future()
+        refused.set(self.gate.closed)
+        return refused
+
+    def backdate(self, since: float) -> None:
+        """Count the time that newly queued commands waited at the gate toward their timeout."""
+        deadline = self.proposer.backdate(since)
+        for rounds in (self.read_queue.linearizable, self.read_queue.lease):
+            rounds.open.deadline = min(rounds.open.deadline, deadline)
+
+    def begin_load(self, now: float) -> None:
+        """The data are incomplete from now on."""
+        self.gate.loading = True
+        self._patient_until = now + PATIENCE_SECONDS
+
+    def sweep(self, now: float) -> None:
+        """Refuse the reads that a load has held up for too long."""
+        if self.postponed and now >= self._patient_until:
+            self.go_on(still_loading())
+
+    def go_on(self, error: RaftException | None = None) -> None:
+        """Resume the postponed reads, or fail them with `error`."""
+        postponed, self.postponed = self.postponed, []
+        refused = read_group("", True)  # later reads share their own groups
+        refused.error = error
+        for origin in postponed:
+            for _, row, words in () if error is None else origin.withdraw_reads():
+                origin.queue_read(refused, row, words)
+            origin.wake(self.proposer.dirty)
+
+    def read(self, origin: Origin, row: BoundCommand, words: Words) -> None:
+        """Add a read to the open batch or to this turn's group, or run it at once."""
+        if self.proposer.may_piggyback(origin):
+            self.proposer.piggyback(origin, row, words)
+        else:
+            self.run_joined(origin, self.join(origin, row, words, None))
+
+    def join(
+        self, origin: Origin, row: BoundCommand, words: Words, group: ReadGroup | None
+    ) -> ReadGroup:
+        """Queue a read. `group` is the previous read's group, if it can be shared."""
+        if group is None:
+            level: ReadMode = origin.read_mode
+            group = level.join(origin)
+        else:
+            group.count += 1
+        origin.queue_read(group, row, words)
+        return group
+
+    def run_joined(self, origin: Origin, group: ReadGroup | None) -> ReadGroup | None:
+        """Run reads that need no round. Returns `group` if the next read can still join it."""
+        if group is None or not group.confirmed:
+            return group
+        if origin.reads.size and not origin.writing_paused and origin.may_read():
+            self.run_reads(origin)
+        return None
+
+    def run_reads(self, origin: Origin) -> None:
+        """Execute the reads of an origin that are confirmed and next in order."""
+        reads = origin.reads
+        group = reads.at(0)[0]
+        if not group.confirmed or not origin.may_read():
+            return
+        host, stopwatch = self.host, self.stopwatch
+        store = self._store
+        warm = 0  # upcoming reads whose keys are prefetched
+        self.reading = True
+        stopwatch.start()
+        try:
+            with self._data_lock:
+                store.begin_read(self.read_queue.clock_ms)
+                while reads.size:
+                    group, row, words = reads.at(0)
+                    if not group.confirmed:
+                        break
+                    if group.error is None and self.gate.loading:
+                        self.postponed.append(origin)
+                        break
+                    if warm == 0:
+                        warm = warm_reads(store.data, reads)
+                    warm -= 1
+                    if not row.write:
+                        origin.pop_read(row)
+                        if group.error is None:
+                            stats = row.stats
+                            is_timed = stats.rest == 0 or stopwatch.is_exact
+                            began = monotonic_ns() if is_timed else 0
+                            stats.rest -= 1
+                            value = row.perform(host, words)
+                            now = tick_ns()
+                            if began or now != stopwatch.since:
+                                stopwatch.end(stats, began, now, words, origin)
+                        else:
+                            value = group.error
+                            row.stats.fail(value)
+                        origin.take(value, row)
+                    elif not self._answer_noop(origin, group, row, words):
+                        reads = origin.reads
+                        warm = 0
+                        if not origin.may_read():
+                            break
+                    if len(origin.out) > bounds.output_bytes_pause and origin.crowded():
+                        break
+        finally:
+            self.reading = False
+
+    # Writes that change nothing
+
+    def is_noop(self, origin: Origin, row: BoundCommand, words: Words) -> bool:
+        """Guess whether a write is a no-op. One that follows a write in the open batch never is."""
+        if len(words) < row.noop_least or origin.batch_serial == self.proposer.serial:
+            return False
+        if row.noop is None or (row.noop_if is not None and not row.noop_if(words)):
+            return False  # SET ... EX neither waits for a round nor lowers the score of SET ... NX
+        if row.noop_score >= NOOP_SCORE_MIN:
+            return True
+        if row.noop_rest > 0:
+            row.noop_rest -= 1
+        else:
+            self.sample_noop(row, words)
+        return False
+
+    def join_noop(
+        self, origin: Origin, row: BoundCommand, words: Words, group: ReadGroup | None
+    ) -> ReadGroup | None:
+        """Queue a no-op for a linearizable round. Returns the group for the next read."""
+        rounds: Rounds = self.read_queue.linearizable
+        own = rounds.join(origin)
+        origin.queue_read(own, row, words)
+        return own if origin.read_mode is self.read_queue.strict else group
+
+    def write_noop(self, origin: Origin, row: BoundCommand, words: Words) -> bool:
+        """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
+
+        Only ASCII words qualify, because the log may refuse others. The write is not sampled, since
+        a handler may be running.
+        """
+        if row.noop is None or row.noop_score < NOOP_SCORE_MIN:
+            return False
+        if len(words) < row.noop_least or (row.noop_if is not None and not row.noop_if(words)):
+            return False
+        if origin.batch_serial == self.proposer.serial:
+            return False
+        for word in words:
+            if type(word) is not str or not word.isascii():
+                return False
+        self.join_noop(origin, row, words, None)
+        return True
+
+    def _answer_noop(
+        self, origin: Origin, group: ReadGroup, row: BoundCommand, words: Words
+    ) -> bool:
+        """Answer a no-op after its round. Returns False if it needs the log after all."""
+        value = group.error
+        if value is None:
+            value = self._try_noop(row, words)
+            if value is NotImplemented:
+                if self.gate.closed is None:
+                    self.proposer.propose_queued(origin)
+                    return False
+                value = self.gate.closed
+        origin.pop_read(row)
+        origin.take(value, row)
+        return True
+
+    def sample_noop(self, row: BoundCommand, words: Words) -> None:
+        """Check whether a write would be a no-op now, only to update the score."""
+        self.reading = True
+        try:
+            with self.host.data_lock:
+                self.host.store.begin_read(self.read_queue.clock_ms)
+                self._try_noop(row, words)
+        finally:
+            self.reading = False
+
+    def _try_noop(self, row: BoundCommand, words: Words) -> Any:
+        """Return a no-op's answer, or NotImplemented. Updates the score."""
+        value: Any = NotImplemented
+        try:
+            if row.noop is not None:
+                value = row.noop(self.host, words)
+        except RaftException:
+            pass
+        except BaseException as error:
+            row.failure(error)
+        if value is NotImplemented:
+            row.noop_score = max(row.noop_score - NOOP_FINE, 0)
+            row.noop_rest = NOOP_REST_VAIN
+        else:
+            row.noop_score = min(row.noop_score + 1, NOOP_SCORE_MAX)
+            row.noop_rest = NOOP_REST
+        return value

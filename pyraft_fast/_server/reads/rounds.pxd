@@ -1,0 +1,38 @@
+cimport cython
+
+from pyraft_fast._server.dispatch.origin cimport Origin
+
+
+@cython.final
+cdef class ReadGroup:
+    cdef public str level
+    cdef public long long context, asked_ns, clock_ms
+    cdef public Py_ssize_t count
+    cdef public double deadline
+    cdef public list origins
+    cdef public bint confirmed
+    cdef public object error
+
+    @cython.locals(origin=Origin)
+    cpdef confirm(self, list dirty)
+
+
+@cython.locals(group=ReadGroup)
+cpdef ReadGroup read_group(str level, bint confirmed=*)
+
+
+cdef class Rounds:
+    cdef public ReadGroup open
+    cdef public object _begin
+
+    cpdef ReadGroup join(self, Origin origin)
+    cpdef ReadGroup take(self)
+
+
+cdef class ReadMode:
+    cdef public object wanted
+    cdef public object is_current
+    cdef public ReadGroup at_once
+    cdef public Rounds rounds
+
+    cpdef ReadGroup join(self, Origin origin)

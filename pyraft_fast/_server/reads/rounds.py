@@ -1,0 +1,113 @@
+"""Groups of reads that share a round of heartbeats, and the levels that can do without one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pyraft_fast._server.dispatch.bound_command import BoundCommand, fail
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast.errors import RaftException
+from pyraft_fast.future import Future
+from pyraft_fast.read_level import ReadLevel
+
+
+class ReadGroup:
+    """Reads that share a round. Once it is `confirmed` they run, or fail with `error`.
+
+    `asked_ns` is the steady clock before the request, and `clock_ms` the cluster time in the reply.
+    """
+
+    level: str
+    context: int
+    count: int
+    asked_ns: int
+    clock_ms: int
+    deadline: float
+    origins: list[Origin]
+    confirmed: bool
+    error: RaftException | None
+
+    def confirm(self, dirty: list[Origin]) -> None:
+        """Wake the origins, so that they run these reads."""
+        self.confirmed = True
+        for origin in self.origins:
+            if origin.reads.size:
+                origin.wake(dirty)
+        self.origins.clear()
+
+
+def read_group(level: str, confirmed: bool = False) -> ReadGroup:
+    """A group without reads."""
+    group = ReadGroup.__new__(ReadGroup)
+    group.level, group.confirmed, group.origins, group.error = level, confirmed, [], None
+    group.context = group.count = group.asked_ns = group.clock_ms = 0
+    group.deadline = 0.0
+    return group
+
+
+class Barrier(Origin):
+    """Waits for a round and reads nothing. `future` gets True, or the error of the round."""
+
+    def __init__(self, rounds: Rounds) -> None:
+        super().__init__()
+        self.future = Future(("catch up",))
+        self.queue_read(rounds.join(self), BoundCommand("catch up", fail, 0, 0, {}), ())
+
+    def proceed(self) -> None:
+        error = self.reads.at(0)[0].error
+        self.future.set(True if error is None else error)
+
+    def lapse(self, error: RaftException) -> None:
+        self.future.set(error)
+
+
+class Rounds:
+    """The rounds of one kind. The reads of one turn share the group `open`."""
+
+    def __init__(self, name: str, begin: Callable[[ReadGroup], None]) -> None:
+        self.open = read_group(name)
+        self._begin = begin  # called when the open group gets its first read
+
+    def join(self, origin: Origin) -> ReadGroup:
+        """Add a read to the open group, and return that group."""
+        group = self.open
+        origins = group.origins
+        if not origins:
+            self._begin(group)
+            origins.append(origin)
+        elif origins[-1] is not origin:
+            origins.append(origin)
+        group.count += 1
+        return group
+
+    def take(self) -> ReadGroup:
+        """Open a new group, and return the previous one."""
+        group, self.open = self.open, read_group(self.open.level)
+        return group
+
+
+class ReadMode:
+    """How this node serves the read level that the user `wanted`.
+
+    While `is_current()` is true, reads need no round and join the group `at_once`. It is None if
+    that cannot happen.
+    """
+
+    def __init__(
+        self,
+        wanted: ReadLevel,
+        is_current: Callable[[], bool] | None,
+        at_once: ReadGroup,
+        rounds: Rounds,
+    ) -> None:
+        self.wanted = wanted
+        self.is_current = is_current
+        self.at_once = at_once
+        self.rounds = rounds
+
+    def join(self, origin: Origin) -> ReadGroup:
+        """The group that a read of `origin` at this moment belongs to."""
+        if self.is_current is not None and self.is_current():
+            self.at_once.count += 1
+            return self.at_once
+        return self.rounds.join(origin)

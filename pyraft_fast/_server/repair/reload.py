@@ -1,0 +1,170 @@
+"""Gets a node that stands still (`upgrades.apply_stall`) the data of another node.
+
+If no node has them, waiting would never end. So the nodes tell each other where they stand, and
+choose the one that got furthest. It goes on with its own data, and the others load those:
+
+- by itself, if a repair declared the data of a node that has since lost them;
+- when an operator says so, if the log has other results than it had when they were acknowledged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Callable, Iterable
+from typing import Any, Final, Protocol
+
+from pyraft_fast._commands.state.repairs import nothing_to_accept
+from pyraft_fast._config.address import parse_address
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.cluster.availability import Availability
+from pyraft_fast._server.cluster.clocks import Clocks
+from pyraft_fast._server.cluster.events import Events
+from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.peers import Stuck
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.shard.turn import Turn
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast.errors import CommandError
+
+POLL_SECONDS: Final = 0.1
+ASK_SECONDS: Final = 2.0  # between requests for a snapshot
+ASKS_PER_SOURCE: Final = 5
+SOURCE_SECONDS: Final = 3.0  # for a node with the data to show up
+HELP_SECONDS: Final = 15.0  # before advice is logged even though no majority is stuck
+
+
+class Overruled(CannotApply):
+    """A repair has declared other data than this node's."""
+
+
+class Replica(Protocol):
+    """The parts of a shard that repairs use."""
+
+    turn: Turn
+    lifecycle: Lifecycle
+    link: Link
+    events: Events
+    roles: Roles
+    availability: Availability
+    guard: Guard
+    stall: ApplyStall
+    versions: Versions
+    proposer: Proposer
+    clocks: Clocks
+    saving: SnapshotScheduler
+
+
+def nodes(nids: Iterable[str]) -> str:
+    """Name some nodes in a message."""
+    shown = sorted(nids)
+    return f"node{'s' if len(shown) > 1 else ''} {', '.join(shown)}"
+
+
+class Reload:
+    """Loop thread only."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
+    ) -> None:
+        self._host, self._loop, self._settings = host, loop, settings
+        self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
+        self._availability, self._stall = shard.availability, shard.stall
+        self._versions = shard.versions
+        self._peers = shard.guard.peers
+        self._error: CannotApply | None = None
+        self._since = self._ask_at = 0.0
+        self._asks = 0
+        self._goes_on = False  # with its own data
+        self._voters: list[str] = []  # as consensus knows them; the applied log may be older
+        self._said = ""
+
+    def poll(self, error: CannotApply) -> None:
+        """Called many times a second while this node stands still."""
+        now = self._loop.time()
+        if self._lifecycle.is_ending():
+            return
+        if error is not self._error:
+            self._error, self._since, self._ask_at, self._asks = error, now, now, 0
+            self._goes_on = False
+            self._say(self._host.log_warn, f"{error}; getting the data from the other nodes")
+        rank = int(self._can_go_on(error)) * (1 + self._settings.accept_changes)
+        mine = Stuck(rank, error.index, self._settings.addr)
+        self._link.send_note("", mine.encode())
+        sources = [self._host.nid] if self._goes_on else self._peers.sources(error.index)
+        if sources and now >= self._ask_at:
+            self._stall.is_fetching = True
+            source = sources[self._asks // ASKS_PER_SOURCE % len(sources)]
+            if self._roles.reported.role == "leader" and source != self._host.nid:
+                self._link.transfer("")
+            self._link.fetch(error.index, source)
+            self._ask_at, self._asks = now + ASK_SECONDS, self._asks + 1
+        elif not sources:
+            self._link.ask_status(self._take_voters)
+            if now - self._since >= SOURCE_SECONDS and self._voters:
+                self._choose(error, {**self._peers.stuck(self._voters), self._host.nid: mine})
+
+    def _take_voters(self, status: dict[str, Any]) -> None:
+        self._voters = status.get("voters", [])
+
+    def _can_go_on(self, error: CannotApply) -> bool:
+        """Not in the middle of an entry, and not without any code for its command."""
+        offers = self._versions.mine.offers
+        return error.is_applied or (not error.is_begun and error.name in offers)
+
+    def _choose(self, error: CannotApply, stuck: dict[str, Stuck]) -> None:
+        """No node has the data. Go on if this is the chosen one, or tell the operator."""
+        stuck = {nid: index for nid, index in stuck.items() if nid in self._voters}
+        best, nid = max(((index, nid) for nid, index in stuck.items()), default=(Stuck(), ""))
+        is_majority = len(stuck) > len(self._voters) // 2
+        if is_majority and nid == self._host.nid and best.rank > 1:
+            self.accept()
+        elif is_majority and nid == self._host.nid and isinstance(error, Overruled):
+            self._host.log_error("no node has the declared data any more, so this node's count")
+            self._goes_on, self._ask_at = True, 0.0
+        elif self._loop.time() - self._since >= (
+            SOURCE_SECONDS + isinstance(error, Overruled) if is_majority else HELP_SECONDS
+        ):
+            text = f"{error}, and no running node has the data. "
+            if silent := set(self._voters) - stuck.keys():
+                text += f"First start {nodes(silent)}, if you can. "
+            text += error.cure
+            if best.rank:
+                host, port = parse_address(best.address)
+                command = shlex.join(["redis-cli", "-h", host, "-p", str(port), "RAFT.ACCEPT"])
+                text += (
+                    f". Or accept the new results in place of the acknowledged ones: `{command}`"
+                )
+            self._say(self._host.log_error, text)
+
+    def _say(self, log: Callable[[str], None], text: str) -> None:
+        if text != self._said:
+            self._said = text
+            log(text)
+
+    def accept(self) -> None:
+        """Run the rest of the log with this program, whatever its results. Raises CommandError."""
+        error = self._stall.error
+        if error is None:
+            nothing_to_accept()
+        if sources := self._peers.sources(error.index):
+            raise CommandError(f"this node is getting the acknowledged data from {nodes(sources)}")
+        if not self._can_go_on(error):
+            raise CommandError(f"{error}, so there are no new results to accept. {error.cure}")
+        self._host.log_warn(f"{error}; accepting the new results, which the other nodes will load")
+        self._error, self._goes_on, self._ask_at = error, True, 0.0
+        self._versions.is_lenient = True
+        self._versions.find_foreign()
+
+    def second_passed(self) -> None:
+        """An operator's consent ends with the log that it was given for."""
+        if self._versions.is_lenient and self._availability.is_current and not self._stall:
+            self._versions.is_lenient = False
+            self._versions.find_foreign()

@@ -1,0 +1,216 @@
+"""Ends a difference between nodes by declaring in the log whose data count.
+
+    a minority differs   A node of the majority declares its data. A handler or script that does
+                         this twice is suspended. For other causes, the second time stops the node.
+    no majority agrees   The nodes hold their clients and tell each other that they are stuck. When
+                         a majority is stuck, the leader declares its data and suspends the culprit.
+
+Any voter declares if the leader has not done so in time. The first entry takes effect. Each node
+that applies it checks whether it has the declared data. If not, it keeps a snapshot for inspection,
+and stands still until it has loaded them (`reload`). Snapshots carry the digest sums, so data from
+a wrong source show up as another difference.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.repairs import RECURS_MS, REPAIR, SCRIPTS, Declaration
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._server.digests.guard import CURE
+from pyraft_fast._server.digests.peers import Stuck
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.repair.reload import POLL_SECONDS, Overruled, Reload, Replica, nodes
+from pyraft_fast._storage import names
+from pyraft_fast.future import Future
+
+UNDECIDED_SECONDS: Final = 0.5  # for the other voters to take sides, before clients are held
+TIE_SECONDS: Final = 3.0  # for the same, before the missing voters are left out
+LEADER_SECONDS: Final = 0.3  # before the leader declares: time to find the culprit
+FOLLOWER_SECONDS: Final = 1.0  # before another voter does
+AGAIN_SECONDS: Final = 2.0  # before a declaration is repeated
+VALID_MS: Final = 5000  # for a declaration to reach the log
+REMIND_SECONDS: Final = 600.0
+LOSS: Final = "Results that some node acknowledged just before may have been discarded"
+
+
+class Repair:
+    """One node's part in repairs. Loop thread only."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
+    ) -> None:
+        self._host, self._loop, self._settings = host, loop, settings
+        self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
+        self._availability, self._stall = shard.availability, shard.stall
+        self._versions, self._clocks = shard.versions, shard.clocks
+        self._turn, self._events, self._saving = shard.turn, shard.events, shard.saving
+        self._guard, self._judge = shard.guard, shard.guard.judge
+        self._repairs = host.store.databases.repairs
+        self.reload = Reload(host, loop, settings, shard)
+        self._will_check = False
+        self._undecided_at: float | None = None  # since when no majority is on this node's side
+        self._due_at: float | None = None  # since when this node could declare
+        self._outvoted_at = self._reminded_at = -float("inf")
+
+    def begin(self) -> None:
+        """Take part in repairs from now on. A replay of a node's files never does."""
+        self._stall.find_data = self.reload.poll
+        self._guard.on_difference = self._differs
+        self._repairs.on_entry = self._on_entry
+        self._repairs.accept = self.reload.accept
+
+    def second_passed(self) -> None:
+        """Keep telling the operator about repairs until they are cleared."""
+        self.reload.second_passed()
+        if (
+            self._availability.is_current
+            and self._loop.time() - self._reminded_at >= REMIND_SECONDS
+        ):
+            info = self._repairs.info()
+            if info["repairs_uncleared"]:
+                self._tell(info["last_repair"])
+
+    def _tell(self, text: str) -> None:
+        self._reminded_at = self._loop.time()
+        self._host.log_error(
+            f"data were repaired: {text}. {LOSS}. {CURE}. Check the data, and send RAFT.REPAIR "
+            "CLEAR to end this warning"
+        )
+
+    # Declaring
+
+    @property
+    def _is_possible(self) -> bool:
+        """Whether the settings and the releases of all nodes allow a repair."""
+        known = min(self._versions.overview()["nodes"].values())
+        is_known = max(known, self._host.store.level) >= rules.REPAIRS
+        return is_known and self._settings.on_divergence == "repair"
+
+    def _differs(self) -> None:
+        """Another node differs. If no majority can agree with this one, act before any answer."""
+        guard, others = self._guard, self._judge.verdict()
+        if others and self._is_possible:
+            guard.hold(is_wrong=True)
+        elif others:
+            guard.tick()  # the others cannot judge themselves without this node's last report
+            describe = partial(guard.search.describe, [*self._judge.differing().values()])
+            guard.halt(f"data differ from those of {nodes(others)}", describe)
+        if not self._will_check:
+            self._will_check = True
+            self._loop.call_soon(self._check)
+
+    def _check(self) -> None:
+        """Runs ten times a second while a node differs, or clients are held."""
+        guard, judge = self._guard, self._judge
+        differing, now = judge.differing(), self._loop.time()
+        self._will_check = bool(differing or guard.is_undecided) and not self._lifecycle.is_ending()
+        if self._will_check:
+            self._loop.call_later(POLL_SECONDS, self._check)
+        if guard.is_undecided:
+            guard.tick()
+        is_active = (
+            self._will_check and bool(differing) and not (self._stall or self._turn.is_partial())
+        )
+        if is_active and judge.is_undecided():
+            self._undecided_at = now if self._undecided_at is None else self._undecided_at
+            is_due = self._is_deadlocked(now - self._undecided_at)
+        else:
+            self._undecided_at = None
+            is_due = is_active and judge.agreed() >= max(
+                report.differs for report in differing.values()
+            )
+        if not (is_due and self._host.nid in judge.voters and self._is_possible):
+            self._due_at = None
+        elif self._due_at is None:
+            self._due_at = now
+        elif now - self._due_at >= (
+            LEADER_SECONDS if self._roles.current.role == "leader" else FOLLOWER_SECONDS
+        ):
+            self._declare(is_majority=self._undecided_at is None)
+
+    def _is_deadlocked(self, waited: float) -> bool:
+        """Hold clients and say that this node is stuck, each in its time. Is a majority stuck?"""
+        guard, judge = self._guard, self._judge
+        if waited >= UNDECIDED_SECONDS and not guard.is_undecided:
+            self._host.log_error(
+                f"data differ from those of {nodes(judge.differing())}, and too few voters are "
+                "running to tell which are right; no clients are served until that is decided"
+            )
+            guard.hold(is_wrong=False)
+        if waited < TIE_SECONDS and not judge.verdict():
+            return False
+        self._link.send_note("", Stuck().encode())
+        return 1 + len(guard.peers.stuck(judge.voters)) > len(judge.voters) // 2
+
+    def _declare(self, is_majority: bool) -> None:
+        track, nid = self._guard.track, self._host.nid
+        if self._host.store.level < rules.REPAIRS:
+            self._due_at = None
+            self._versions.need(rules.REPAIRS, REPAIR)
+            return
+        self._due_at = self._loop.time() + AGAIN_SECONDS
+        differing = self._judge.differing()
+        cause = self._guard.search.describe([*differing.values()])
+        culprit = self._culprit()
+        if is_majority and culprit and self._host.store.level < rules.RECURRING_DIFFERENCES:
+            # For next time; this repair does not wait.
+            self._versions.need(rules.RECURRING_DIFFERENCES, REPAIR)
+            culprit = ""
+        if is_majority:
+            text = f"{cause} on {nodes(differing)}, so the majority's data count"
+            if self._repairs.is_suspect(culprit):
+                text += f"; {culprit!r} was suspended, because it has differed before"
+        else:
+            text = f"{cause}, and no majority agreed, so node {nid} declared that its data count"
+            text += f"; {culprit!r} was suspended" if culprit else ""
+        declaration = Declaration(
+            self._repairs.count + 1, self._clocks.now_ms() + VALID_MS, nid, track.index,
+            [*track.saved()], is_majority, culprit, text,
+        )  # fmt: skip
+        self._link.propose_control([REPAIR, *declaration])
+
+    def _culprit(self) -> str:
+        """The handler or script that differed first. Built-in commands are never suspended.
+
+        Neither are the writes of machines, which the leader computes from this level on. An entry
+        that is digested in full lists a script twice: as "eval", and after all others by its SHA-1.
+        """
+        found, versions = self._guard.search.names, self._versions
+        first = found[0] if found else ""
+        if any(f":{key}".endswith(f":{first}") for key in versions.mine.offers):
+            return "" if versions.machines.machine_of(first) else first
+        return next((name for name in found if name.startswith(SCRIPTS)), "")
+
+    # Applying
+
+    def _on_entry(self, declaration: Declaration) -> None:
+        self._stall.after_entry = partial(self._applied, declaration)
+
+    def _applied(self, declaration: Declaration) -> None:
+        """The entry is applied. Raises CannotApply if this node has other data."""
+        guard, index = self._guard, self._guard.track.index
+        is_wrong = declaration.nid in self._judge.differing()
+        is_wrong = is_wrong or guard.track.differs(declaration.at, declaration.sums)
+        guard.forget()
+        self._undecided_at = self._due_at = None
+        self._tell(declaration.text)
+        self._events.note(f"data were repaired at entry {index}")
+        if guard.track.every and (is_wrong or not declaration.is_majority):
+            guard.hold(is_wrong)
+        if not is_wrong:  # no replay may run the culprit again, and the others need a snapshot
+            self._loop.call_soon(self._saving.want, Future(("snapshot",)), None)
+            return
+        now = self._loop.time()
+        if declaration.is_majority and not declaration.culprit:  # so the fault may be this node's
+            if now - self._outvoted_at < RECURS_MS / 1000:
+                guard.halt("data differ from the majority's again", lambda: declaration.text)
+            self._outvoted_at = now
+        path = names.joined(self._settings.folder, names.discarded_name(self._host.nid))
+        self._saving.write_aside(path)
+        text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
+        cure = "If you have changed the code or a setting, undo that on one node and start it"
+        raise Overruled(text, index, is_begun=True, is_applied=True, cure=cure)

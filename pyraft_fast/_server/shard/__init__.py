@@ -1,0 +1,1 @@
+"""Builds the parts of one Raft group's replica, and drives them."""

@@ -1,0 +1,92 @@
+"""A shard's timed work: time-outs, background jobs, and what is due every second."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final, Protocol
+
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.memory.limit import Memory
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.repair.repair import Repair
+from pyraft_fast._server.shard.turn import Turn
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast._server.stage.call_supervisor import CallSupervisor
+from pyraft_fast._server.stage.takeover import Takeover
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.writes.propose import Proposer
+
+JOB_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
+
+
+class TimedParts(Protocol):
+    """The parts of a shard that have timed work."""
+
+    turn: Turn
+    link: Link
+    versions: Versions
+    proposer: Proposer
+    read_queue: ReadQueue
+    reader: Reader
+    applier: Applier
+    guard: Guard
+    outcomes: OutcomeLog
+    memory: Memory
+    saving: SnapshotScheduler
+    supervisor: CallSupervisor
+
+
+class Housekeeping:
+    """Loop thread only. `arm` asks for a `sweep`."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, parts: TimedParts, takeover: Takeover,
+        repair: Repair, arm: DeferredCall,
+    ) -> None:  # fmt: skip
+        self._host, self._loop, self._parts = host, loop, parts
+        self._takeover, self._repair, self.arm = takeover, repair, arm
+        self._jobs_soon = DeferredCall(loop, self._run_jobs, JOB_PAUSE_SECONDS)
+
+    def begin(self) -> None:
+        self._repair.begin()
+        # Handlers of extra workers run in their own threads, and may leave background jobs.
+        jobs = self._host.store.background_jobs
+        jobs.wake = partial(self._loop.call_soon_threadsafe, self._jobs_soon)
+
+    def sweep(self) -> None:
+        """Answer overdue commands. It repeats as long as any are pending."""
+        parts, requests, now = self._parts, self._parts.link.requests, self._loop.time()
+        self._takeover.sweep()
+        parts.proposer.sweep(now)
+        parts.read_queue.sweep(now)
+        requests.sweep(now)
+        parts.reader.sweep(now)
+        parts.turn.settle()
+        held = parts.guard.sweep(now) or parts.turn.is_loading
+        if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
+            self.arm()
+
+    def second_passed(self) -> None:
+        parts = self._parts
+        parts.guard.tick()
+        self._repair.second_passed()
+        if parts.turn.is_whole():
+            parts.outcomes.tick(parts.applier.index, parts.applier.term)
+        parts.memory.second_passed()
+        parts.saving.check_at_bytes = 0  # the settings may have changed
+        parts.versions.tick()
+        parts.supervisor.second_passed()
+        with parts.read_queue.lock:  # it packs values
+            self._host.store.databases.second_passed()
+
+    def _run_jobs(self) -> None:
+        with self._host.data_lock:
+            if self._host.store.background_jobs.do_some():
+                self._jobs_soon()

@@ -1,0 +1,162 @@
+"""The one definition of "ready": this node answers clients now, and may stand in for another.
+
+Probes, INFO and metrics ask `why_not`. The other nodes get a report every second and on each
+change, for handing over leadership and for RAFT SHUTDOWN.
+
+A node that is full or paused is still ready, since it serves reads and votes. It is not fit to
+lead, however, and says so with each report.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.readiness import Candidacy, ReadinessReport
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.shard.shard import Shard
+
+RECHECK_SECONDS: Final = 0.05
+PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
+
+
+class Readiness:
+    """Loop thread only, except for `why_not` and `info`."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Shard
+    ) -> None:
+        self._host, self._loop, self._gate = host, loop, shard.reader.gate
+        self._lifecycle, self._link, self._roles = shard.lifecycle, shard.link, shard.roles
+        self._availability, self._guard, self._stall = shard.availability, shard.guard, shard.stall
+        self._proposer, self._applier = shard.proposer, shard.applier
+        self._versions, self._router = shard.versions, shard.rows.router
+        self._settings, self._memory = settings, shard.memory
+        self._is_disk_full = False
+        self._target = 0  # the last entry known to be committed
+        # Under load a node always trails that a little. With targets of 500 and, a second later,
+        # 900, it is behind only if it has not applied 500 by then.
+        self._due = 0
+        self._is_confirmed = False  # `_due` was set after the node last found a leader
+        self._began: int | None = None  # the entry from which progress counts
+        self._logged = self._loop.time()
+        self._reported: bool | None = None
+        self._will_recheck = False
+        self._holds_vote = False  # see "a restarted node" in `_raft.leases`
+
+    def why_not(self) -> str:
+        """Return why the node is not ready, or "" if it is."""
+        if self._gate.closed is not None:
+            return str(self._gate.closed)
+        if self.is_replaying:
+            return self.progress()
+        if self._roles.current.role == "joining":
+            return "the node has not joined its cluster yet"
+        if not self._roles.current.serving:
+            return "no leader is known or reachable"
+        if not (self._availability.is_current and self._is_confirmed and self._proposer.serving):
+            return "the node is checking that it is up to date"
+        if indexing := self._host.store.background_jobs.why_not_ready():
+            return indexing
+        if self._router.is_joining:
+            return "the node's group has not joined the cluster yet"
+        if self._router.topology.is_removed:
+            return "the node's group has been removed from the cluster"
+        roles = [
+            member.role for member in self._applier.members.members if member.nid == self._host.nid
+        ]
+        if "learner" in roles:
+            return "the node has no vote yet"
+        if "voter" in roles and self._holds_vote:
+            return "the node has just started, and votes only after an election timeout"
+        return "too many writes are queued" if self._proposer.full else ""
+
+    @property
+    def is_replaying(self) -> bool:
+        """Whether the node is loading data, or is behind the committed log."""
+        due = self._due if self._availability.is_current else self._target
+        return self._gate.loading or self._applier.index < due
+
+    @property
+    def _takes_writes(self) -> bool:
+        """Whether this node would take writes as the leader. The leader's memory does not count."""
+        is_paused = self._gate.paused_until > self._gate.clock()
+        return not (self._memory.fill.is_full or self._is_disk_full or is_paused)
+
+    def progress(self) -> str:
+        """Describe how far a replay has come."""
+        if self._guard.is_undecided:
+            return "the node's data differ from another's, and no majority has confirmed them"
+        if self._gate.loading:
+            is_blocked = self._stall or self._versions.foreign
+            what = "cannot run commands in the log" if is_blocked else "is loading its data"
+            return f"the node {what}"
+        index, began = self._applier.index, self._began or 0
+        text = f"the node is replaying its log: entry {index:,}"
+        if not began <= index < self._target:
+            return text
+        return f"{text} of {self._target:,} ({100 * (index - began) // (self._target - began)} %)"
+
+    def info(self) -> dict[str, object]:
+        """Return the fields for INFO and metrics."""
+        replaying, left = self.is_replaying, max(0, self._target - self._applier.index)
+        siblings = self._router.siblings  # a probe asks about the whole machine
+        unready = self.why_not() or (siblings.why_not_ready() if siblings else "")
+        return {
+            "unready": unready, "replaying": replaying,
+            "replay_remaining": left if replaying else 0,
+        }  # fmt: skip
+
+    def second_passed(self, status: dict[str, Any]) -> None:
+        """Take the status that consensus gives every second."""
+        self._due, self._reported = self._target, None
+        self._take(status)
+        if self.is_replaying and self._loop.time() - self._logged >= PROGRESS_SECONDS:
+            self._logged = self._loop.time()
+            self._host.log_info(self.progress())
+
+    def changed(self) -> None:
+        """The role or `is_current` has changed. A node that was cut off may have missed a lot."""
+        if not (self._roles.current.serving and self._availability.is_current):
+            self._is_confirmed = False
+        if self._roles.current.serving and not self._is_confirmed:
+            self._link.ask_status(self._take)
+        self.report()
+
+    def _take(self, status: dict[str, Any]) -> None:
+        if self._gate.loading:
+            self._began = None
+        elif self._began is None or not self.is_replaying:
+            self._began = self._applier.index
+        # A follower's commit index ends with its own log, however far ahead the leader is.
+        self._target = max(status.get("commit", 0), status.get("leader_applied", 0))
+        if self._roles.current.serving and self._availability.is_current and not self._is_confirmed:
+            self._due, self._is_confirmed = self._target, True
+        self._holds_vote = status.get("vote_hold_ms", 0) > 0
+        self._is_disk_full = status.get("is_disk_full", False)
+        self.report()
+
+    def report(self) -> None:
+        """Tell the other nodes if readiness has changed."""
+        is_ready = not self.why_not()
+        follows = self._roles.current.leader_nid not in ("", self._host.nid)
+        if self._link.process is None or not (follows or len(self._applier.members.members) > 1):
+            return
+        if is_ready != self._reported:
+            self._reported = is_ready
+            self._link.send_note(
+                "", Candidacy(self._takes_writes, self._settings.priority).encode()
+            )
+            self._link.send_note("", ReadinessReport(is_ready, self._applier.index).encode())
+        if self._is_confirmed and not (
+            is_ready or self._will_recheck or self._lifecycle.is_stopping
+        ):
+            self._will_recheck = True
+            self._loop.call_later(RECHECK_SECONDS, self._recheck)
+
+    def _recheck(self) -> None:
+        self._will_recheck = False
+        if self._holds_vote:  # the next regular status may be a second away
+            self._link.ask_status(self._take)
+        self.report()

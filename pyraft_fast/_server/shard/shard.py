@@ -1,0 +1,387 @@
+"""This node's replica of one Raft group: the link to consensus, the applied log and the data.
+
+It builds the parts, and tells them of what is rare: changes of role, snapshots and failures. If the
+consensus process dies, it is restarted and the data are kept. What happens for every entry is in
+`turn`. Clients belong to the `ShardOwner`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable
+from functools import partial
+from typing import Protocol
+
+from pyraft_fast._commands.admin import shared_settings
+from pyraft_fast._commands.data.once import Once
+from pyraft_fast._commands.notifications.census import Census
+from pyraft_fast._commands.spec import Commands
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc.pipe import Ready, RoleStatus
+from pyraft_fast._ipc.system import System
+from pyraft_fast._server.apply.applier import Applier, NodeFailure
+from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.cluster import clocks
+from pyraft_fast._server.cluster.availability import Availability, AvailabilityOwner
+from pyraft_fast._server.cluster.events import Events
+from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.judge import REPORT_PREFIX
+from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.host import Host, log_line
+from pyraft_fast._server.link.interface import Consensus, ConsensusEvents
+from pyraft_fast._server.link.link import Link, Spawn
+from pyraft_fast._server.memory.eviction import Evictor
+from pyraft_fast._server.memory.expiry import Expiry
+from pyraft_fast._server.memory.limit import Memory
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.repair.repair import Repair
+from pyraft_fast._server.shard import turn
+from pyraft_fast._server.shard.housekeeping import Housekeeping
+from pyraft_fast._server.snapshots.loader import SnapshotLoader
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
+from pyraft_fast._server.stage.call_supervisor import CallSupervisor
+from pyraft_fast._server.stage.stage import Stage
+from pyraft_fast._server.stage.stage_link import StageLink
+from pyraft_fast._server.stage.takeover import Takeover
+from pyraft_fast._server.stage.watchdog import Watchdog
+from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.upgrades import apply_stall
+from pyraft_fast._server.upgrades.programs import CannotApply
+from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
+from pyraft_fast._server.writes.propose import SWEEP_SECONDS, Proposer
+from pyraft_fast.errors import RaftException, Uncertain
+
+logger = logging.getLogger(__name__)
+
+
+class ShardOwner(AvailabilityOwner, Protocol):
+    """The service, as its shard sees it."""
+
+    def open(self) -> None: ...
+    def role_changed(self) -> None: ...
+    def entries_skipped(self) -> None: ...
+    def halt(self) -> None: ...
+    def ended(self) -> None: ...
+
+
+class Shard:
+    """Loop thread only. Other threads may read its attributes."""
+
+    def __init__(
+        self, host: Host, settings: Settings, callbacks: Callbacks, loop: asyncio.AbstractEventLoop,
+        spawn: Spawn, about_connections: Commands, owner: ShardOwner, system: System,
+        make_snapshot_writer: Callable[..., SnapshotWriter],
+    ) -> None:  # fmt: skip
+        self._host, self._owner, store = host, owner, host.store
+        self.started_ms = system.wall_ms()
+        store.databases.gate.reset(loop.time)
+        store.changes.choose_events(settings.notify_events)
+        self.turn = turn.Turn(loop, system)
+        self.settle, dirty, is_partial = self.turn.settle, self.turn.dirty, self.turn.is_partial
+        arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
+        self.events = Events(host, callbacks, system)
+        lifecycle = self.lifecycle = Lifecycle(host, store.databases.gate, self.turn)
+        link = self.link = Link(loop, spawn, self.turn, lifecycle, arm)
+        versions = self.versions = Versions(
+            host, loop, VersionOwner(), settings.folder, system.disk
+        )
+        versions.accepts_changes, versions.databases = settings.accept_changes, settings.databases
+        self.rows = DispatchTable(host, versions, about_connections)
+        self.proposer = Proposer(loop, dirty, owner.resume, arm)
+        self.read_queue = ReadQueue(loop, self.turn, dirty, settings.reads, arm, system)
+        self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
+        self.guard = Guard(host, loop, settings, system.disk, link, lifecycle, is_partial, arm)
+        self.stall = apply_stall.ApplyStall(host, loop, versions, lifecycle.fail)
+        self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
+        self.applier = Applier(
+            host, self.rows, self.proposer, self.read_queue, dirty, self._membership,
+            self.guard.track, versions.foreign, lambda: versions.has_new_others, system,
+        )  # fmt: skip
+        self.roles = Roles(self.applier, self._role_changed)
+        self.clocks = clocks.Clocks(host, loop, link, versions, system)
+        self.availability = Availability(
+            loop, self.turn, lifecycle, self.roles, versions, self.clocks, self.guard, self.stall,
+            self.reader, arm, owner,
+        )  # fmt: skip
+        takeover = self._takeover = Takeover(
+            host, loop, self.proposer, link, self.roles, self.availability, versions, self.events
+        )
+        self.watchdog = Watchdog(host, settings, link, system, self.proposer.restart_timeouts)
+        self.supervisor = CallSupervisor(
+            host, settings, versions.executor, link, self.watchdog,
+            lambda: self.roles.reported.term, system,
+        )  # fmt: skip
+        stage_link = StageLink(
+            self.turn, self.applier, self.availability, self.clocks, self.supervisor, system
+        )
+        self.stage = Stage(host, loop, self.applier, self.reader, self.rows.failures, stage_link)
+        self.expiry = Expiry(loop, store, self.proposer, self.clocks.now_ms)
+        evictor = Evictor(store, self.proposer, versions.need, system.wall_ms())
+        self.memory = Memory(host, loop, settings, evictor, versions, system)
+        self.saving = SnapshotScheduler(
+            loop, settings, store, self.rows, self.applier, link, lifecycle, is_partial, system,
+            make_snapshot_writer,
+        )  # fmt: skip
+        self.loader = SnapshotLoader(
+            loop, self.applier, lifecycle, system, self._load_began, self._load_ended
+        )
+        repair = Repair(host, loop, settings, self)
+        self.housekeeping = Housekeeping(host, loop, self, takeover, repair, arm)
+        store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
+        self._connect()
+
+    def _connect(self) -> None:
+        """Give each part its callbacks into those that were built after it."""
+        store = self._host.store
+        store.databases.once = Once(store, self.applier.run_wrapped)
+        self.turn.connect(self, store)
+        self.reader.holder = self.guard.holder
+        self.guard.on_wrong = self._halt
+        self.stall.on_known = self._go_on
+        self.availability.on_update = self.stage.wake
+        self._takeover.on_busy = self.stage.extend_pause
+        self.saving.on_taken = self._snapshot_taken
+        self.versions.owner = VersionOwner(
+            write_ahead=self._write_ahead,
+            send_note=self.link.send_note,
+            update_loading=self.availability.update_loading,
+            update_serving=self.availability.update_serving,
+            agreement_changed=self.clocks.agreed,
+            peer_memory_changed=self.memory.check,
+            save_copy=self.saving.save_copy,
+            describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
+        )
+
+    def _write_ahead(self, words: list[object]) -> None:
+        """Propose a system command. A repair may need a new level while the stage stands still."""
+        if words[0] == AGREE and self.guard.is_undecided:
+            self.link.propose_control(words)
+        else:
+            self.proposer.write_ahead(words, SYSTEM_OFFSET)
+
+    @property
+    def role(self) -> RoleStatus:
+        """The role that the node shows; see `roles`."""
+        return self.roles.current
+
+    def begin(self) -> None:
+        """Start consensus; `open` is called when it is ready and the data is loaded."""
+        with self._host.data_lock:
+            self._host.store.clear()  # only the log and snapshots define the data
+            self._replaced()
+        self.versions.refresh()
+        self.housekeeping.begin()
+        self.supervisor.open()
+        self._start_consensus()
+
+    def reset_stats(self) -> None:
+        """Zero the counters."""
+        self.read_queue.reset_stats()
+        self.rows.reset_stats()
+        self.rows.failures.clear()
+        self.proposer.refused.reset()
+        self.proposer.commits.reset()
+        self.events.callbacks.failures = 0
+
+    # Messages from consensus
+
+    def _start_consensus(self) -> None:
+        events = ConsensusEvents(
+            self._ready, self._role, self._resend, self.link.requests.done,
+            partial(log_line, self._host), lambda status, text: self.lifecycle.fail(text, status),
+            self.turn.drain, self._ended, self._receive, self.saving.ask, self.stage.add,
+        )  # fmt: skip
+        self.link.begin(events)
+
+    def _ready(self, ready: Ready) -> None:
+        consensus, self.link.cluster = self.link.process, ready.cluster
+        if ready.cluster:
+            self.versions.begin(ready.cluster)
+        self.applier.incarnation = ready.incarnation
+        if self.guard.track.every:
+            self.outcomes.open(ready.incarnation, ready.snapshot_index)
+            self.applier.check_with(self.outcomes)
+        self.turn.has_waiters = False
+        self.saving.known(ready.snapshot_index)
+        shortcut = None if consensus is None else consensus.shortcut
+        self.proposer.new_session(ready.start, consensus, shortcut)
+        if ready.snapshot_path and ready.snapshot_index > self.applier.index:
+            self.loader.load(ready.snapshot_path, consensus)
+        else:
+            self._follow_log(consensus)
+
+    def _follow_log(self, consensus: Consensus | None) -> None:
+        """The snapshot, if any, is loaded: ask `consensus` for the log after it."""
+        if consensus is not None and consensus is self.link.process:
+            consensus.applied(self.applier.index)
+        self.turn.drain_soon()
+        if not self.lifecycle.started.done():
+            self.events.callbacks.notify("on_start")
+            self._owner.open()
+
+    def _role(self, now: RoleStatus) -> None:
+        self.stage.lead(now.role == "leader")
+        self.roles.report(now)
+
+    def _role_changed(self, before: RoleStatus, now: RoleStatus) -> None:
+        reported = self.roles.reported
+        self.turn.is_role_pending = now.role != reported.role
+        leads = now.role == "leader" and now.serving
+        self.versions.lead(leads, self.applier.founded_ms >= self.started_ms)
+        # A leader that still reads its log is shown as a follower, but nobody tells it the time.
+        knows_time = self.availability.is_current or now is reported
+        self.clocks.role_changed(leads, now.serving and knows_time)
+        self.availability.role_changed()
+        self.expiry.lead(leads)
+        self.memory.lead(leads, now.leader_nid)
+        self._owner.role_changed()
+        self.events.role_changed(before, now, now is reported)
+        if before.serving and not now.serving:
+            self._host.store.changes.tracking.forget()  # we no longer see other nodes' writes
+        self.turn.settle_soon()
+
+    def _resend(self) -> None:
+        self.stage.resend()
+        self.proposer.resend()
+        self.read_queue.ask_again()
+
+    def _receive(self, nid: str, note: bytes) -> None:
+        """Route a note from another node's serving process."""
+        if note.startswith(REPORT_PREFIX):
+            self.versions.on_digest(nid)
+        else:
+            census = self._host.store.channels.census
+            for part in (self._takeover, self.supervisor, self.versions, census):
+                if part is not None and part.receive(nid, note):
+                    return
+        self.guard.receive(nid, note)
+
+    def _ended(self, how: str) -> None:
+        """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
+        consensus, self.turn.consensus = self.turn.consensus, None
+        if consensus is None:
+            return
+        self.turn.drain_rest(consensus)
+        self.turn.forget()
+        self.proposer.drop_session()  # first, or another thread might use a closed descriptor
+        consensus.kill()
+        consensus.close()
+        self.link.requests.drop()
+        self.read_queue.hold()
+        if self.lifecycle.is_stopping:
+            self._owner.ended()
+            return
+        self._role(RoleStatus("joining", self.role.term, "", "", False))
+        self.settle()
+        if self.turn.has_failed:
+            return
+        text = self.link.restarts.ended(how)
+        if text is not None:
+            self.lifecycle.fail(text, 1)
+        else:
+            gone = f"consensus process {consensus.pid} ended ({how}); starting it again"
+            self._host.log_error(gone)
+            self.events.note(gone)
+
+    # Applying
+
+    def _census_peers(self) -> list[str]:
+        """None inside a transaction or a handler, which cannot wait for answers."""
+        is_nested = self.applier.applying or self.reader.reading
+        return [] if is_nested else self.versions.reachable(rules.CENSUS)
+
+    def _membership(self) -> None:
+        members = self.applier.members
+        self.guard.members(members)
+        self.versions.members(members)
+        self.clocks.voters = sum(member.role == "voter" for member in members.members)
+        self.read_queue.set_voters(self.clocks.voters)
+        self.events.members_changed(members)
+
+    def apply_failed(self, error: Exception) -> None:
+        """Stand still before an entry that this program cannot run. Other errors are fatal."""
+        index = self.applier.index
+        if isinstance(error, CannotApply):
+            self.applier.index = error.index - 1
+            self.stall.begin(error)
+            self.availability.update_loading()
+        elif isinstance(error, NodeFailure):
+            self.lifecycle.fail(str(error), 1)
+        else:
+            logger.error("applying the log failed after entry %d", index, exc_info=error)
+            self.lifecycle.fail(f"applying the log failed after entry {index}: {error!r}", 1)
+
+    def _go_on(self) -> None:
+        """Resume after an apply stall."""
+        self.availability.update_loading()
+        self.turn.drain()
+
+    def _halt(self) -> None:
+        """The data are wrong: no answer that is under way may leave."""
+        self.reader.gate.loading = True
+        self.proposer.sweep(math.inf)
+        self.guard.stop()
+        self._owner.halt()
+
+    # Snapshots
+
+    def _load_began(self, path: str) -> None:
+        self.saving.writer.measure(path)
+        self._owner.entries_skipped()
+        self.availability.begin_load()
+
+    def _load_ended(self, consensus: Consensus | None) -> None:
+        self.turn.is_loading = False
+        self.stall.end()
+        self.guard.forget()
+        self.rows.waits.all_touched()
+        self._replaced()
+        shared_settings.adopt(self._host)
+        self.events.note(f"loaded the snapshot of entry {self.applier.index}")
+        self.saving.loaded()
+        self.availability.update_loading()
+        self._follow_log(consensus)
+
+    def _replaced(self) -> None:
+        """Notify observers that the data were replaced."""
+        self._host.store.changes.on_replaced()
+        self._host.store.databases.users.refresh()
+
+    def _snapshot_taken(self, index: int) -> None:
+        self.outcomes.snapshot_taken(index)
+        self.events.snapshot_taken(index)
+
+    # Stopping
+
+    def refuse_unsent(self, error: RaftException) -> None:
+        """Answer every read, and every write that has not left this node, with `error`."""
+        self.proposer.refuse_unsent(error)
+        self.read_queue.refuse_all(error)
+        self.reader.go_on(error)
+        self._owner.resume()
+
+    def drop_consensus(self) -> None:
+        """Kill consensus, and fail everything that depends on it."""
+        self.stall.end()
+        self.versions.lead(False, False)
+        self.memory.stop()
+        self.housekeeping.arm.cancel()
+        self.saving.stop()
+        self.outcomes.close()
+        self.supervisor.close()
+        self.link.requests.drop()
+        self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
+        self.turn.forget()
+        consensus, self.turn.consensus = self.turn.consensus, None
+        if consensus is not None:
+            consensus.kill()
+            consensus.close()

@@ -1,0 +1,39 @@
+cimport cython
+
+from pyraft_fast._native._entry cimport header
+from pyraft_fast._native._queues cimport Queue
+from pyraft_fast._server.apply.applier cimport Applier
+from pyraft_fast._server.dispatch.origin cimport settle_all
+from pyraft_fast._server.stage.stage cimport Stage
+
+cdef int KIND_READ
+
+
+cdef class Turn:
+    cdef readonly list dirty
+    cdef readonly object drain_soon, settle_soon
+    cdef public object consensus
+    cdef public bint is_loading, has_failed, is_role_pending, has_waiters
+    cdef Applier _applier
+    cdef Queue _taken
+    cdef Stage _stage
+    cdef object _monotonic, _store, _lock, _guard, _track, _stall, _deadline
+    cdef object _expiry, _saving, _changes, _channels, _outcomes, _rows
+    cdef object _roles, _availability, _loader, _versions, _apply_failed
+
+    cpdef bint is_sound(self) except -1
+    cpdef bint is_whole(self) except -1
+    cdef bint _may_apply(self) except -1
+    cdef _next_deadline_ms(self, index)
+    @cython.locals(index=cython.ulonglong, has_entries=bint)
+    cpdef drain(self)
+    @cython.locals(taken=Queue)
+    cdef bint _confirm_reads(self, consensus) except -1
+    cdef Queue _take(self, consensus)
+    @cython.locals(until=double, deferred=dict)
+    cdef _apply_slice(self)
+    @cython.locals(applier=Applier, taken=Queue)
+    cdef bint _drain_some(self, consensus) except -1
+    cdef _apply(self, record)
+    @cython.locals(has_waiters=bint)
+    cpdef settle(self)

@@ -1,0 +1,243 @@
+"""A shard's turn: apply the records from the ring for a bounded time, then release the answers.
+
+This is compiled, and the shard's other parts are not. So it calls them only when they have work,
+which each one shows in a field. A turn for a lone SET then runs no interpreted code.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from typing import Any, Final
+
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
+from pyraft_fast._ipc.system import System
+from pyraft_fast._limits import MIB
+from pyraft_fast._native import _entry
+from pyraft_fast._native._entry import KIND_READ, header
+from pyraft_fast._native._queues import Queue
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.dispatch.origin import Origin, settle_all
+from pyraft_fast._server.link.interface import Consensus
+
+SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
+TAKE_BYTES: Final = MIB // 4
+LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
+
+
+class Turn:
+    """Loop thread only, except for `lease` and `is_sound`."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, system: System) -> None:
+        self._monotonic = system.monotonic
+        self.dirty: list[Origin] = []  # they have answers
+        self.drain_soon = DeferredCall(loop, self.drain)
+        self.settle_soon = DeferredCall(loop, self.settle)
+        self.consensus: Consensus | None = None
+        self.is_loading = False  # a snapshot
+        self.has_failed = False  # the node is stopping with an error
+        self.is_role_pending = False  # the shard shows it once an entry of its term is applied
+        self.has_waiters = False  # consensus knows that clients wait for what others write
+        self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
+        self._taken: Queue[Any] = Queue()
+
+    def connect(self, shard: Any, store: Store) -> None:
+        """Take the parts of the `Shard`, some of which need this object to be built."""
+        self._store, self._lock = store, shard.read_queue.lock
+        self._roles, self._availability = shard.roles, shard.availability
+        self._loader, self._versions = shard.loader, shard.versions
+        self._apply_failed = shard.apply_failed
+        self._applier: Applier = shard.applier
+        self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
+        self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
+        self._changes, self._channels = self._store.changes, self._store.channels
+        self._outcomes, self._rows = shard.outcomes, shard.rows
+
+    def forget(self) -> None:
+        """Drop the records that were taken, because their ring is about to be closed."""
+        self._taken.clear()
+
+    def is_sound(self) -> bool:
+        """Whether no error is stopping the node."""
+        return not (self.has_failed or self._guard.halted)
+
+    def is_whole(self) -> bool:
+        """Whether the data are complete and correct as of some entry."""
+        return self.is_sound() and not self.is_loading
+
+    def is_partial(self) -> bool:
+        """Whether the data hold only part of a snapshot or of an entry."""
+        return self.is_loading or bool(self._stall.is_inside_entry)
+
+    def _may_apply(self) -> bool:
+        return self.is_whole() and (self._stall.error is None or self._stall.is_fetching)
+
+    # For the read queue
+
+    def read(self, context: int, by_lease: bool) -> None:
+        if self.consensus is not None:
+            self.consensus.read(context, by_lease)
+
+    def lease(self) -> tuple[int, int] | None:
+        consensus = self.consensus  # the caller may be in another thread
+        shown = None if consensus is None else consensus.lease()
+        if shown is None or shown[0] != self._applier.index:
+            return None
+        index, clock_ms, expiry = shown
+        if not HORIZON_UNIT <= expiry < SOLE_VOTER:
+            return clock_ms, expiry
+        if self._applier.applying or self.is_loading or self._stall.error is not None:
+            return None
+        horizon_ms = clock_ms + expiry // HORIZON_UNIT
+        is_clear = horizon_ms < self._next_deadline_ms(index)
+        return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
+
+    def _next_deadline_ms(self, index: int) -> float:
+        """The earliest deadline in the data, or infinity. It is looked up once per entry."""
+        if self._deadline[0] != index:
+            with self._lock:
+                # The lookup tidies heaps, so a signal handler must not start a second one.
+                self._deadline = (index, 0)
+                deadline = self._store.databases.next_deadline_ms()
+                self._deadline = (index, math.inf if deadline is None else deadline)
+        return self._deadline[1]
+
+    # Applying
+
+    def drain(self) -> None:
+        """Take and apply records for at most a time slice, then answer."""
+        if not self._may_apply():
+            return  # `drain` is called again after the load or apply stall
+        index = self._applier.index
+        has_entries = self.consensus is not None and not self._confirm_reads(self.consensus)
+        if has_entries or self._track.needs_guard:
+            with self._lock:  # the program's threads see no entry before it is checked
+                self._apply_slice()
+                if self._track.needs_guard:  # before any answer leaves
+                    self._guard.turn()
+            if self._guard.halted:
+                return
+        if self.is_role_pending:
+            self._roles.show()
+        self.settle()
+        if self._stage.is_busy:
+            self._stage.run()
+        if self._applier.index != index and self._store.removed != self._expiry.removed:
+            self._expiry.applied()
+        if self._applier.log_bytes >= self._saving.check_at_bytes:
+            self._saving.write_if_due()
+
+    def _confirm_reads(self, consensus: Consensus) -> bool:
+        """Take the answers to reads that come before any entry. Returns whether that was all."""
+        try:
+            taken = self._take(consensus)
+            while taken.size and header(taken.at(0)).kind == KIND_READ:
+                self._applier.record(taken.popleft())
+            if taken.size:
+                return False
+            consensus.release()
+            return consensus.sleep()
+        except Exception as error:
+            self._apply_failed(error)
+            return True
+
+    def _take(self, consensus: Consensus) -> Queue[Any]:
+        """The next records from the ring."""
+        if not self._taken.size:
+            for record in consensus.take(TAKE_BYTES):
+                self._taken.append(record)
+        return self._taken
+
+    def _apply_slice(self) -> None:
+        until = self._monotonic() + SLICE_SECONDS
+        deferred = self._changes.deferred = {}
+        try:
+            while self.consensus is not None and self._drain_some(self.consensus):
+                if self._monotonic() > until:
+                    self.drain_soon()
+                    break
+        except Exception as error:
+            self._apply_failed(error)
+        self._changes.deferred = None
+        for call in deferred:
+            call()
+        if self._outcomes.unwritten:
+            self._outcomes.write()
+
+    def apply_remaining(self) -> None:
+        """Apply and answer everything left in the ring."""
+        if self.consensus is not None and self.is_whole():
+            self.drain_rest(self.consensus)
+            self.settle()
+
+    def drain_rest(self, consensus: Consensus) -> None:
+        """Apply all records left in the ring. Any that we cannot run stay in the log."""
+        with self._lock:
+            try:
+                while self._may_apply() and self._drain_some(consensus):
+                    continue
+            except Exception as error:
+                self._apply_failed(error)
+            if not self.has_failed:
+                self._guard.turn()
+
+    def _drain_some(self, consensus: Consensus) -> bool:
+        """Apply one portion of the ring. Returns False if nothing more can be applied."""
+        applier, stall, taken = self._applier, self._stall, self._take(consensus)
+        while taken.size and not self.is_loading:
+            if self._rows.waits.waiters:
+                self._apply_watched(taken.at(0), self._rows.waits)
+            else:
+                self._apply(taken.at(0))
+            taken.popleft()
+            applier.give_way()
+            if stall.after_entry is not None:
+                after_entry, stall.after_entry = stall.after_entry, None
+                after_entry()
+            if applier.snapshot_wanted is not None:
+                path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
+                self._loader.load(path, consensus)
+            elif (
+                taken.size and self._versions.has_migrated
+            ):  # such entries are short, but slow to apply
+                self._versions.has_migrated = False
+                return True
+        if not taken.size:  # even during a load: the next record may be a long time coming
+            consensus.release()
+        return not (self.is_loading or consensus.sleep())
+
+    def _apply(self, record: bytes | memoryview) -> None:
+        if self._stall.is_fetching:
+            self._pass_over(record)
+        else:
+            self._applier.record(record)
+
+    def _apply_watched(self, record: bytes | memoryview, waits: Any) -> None:
+        """Apply a record, and wake the callers that wait for a key that it touched."""
+        waits.start_tracking()
+        try:
+            self._apply(record)
+        finally:
+            hits = waits.stop_tracking()
+        waits.touched(hits)
+
+    def _pass_over(self, record: bytes | memoryview) -> None:
+        """Skip log entries while a snapshot is being fetched, or until the log starts over here."""
+        head, error = header(record), self._stall.error
+        if error and head.kind == _entry.KIND_SNAPSHOT and head.index == self._applier.index:
+            self._applier.index += error.is_applied
+            self._stall.end()
+            self._availability.update_loading()
+        elif not (error and head.kind in LOGGED):
+            self._applier.record(record)
+
+    def settle(self) -> None:
+        """Send the answers, and let connections resume their held commands."""
+        settle_all(self.dirty)
+        is_heard = self._channels.clients or self._changes.tracking.clients
+        has_waiters = bool(is_heard or self._changes.has_feed or self._rows.waits.waiters)
+        if has_waiters != self.has_waiters and self.consensus is not None:
+            self.has_waiters = has_waiters
+            self.consensus.set_has_waiters(has_waiters)

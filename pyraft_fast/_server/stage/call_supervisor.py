@@ -1,0 +1,247 @@
+"""Runs the writes of machines so that a bad one costs at most one node, once.
+
+Before a call runs, the *mark* names it (`_ipc.call_mark`). If it takes too long, the `watchdog`
+interrupts it. If it costs its node, the others hear of it from that node's consensus process, and
+run it in a forked child from then on (`suspects`). If that child dies or hangs too, the call fails
+with an error that no client retries.
+"""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeVar
+from zlib import crc32
+
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._ipc import call_mark
+from pyraft_fast._ipc.call_mark import LAYOUT, SERIAL, SERIAL_AT, Memory
+from pyraft_fast._ipc.sandbox import Sandbox
+from pyraft_fast._ipc.system import System
+from pyraft_fast._native._entry import packb
+from pyraft_fast._native._system import report_crashes
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.stage.suspects import GUILTY_COMMAND_SECONDS, CallId, Suspects, Trial
+from pyraft_fast._server.stage.watchdog import Watchdog, where
+from pyraft_fast._storage import names
+from pyraft_fast.errors import CommandError, ProtocolError, TryAgain
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+NAMES_MAX: Final = 10_000  # spellings of commands that are remembered
+WARN_SECONDS: Final = 10.0  # between errors in the log
+LONG_CALL_MS: Final = 1000  # after which another node's call is logged
+VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `close`
+
+
+class CallSupervisor:
+    """Loop thread only."""
+
+    def __init__(
+        self, host: Host, settings: Settings, executor: Executor, link: Link, watchdog: Watchdog,
+        term: Callable[[], int], system: System,
+    ) -> None:  # fmt: skip
+        self._host, self._settings, self._executor = host, settings, executor
+        self._link, self._system, self.watchdog = link, system, watchdog
+        self.suspects = Suspects(system.monotonic, term)
+        self._mark: Memory = bytearray(LAYOUT.size)
+        self._serial = 0
+        self._names: dict[str, str] = {}
+        self._sandbox: Sandbox | None = None  # it has seen every call so far
+        self._log_at = 0.0
+        executor.dry_run = self._dry_run
+
+    def open(self) -> None:
+        """Map the mark, and suspect the call that the previous process did not finish."""
+        if not self._executor.codes:
+            return
+        path = names.joined(self._settings.folder, names.mark_name(self._host.nid))
+        try:
+            self._mark = self._system.map_mark(path, True)
+        except OSError as error:
+            self._host.log_warn(f"cannot map {path}, so a crash would name no write: {error}")
+        serial, call = call_mark.read_mark(self._mark)
+        SERIAL.pack_into(self._mark, SERIAL_AT, 0)
+        if serial == VERDICT:
+            self.suspects.report(self._host.nid, call)
+        elif serial:
+            self._report(self._host.nid, call._replace(has_crashed=True))
+
+    def close(self) -> None:
+        """Unmap the mark. It keeps the last verdict, in case all nodes are restarted."""
+        verdict = self.suspects.last_verdict()
+        if verdict is not None and not call_mark.read_mark(self._mark)[0]:
+            (command, checksum), is_endless = verdict[0], verdict[1].is_endless
+            LAYOUT.pack_into(self._mark, 0, 1, is_endless, 1, checksum, command.encode(), VERDICT)
+        self._mark = bytearray(LAYOUT.size)
+
+    # Other nodes
+
+    def receive(self, nid: str, note: bytes) -> bool:
+        """Handle a note from another node. Returns False if it is about something else."""
+        try:
+            call = call_mark.decode(note)
+            if call is None:
+                return self.suspects.receive(note)
+            self._report(nid, call)
+        except ProtocolError as error:
+            logger.warning("node %s: %s", nid, error)
+        return True
+
+    def _report(self, nid: str, call: call_mark.RunningCall) -> None:
+        if call.has_crashed and self._is_log_due():
+            self._host.log_warn(
+                f"node {nid} ended while it ran {call.command}; that call will be tried in a "
+                "separate process"
+            )
+        elif call.ran_ms >= LONG_CALL_MS and self._is_log_due():  # it may keep that node's GIL
+            seconds = call.ran_ms // 1000
+            self._host.log_warn(f"{call.command} has run for {seconds} s on node {nid}")
+        self.suspects.report(nid, call)
+
+    def second_passed(self) -> None:
+        """Repeat the verdicts, for nodes that have restarted or missed them."""
+        if self.suspects.known and (note := self.suspects.note()):
+            self._link.send_note("", note)
+
+    # For the stage
+
+    def begin(self, goes_on: bool) -> None:
+        """Some calls follow, and then `end`. With `goes_on`, they are the rest of a batch."""
+        self.watchdog.begin(True, goes_on)
+        report_crashes(self._mark)
+
+    def end(self) -> None:
+        report_crashes(None)
+        self._close_sandbox()
+        self.watchdog.end()
+
+    def run(
+        self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any]
+    ) -> Result:
+        """Like `Executor.run`, for one of a batch's calls."""
+        words = calls[place]
+        call_id = self._id_of(words)
+        if self.suspects.known:
+            trial = self.suspects.trial_of(call_id, self._settings.write_seconds_max)
+            result = trial and self._isolate(calls, place, failure, call_id, trial)
+            if result:
+                return result
+        if self._sandbox is not None:
+            self._close_sandbox()
+        try:
+            return self._run_here(call_id, self._executor.run, words, failure)
+        except Interrupted as error:
+            return self._executor.abort(self._interrupted(call_id, error))
+
+    def _dry_run(self, run: Callable[[Any], Any], words: list[Any]) -> Any:
+        """Try a write on this node. Returns NotImplemented for one that is left to the stage."""
+        call_id = self._id_of(words)
+        if self.suspects.known and self.suspects.trial_of(call_id, 0) is not None:
+            return NotImplemented
+        self.watchdog.begin(False)
+        report_crashes(self._mark)
+        try:
+            return self._run_here(call_id, run, words)
+        except Interrupted as error:
+            raise self._executor.abort(self._interrupted(call_id, error))[3] from None
+        finally:
+            self.end()
+
+    def _id_of(self, words: list[Any]) -> CallId:
+        """A timer counts by its key and its command, since each attempt has another time."""
+        name = self._names.get(words[0])
+        if name is None:
+            name = unpinned(words[0].lower())
+            if len(self._names) < NAMES_MAX:
+                self._names[words[0]] = name
+        if self._executor.is_timer(words):
+            name = f"{name.partition('.')[0]}.{words[4]}" if words[4:] else name
+            return f"the timer for {name}", crc32(packb(words[:2]))
+        return name, crc32(packb(words[1:]))
+
+    def _run_here(self, call_id: CallId, run: Callable[..., T], *given: object) -> T:
+        """Raises Interrupted."""
+        (command, checksum), watchdog = call_id, self.watchdog
+        self._serial += 1
+        limit_ms = self._settings.write_seconds_max * 1000
+        LAYOUT.pack_into(self._mark, 0, 0, 0, limit_ms, checksum, command.encode(), self._serial)
+        watchdog.command = command
+        try:
+            return run(*given)
+        finally:
+            watchdog.command = ""
+            SERIAL.pack_into(self._mark, SERIAL_AT, 0)
+            if watchdog.is_interrupting:
+                watchdog.disarm()
+
+    def _interrupted(self, call_id: CallId, error: Interrupted) -> CommandError:
+        SERIAL.pack_into(self._mark, SERIAL_AT, 0)  # it may have struck in the `finally` above
+        self.watchdog.disarm()
+        line = where(traceback.walk_tb(error.__traceback__))
+        seconds = self._settings.write_seconds_max
+        return self._convict(call_id, True, f"was interrupted after {seconds} s{line}")
+
+    # In a child
+
+    def _isolate(
+        self, calls: Sequence[list[Any]], place: int, failure: Callable[[str, BaseException], Any],
+        call_id: CallId, trial: Trial,
+    ) -> Result | None:  # fmt: skip
+        """Run a call in a child. Returns None if it has to run in this process after all."""
+        executor, seconds_max = self._executor, self._settings.write_seconds_max
+        try:
+            self._sandbox = self._sandbox or self._system.start_sandbox(
+                lambda words: executor.export(executor.run(words, failure)), calls, seconds_max
+            )
+        except OSError as error:
+            text = f"{call_id[0]} was not executed: it needs a separate process ({error.strerror})"
+            return executor.abort(TryAgain(text))
+        try:
+            exported = self._sandbox.run(place, trial.seconds)
+        except ChildProcessError as error:
+            self._close_sandbox()
+            return executor.abort(self._convict(call_id, False, f"crashed its process ({error})"))
+        except TimeoutError:
+            self._close_sandbox()
+            if not trial.is_final:
+                if not self.suspects.acquit_command(call_id[0]):
+                    return executor.abort(TryAgain(f"{call_id[0]} may hang, and was not executed"))
+                self.watchdog.begin(True, goes_on=True)  # its time starts over
+                return None
+            what = f"did not finish within {trial.seconds:g} s"
+            if trial.seconds < seconds_max:  # this must not prolong the shorter limit
+                why = "which is its limit for a while because an earlier call never ended"
+                return executor.abort(CommandError(f"{call_id[0]} {what}, {why}; nothing changed"))
+            return executor.abort(self._convict(call_id, True, what))
+        self.suspects.acquit(call_id)
+        return executor.adopt(exported)
+
+    def _close_sandbox(self) -> None:
+        if self._sandbox is not None:
+            self._sandbox.close()
+            self._sandbox = None
+
+    def _convict(self, call_id: CallId, is_endless: bool, what: str) -> CommandError:
+        """Record a verdict, and return the caller's error."""
+        is_new = call_id[0] not in self.suspects.guilty_commands()
+        self.suspects.convict(call_id, is_endless)
+        self.second_passed()
+        text = f"{call_id[0]} {what}; nothing changed"
+        if self._is_log_due() or is_new:
+            self._host.log_error(
+                f"{text}. For {GUILTY_COMMAND_SECONDS / 60:g} minutes, its calls run in a separate "
+                f"process{', with a shorter limit' if is_endless else ''}"
+            )
+        return CommandError(text)
+
+    def _is_log_due(self) -> bool:
+        now = self._system.monotonic()
+        is_due = now >= self._log_at
+        self._log_at = now + WARN_SECONDS if is_due else self._log_at
+        return is_due

@@ -1,0 +1,490 @@
+"""The leader's stage, which runs the machines' writes in a batch before it enters the log.
+
+    batch with calls ─► stage ─► the log ─► every node stores the changes, and one answers
+
+The stage adds each call's result, and proposes the batch under the session and number that it came
+with. Calls see the stored state plus the changes in flight. Nothing here is needed for safety: an
+entry names the state that it was computed from (`state.computed`), and if it is skipped, the stage
+runs its calls again.
+
+The leader may lack a command, or have other types for it, while a program is rolled out. It then
+*returns* the batch through the log and pauses, and the batch's own node computes it.
+
+Slow calls are computed in several time slices, and the node serves its clients in between. A slow
+timer also ends the round of timers: the others get no result, and are called again behind whatever
+has been waiting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable, Sequence
+from itertools import count
+from typing import Any, Final, Protocol, TypeAlias
+
+from msgspec.msgpack import encode
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.state import rules, ttl_pause
+from pyraft_fast._commands.state.computed import (
+    PART,
+    Result,
+    ResultHeader,
+    count_parts,
+    system_command,
+)
+from pyraft_fast._commands.words import integer
+from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
+from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
+from pyraft_fast._native._system import monotonic_ns
+from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.writes.calls import Calls, CallTally
+from pyraft_fast._server.writes.propose import Proposer
+from pyraft_fast.errors import SURELY_NOT, RaftException
+
+logger = logging.getLogger(__name__)
+
+SLICE_SECONDS: Final = 0.01  # of computing, before sockets are polled again
+BATCH_SLICE_SECONDS: Final = 0.1  # the same within a batch, where going on costs more
+BREAK_SECONDS: Final = 0.005  # after such a slice, so that reads can finish their round
+IN_FLIGHT_ITEMS_MAX: Final = 256  # no batch starts behind more changes, since calls look at them
+PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one at a time
+ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
+RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
+MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
+
+Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
+
+
+class StageOwner(Protocol):
+    """The shard, as its stage sees it."""
+
+    def may_compute(self) -> bool:
+        """Whether the data are whole and the cluster's time is known."""
+
+    def log_time_ms(self) -> int:
+        """The time that an entry would get now, or a little less."""
+
+    def submit(self, batch: Computed | Uncomputed) -> None:
+        """Pass a batch on to consensus."""
+
+    def monotonic(self) -> float:
+        """A clock in seconds that advances while calls run."""
+
+    def begin_calls(self, goes_on: bool) -> None:
+        """The program's code is about to run; with `goes_on`, for the rest of a batch."""
+
+    def run_call(
+        self, calls: list[list[Any]], place: int, failure: Callable[[str, BaseException], Any]
+    ) -> Result:
+        """Run one of a batch's calls; see `Executor.run`."""
+
+    def end_calls(self) -> None:
+        """The time slice is over."""
+
+
+class Staged(CallTally):
+    """A batch on the stage, and what it has come to."""
+
+    def __init__(self, batch: Uncomputed, misses: int = 0, took_ms: int = 0) -> None:
+        self.batch = batch
+        self.key: Key = batch.incarnation, batch.start, batch.batch
+        self.misses = misses  # how often an item expired before the entry was stamped
+        self.took_ms = took_ms
+        self.header: ResultHeader | None = None  # None if there is nothing to compute
+        self.entry: Computed | None = None  # None until it may be proposed
+        self.parts: list[bytes] = []
+        self.parts_sent = 0
+        self.changes: list[Any] = []
+        self.size = 0
+        self.numbers: dict[str, int] = {}  # that it uses up, by RAFT.ONCE session
+        self.is_barrier = False  # nothing can be computed until it is applied
+        self.skips_timers = False
+        self.progress: Progress | None = None  # while some of its calls have yet to run
+
+
+class Progress:
+    """The calls of a batch, and what those before `done` have come to."""
+
+    def __init__(self, calls: Calls, base: bytes, term: int, began: float) -> None:
+        self.positions = list(calls)
+        self.words = [call[0] for call in calls.values()]
+        self.onces = [call[1] for call in calls.values()]
+        self.done = 0
+        self.results: dict[int, Any] = {}  # by position, like `errors`
+        self.errors: dict[int, Any] = {}
+        self.base, self.term, self.began = base, term, began
+        self.now_ms = self.since_ms = self.until_ms = 0  # see `ResultHeader`
+
+    def limit(self, until_ms: int) -> None:
+        """The results hold only before this time, unless it is 0."""
+        if until_ms and not 0 < self.until_ms <= until_ms:
+            self.until_ms = until_ms
+
+
+class Stage:
+    """Batches that wait to be computed, and those in flight. Loop thread only."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
+        failures: dict[str, int], owner: StageOwner,
+    ) -> None:  # fmt: skip
+        self._host = host
+        self._loop = loop
+        self._applier = applier
+        self._results = applier.results
+        self._executor = applier.results.executor
+        self._reader = reader
+        self._proposer: Proposer = reader.proposer
+        self._owner = owner
+        self.failure: Callable[[str, BaseException], Any] = lambda name, error: BoundCommand(
+            name, str, 1, UNLIMITED, failures
+        ).failure(error)
+        self.soon = DeferredCall(loop, self.run)
+        self.is_busy = False
+        self._leads = False
+        self._queue: dict[Key, Staged] = {}
+        self._flight: deque[Staged] = deque()
+        self._serials = count()
+        self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
+        self._paused_until = 0.0
+        self._is_resting = False  # after slow calls
+        self._results.on_skipped = self._skipped
+        self._proposer.use_stage(self.send, self._executor.codes)
+
+    # Batches arrive
+
+    def send(self, start: int, number: int, count: int, code: int, payload: bytes) -> None:
+        """Take one of this node's batches to the leader's stage."""
+        batch = Uncomputed(self._applier.incarnation, start, number, count, code, payload)
+        if self._leads:
+            self.add(batch)
+        else:
+            self._owner.submit(batch)
+
+    def add(self, batch: Uncomputed) -> None:
+        """Queue a batch. If this node does not lead, its sender will try the next leader."""
+        if self._leads:
+            self._enqueue(Staged(batch))
+
+    def _enqueue(self, staged: Staged) -> None:
+        self._queue[staged.key] = staged
+        self.is_busy = True
+        self.soon()
+
+    def lead(self, leads: bool) -> None:
+        """Set whether consensus leads. Batches are sent again after each change."""
+        if leads != self._leads:
+            self._leads = leads
+            self._queue.clear()
+            self._drop_flight()
+        self.wake()
+
+    def wake(self) -> None:
+        """Look at the waiting batches again, if there are any."""
+        if self.is_busy:
+            self.soon()
+
+    def resend(self) -> None:
+        """Consensus may have refused entries. Duplicates do no harm."""
+        self._retire()
+        self._resumed_term = 0
+        for staged in self._flight:
+            staged.parts_sent = 0
+            if not staged.parts:
+                self._propose(staged)
+        self.soon()
+
+    def extend_pause(self) -> None:
+        """The node of a returned batch is still at work."""
+        self._paused_until = self._loop.time() + RETURNED_SECONDS
+
+    # Entries come back
+
+    def _ahead(self, staged: Staged) -> int:
+        """1 for a batch that is next in its session, and less for one that will never be."""
+        return self._applier.sessions.distance(*staged.key)
+
+    def _retire(self) -> None:
+        """Forget the entries that are applied, and start over if the rest cannot be."""
+        flight = self._flight
+        while flight and self._ahead(flight[0]) < 1:
+            header = flight.popleft().header
+            if header is not None:
+                self._results.own_errors.pop(header.id, None)
+        for staged in flight:
+            computed = staged.progress or staged.header
+            if computed is not None and computed.term:
+                if computed.base != self._results.state_id:
+                    self._start_over()
+                return
+
+    def _skipped(self, head: Header, header: ResultHeader | None) -> None:
+        """An entry has had no effect."""
+        key = head.incarnation, head.start, head.batch
+        is_own = key[:2] == (self._applier.incarnation, self._proposer.start)
+        if header is not None and not header.term:
+            found = self._proposer.returned(head.batch) if is_own and not self._leads else None
+            if found is not None and head.term == self._applier.term:
+                self._drop_flight()
+                self._enqueue(Staged(Uncomputed(*key, *found)))
+            return
+        for staged in self._flight:
+            ours = staged.header
+            if staged.key != key or self._ahead(staged) < 1:
+                continue
+            if ours is None or not ours.term or (header is not None and header.id == ours.id):
+                staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
+                self._start_over(key[:2] if self._ahead(staged) > 1 else None)
+                return
+
+    def _start_over(self, after_gap: tuple[int, int] | None = None) -> None:
+        """Queue all batches in flight again. Drop those of a session that lacks its next one."""
+        again = {
+            sent.key: Staged(sent.batch, sent.misses, sent.took_ms)
+            for sent in self._flight
+            if self._leads and sent.misses < MISSES_MAX
+        }
+        self._drop_flight()
+        waiting = sorted({**again, **self._queue}.values(), key=self._ahead)
+        if any(queued.key[:2] == after_gap and self._ahead(queued) == 1 for queued in waiting):
+            after_gap = None
+        self._queue = {queued.key: queued for queued in waiting if queued.key[:2] != after_gap}
+        self.soon()
+
+    def _drop_flight(self) -> None:
+        self._flight.clear()
+        self._results.own_errors.clear()
+
+    # Computing
+
+    def run(self) -> None:
+        """Compute and propose what can be, for at most a time slice."""
+        try:
+            if not self._is_resting and self._owner.may_compute():
+                self._run()
+        except Exception as error:  # the program's own exceptions are results
+            logger.error("computing a batch failed", exc_info=error)
+            self._host.fail(f"computing a batch failed: {error!r}", 1)
+
+    def _run(self) -> None:
+        self._retire()
+        flight, until = self._flight, self._owner.monotonic() + SLICE_SECONDS
+        if flight and flight[-1].progress is not None:
+            self._compute(flight[-1], flight[-1].progress)
+        elif flight and flight[-1].parts:
+            self._send_part(flight[-1])
+        while self._queue and self._has_room():
+            staged = next(iter(self._queue.values()))
+            is_known = self._ahead(staged) < 1 or staged.key in [sent.key for sent in flight]
+            if not (is_known or self._start(staged)):
+                break
+            del self._queue[staged.key]
+            if self._owner.monotonic() > until:
+                self.soon()
+                break
+        self.is_busy = bool(self._queue or flight)
+
+    def _has_room(self) -> bool:
+        flight = self._flight
+        if flight and (
+            flight[-1].is_barrier or sum([sent.size for sent in flight]) > IN_FLIGHT_ITEMS_MAX
+        ):
+            return False
+        if not ttl_pause.is_paused(self._host.store.databases):
+            return True
+        # Each entry moves the paused TTLs until an empty one comes. This node's may be behind us.
+        if self._resumed_term != self._applier.term:
+            self._resumed_term = self._applier.term
+            self._owner.submit(Computed(0, 0, 0, 0, 0, b""))
+        return False
+
+    def _start(self, staged: Staged) -> bool:
+        """Put a batch in flight. Returns False if it has to wait for those before it."""
+        batch, codes = staged.batch, self._executor.codes
+        commands = decode_record(seal(KIND_COMMANDS, 0, 0, 0, 0, 0, 0, batch.count, batch.payload))
+        calls: Calls = {}
+        staged.clear_tally()
+        for position, (offset, words) in enumerate(commands):
+            staged.tally(offset, words, codes, calls, position)
+        if staged.changes_meaning and self._flight:
+            return False
+        staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
+        is_own = batch.incarnation == self._applier.incarnation
+        if self._host.store.level < rules.COMPUTED_WRITES:
+            self._seal(staged, None, 0)
+        elif not is_own and batch.code != (staged.code or 1):
+            self._return(staged)
+        elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
+            ids = [sent.header.id for sent in self._flight if sent.header is not None]
+            base = ids[-1] if ids else self._results.state_id
+            staged.progress = Progress(calls, base, self._applier.term, self._owner.monotonic())
+            self._compute(staged, staged.progress)
+        else:
+            self._seal(staged, None, 0)
+        self._flight.append(staged)
+        return True
+
+    def _new_id(self) -> bytes:
+        return packb([self._applier.incarnation, self._proposer.start, next(self._serials)])
+
+    def _return(self, staged: Staged) -> None:
+        staged.is_barrier, staged.header = True, ResultHeader(self._new_id())
+        staged.entry = Computed(*staged.key, 1, 0, staged.header.encode())
+        self._propose(staged)
+        self.extend_pause()
+        self._loop.call_later(RETURNED_SECONDS, self._end_pause, staged)
+
+    def _end_pause(self, staged: Staged) -> None:
+        """Give up on a node that does not compute its batch. If it lives, it sends it again."""
+        if not (self._flight and self._flight[-1] is staged):
+            return
+        if self._loop.time() < self._paused_until:
+            self._loop.call_at(self._paused_until, self._end_pause, staged)
+            return
+        self._flight.pop()
+        self._queue = {
+            key: queued for key, queued in self._queue.items() if key[:2] != staged.key[:2]
+        }
+        self.soon()
+
+    def _compute(self, staged: Staged, progress: Progress) -> None:
+        """Run a batch's calls for a time slice. After the last, propose it with their results."""
+        store, reader = self._host.store, self._reader
+        now_ms = reader.read_queue.clock_ms
+        # Suppose the calls take 100 ms, and one of the items that they see expires every 10 ms.
+        # They can only succeed if they run for the time at which they will be done.
+        early_ms = staged.took_ms * 5 // 4 if staged.misses and not progress.done else 0
+        if self._leads:
+            now_ms = max(now_ms, self._owner.log_time_ms()) + early_ms
+        now_ms = progress.now_ms = max(now_ms, progress.now_ms)
+        earlier = [
+            changes for sent in self._flight if sent is not staged for changes in sent.changes
+        ]
+        with self._host.data_lock:
+            before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
+            self._owner.begin_calls(progress.done > 0)
+            self._executor.begin(earlier + staged.changes)
+            try:
+                self._run_calls(staged, progress)
+            finally:
+                is_timed, until_ms = self._executor.end()
+                self._owner.end_calls()
+                store.now_ms, reader.reading = before_ms, False
+        progress.limit(until_ms)
+        if is_timed:
+            progress.since_ms = now_ms
+        if progress.done == len(progress.words):
+            staged.progress = None
+            self._finish(staged, progress)
+
+    def _finish(self, staged: Staged, progress: Progress) -> None:
+        staged.took_ms = int((self._owner.monotonic() - progress.began) * 1000)
+        data = encode(progress.results)
+        staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
+        if len(staged.batch.payload) + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
+            staged.parts.append(b"")
+        header = ResultHeader(
+            self._new_id(), progress.base, progress.term, progress.since_ms, progress.until_ms,
+            len(staged.changes), len(staged.parts) - 1, staged.parts.pop(),
+        )  # fmt: skip
+        if progress.errors:
+            self._results.own_errors[header.id] = progress.errors
+        is_early = staged.misses and self._leads
+        self._seal(staged, header, progress.now_ms - self._owner.log_time_ms() if is_early else 0)
+
+    def _run_calls(self, staged: Staged, progress: Progress) -> None:
+        stopwatch, until = self._reader.stopwatch, self._owner.monotonic() + BATCH_SLICE_SECONDS
+        while progress.done < len(progress.words):
+            place = progress.done
+            progress.done += 1
+            words, once = progress.words[place], progress.onces[place]
+            if once is not None and not self._is_first(staged, once):
+                continue
+            if staged.skips_timers and self._executor.is_timer(words):
+                continue
+            began_ns = monotonic_ns()
+            data, changes, size, answer = self._owner.run_call(progress.words, place, self.failure)
+            if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
+                stopwatch.on_slow(took_ns, once or words, None)
+            progress.results[progress.positions[place]] = len(staged.changes), data
+            if changes:
+                staged.changes.append(changes)
+                staged.size += size
+            if isinstance(answer, RaftException):
+                progress.errors[progress.positions[place]] = answer
+            if once is not None:
+                progress.limit(integer(once[3]) + 1)
+                if not isinstance(answer, (Wait, *SURELY_NOT)):
+                    staged.numbers[str(once[1])] = integer(once[2])
+            if self._owner.monotonic() > until:  # so also after every interrupted call
+                self._rest(staged, self._executor.is_timer(words))
+                return
+
+    def _rest(self, staged: Staged, was_timer: bool) -> None:
+        """Let the node do its other work after slow calls."""
+        staged.is_barrier = self._is_resting = True  # later batches must see the extended leases
+        self._loop.call_later(BREAK_SECONDS, self._end_rest)
+        for pending in (staged, *self._queue.values()) if was_timer else ():
+            pending.skips_timers = True
+
+    def _end_rest(self) -> None:
+        self._is_resting = False
+        self.run()
+
+    def _is_first(self, staged: Staged, once: Sequence[object]) -> bool:
+        """Whether RAFT.ONCE will run its write, rather than refuse it or repeat its answer."""
+        try:
+            if self._host.store.databases.once.admit(once) is not None:
+                return False
+        except RaftException:
+            return False
+        session, number = str(once[1]), integer(once[2])
+        return all(sent.numbers.get(session, 0) < number for sent in (*self._flight, staged))
+
+    # Proposing
+
+    def _seal(self, staged: Staged, header: ResultHeader | None, wait_ms: int) -> None:
+        """Make the entry, and propose it after `wait_ms` or after its parts."""
+        batch, staged.header = staged.batch, header
+        if header is None:
+            entry = Computed(*staged.key, batch.count, 0, batch.payload)
+        else:
+            payload = header.encode() + batch.payload
+            entry = Computed(*staged.key, batch.count + 1, header.since_ms, payload)
+        staged.is_barrier |= wait_ms > 0 or bool(staged.parts)
+        if wait_ms > 0:
+            self._loop.call_later(wait_ms / 1000, self._release, staged, entry)
+        else:
+            self._release(staged, entry)
+
+    def _release(self, staged: Staged, entry: Computed) -> None:
+        staged.entry = entry
+        if staged.parts:
+            self.soon()
+        else:
+            self._propose(staged)
+
+    def _send_part(self, staged: Staged) -> None:
+        """Propose the next piece of long results when the one before it is applied."""
+        if staged.header is None or staged.entry is None:
+            return
+        stored = count_parts(self._host.store, staged.header.id)
+        if stored >= staged.parts_sent:
+            staged.parts_sent = stored + 1
+            if stored == len(staged.parts):
+                self._propose(staged)
+            else:
+                command = system_command([PART, staged.header.id, stored, staged.parts[stored]])
+                self._owner.submit(Computed(0, 0, 0, 1, 0, command))
+
+    def _propose(self, staged: Staged) -> None:
+        if staged.entry is not None:
+            self._owner.submit(staged.entry)

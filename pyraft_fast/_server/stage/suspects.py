@@ -1,0 +1,187 @@
+"""The calls that may have cost a node, and that run in a forked child from then on.
+
+    suspect   It was running when its node died, or lost the leadership. `kill -9` hits innocent
+              calls too, so it is forgotten as soon as it has passed in a child.
+    guilty    It has crashed that child too, or has reached the time limit. Nodes tell each other
+              of these every second, so a restart forgets none.
+
+The same call is isolated for a day. For a shorter time, so are all calls of its command, because
+callers often come back with other arguments. This module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, NamedTuple, TypeAlias
+
+from pyraft_fast._ipc.call_mark import RunningCall
+from pyraft_fast._native._entry import unpackb
+from pyraft_fast._serialization import convert, packb
+
+CALL_SECONDS: Final = 86_400.0
+SUSPECT_COMMAND_SECONDS: Final = 10.0
+SUSPECT_COMMAND_CALLS: Final = 100  # that must pass too, or a rare command would go untried
+GUILTY_COMMAND_SECONDS: Final = 600.0
+ENDLESS_LIMIT_SECONDS: Final = 1.0  # for the command of a call that has reached the limit
+QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see `Trial`
+QUICK_MS_MAX: Final = 500
+REPORT_SECONDS_MAX: Final = 1.0  # a running call is reported ten times as often
+SUSPECTS_MAX: Final = 100  # then the oldest is forgotten
+KIND: Final = "guilty"
+PREFIX: Final = packb([KIND, 0, 0])[:-1]
+
+CallId: TypeAlias = tuple[str, int]  # a command, and the checksum of its arguments
+
+
+class Trial(NamedTuple):
+    """How long a call may run in a child.
+
+    A child has no other threads, so a write that waits for a thread pool hangs only there. If a
+    quick suspect takes too long, that proves nothing (`is_final` is False).
+    """
+
+    seconds: float
+    is_final: bool
+
+
+@dataclass
+class Suspect:
+    """Times are on the monotonic clock."""
+
+    since: float
+    is_guilty: bool = False
+    is_endless: bool = False
+    is_slow: bool = False
+    trials_left: int = 0  # calls of its command
+    nid: str = ""  # the node that is still running it, as far as we know
+    term: int = -1  # in which that node began; the call is harmless until the next one
+
+    def covers_command(self, now: float) -> bool:
+        is_long = self.is_guilty or self.trials_left > 0
+        return now < self.since + (GUILTY_COMMAND_SECONDS if is_long else SUSPECT_COMMAND_SECONDS)
+
+
+class Suspects:
+    """`term` gives the current Raft term."""
+
+    def __init__(self, monotonic: Callable[[], float], term: Callable[[], int]) -> None:
+        self._monotonic, self._term = monotonic, term
+        self.known: dict[CallId, Suspect] = {}
+
+    def report(self, nid: str, call: RunningCall) -> None:
+        """Take note of what a node is running, or was running when it died."""
+        self._forget(lambda _, one: one.nid == nid)
+        call_id, known = call[:2], self.known.get(call[:2])
+        if not call.command or (known is not None and known.is_guilty):
+            return
+        if call.ran_ms >= call.limit_ms:
+            self.convict(call_id, is_endless=True)
+            return
+        suspect = Suspect(self._monotonic(), is_slow=call.ran_ms > QUICK_MS_MAX)
+        if not call.has_crashed:
+            suspect.nid, suspect.term = nid, call.term
+        elif not suspect.is_slow:
+            suspect.trials_left = SUSPECT_COMMAND_CALLS
+        self._add(call_id, suspect)
+
+    def convict(self, call_id: CallId, is_endless: bool, age_seconds: float = 0.0) -> None:
+        """Record a verdict, unless a newer one is known."""
+        known, since = self.known.get(call_id), self._monotonic() - age_seconds
+        # A verdict gets a little younger each time that a note carries it.
+        if known is None or not known.is_guilty or since > known.since + SUSPECT_COMMAND_SECONDS:
+            self._add(call_id, Suspect(since, True, is_endless, True))
+
+    def acquit(self, call_id: CallId) -> None:
+        """This very call has passed."""
+        for other, suspect in self.known.items():
+            suspect.trials_left -= other[0] == call_id[0]
+        self._forget(lambda other, one: other == call_id and not one.is_guilty)
+
+    def acquit_command(self, command: str) -> bool:
+        """Its calls cannot be tried in a child.
+
+        Returns False, once, if another node was still running one. News of that may be waiting.
+        """
+        running = [
+            suspect for other, suspect in self.known.items() if other[0] == command and suspect.nid
+        ]
+        for suspect in running:
+            suspect.nid = ""
+        if not running:
+            self._forget(lambda other, one: other[0] == command and not one.is_guilty)
+        return not running
+
+    def trial_of(self, call_id: CallId, seconds_max: float) -> Trial | None:
+        """None if a call may run in this process."""
+        now, term = self._monotonic(), self._term()
+        found = [
+            suspect for other, suspect in self.known.items()
+            if other[0] == call_id[0] and suspect.term < term
+            and (other == call_id or suspect.covers_command(now))
+        ]  # fmt: skip
+        if any(suspect.is_endless and suspect.covers_command(now) for suspect in found):
+            return Trial(ENDLESS_LIMIT_SECONDS, True)
+        if any(suspect.is_slow for suspect in found) or (
+            found and seconds_max <= QUICK_LIMIT_SECONDS
+        ):
+            return Trial(seconds_max, True)
+        return Trial(QUICK_LIMIT_SECONDS, False) if found else None
+
+    def guilty_commands(self) -> list[str]:
+        """The commands whose calls are all isolated now."""
+        now, known = self._monotonic(), [*self.known.items()]  # any thread may ask
+        return sorted(
+            {
+                call[0]
+                for call, suspect in known
+                if suspect.is_guilty and suspect.covers_command(now)
+            }
+        )
+
+    def slow_call_on(self, nid: str) -> str:
+        """The command that a node has been running for a while, according to its last report."""
+        now, known = self._monotonic(), [*self.known.items()]
+        for (command, _), suspect in known:
+            if (
+                suspect.nid == nid != ""
+                and suspect.is_slow
+                and now - suspect.since < REPORT_SECONDS_MAX
+            ):
+                return command
+        return ""
+
+    def last_verdict(self) -> tuple[CallId, Suspect] | None:
+        """The guilty call that has failed most recently."""
+        guilty = [pair for pair in self.known.items() if pair[1].is_guilty]
+        return max(guilty, key=lambda pair: pair[1].since, default=None)
+
+    def note(self) -> bytes | None:
+        """Forget what is too old, and encode the verdicts for other nodes, if there are any."""
+        now = self._monotonic()
+        self._forget(lambda _, one: now - one.since > CALL_SECONDS)
+        verdicts = [
+            [*call_id, suspect.is_endless, now - suspect.since]
+            for call_id, suspect in self.known.items()
+            if suspect.is_guilty
+        ]
+        return packb([KIND, 0, verdicts]) if verdicts else None
+
+    def receive(self, note: bytes) -> bool:
+        """Adopt another node's verdicts. False for another kind of note. Raises ProtocolError."""
+        if not note.startswith(PREFIX):
+            return False
+        verdicts = convert(unpackb(note)[2], list[tuple[str, int, bool, float]], "a note on calls")
+        for command, checksum, is_endless, age_seconds in verdicts:
+            self.convict((command, checksum), is_endless, age_seconds)
+        return True
+
+    def _add(self, call_id: CallId, suspect: Suspect) -> None:
+        self.known[call_id] = suspect
+        if len(self.known) > SUSPECTS_MAX:
+            del self.known[min(self.known, key=lambda one: self.known[one].since)]
+
+    def _forget(self, is_over: Callable[[CallId, Suspect], bool]) -> None:
+        self.known = {
+            call: suspect for call, suspect in self.known.items() if not is_over(call, suspect)
+        }

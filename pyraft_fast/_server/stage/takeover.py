@@ -1,0 +1,97 @@
+"""Replaces a leader whose serving process hangs, since machines' writes have to pass it.
+
+A follower whose batch makes no progress for 0.3 s sends the leader a note. If 0.6 s more pass
+without a reply, it asks for the leadership. While a write is merely slow, its node's `watchdog`
+keeps sending notes, so the write is not started elsewhere and its caller does not time out.
+
+The next leader runs the call that was in progress in a child process (`suspects`). In case it has
+not heard of that call, nodes are more patient after a takeover, and a batch whose callers have
+timed out is never run again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._serialization import packb
+from pyraft_fast._server.cluster.availability import Availability
+from pyraft_fast._server.cluster.events import Events
+from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.host import Host
+from pyraft_fast._server.link.link import Link
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._server.writes.propose import Proposer
+
+# Sweeps are counted instead of seconds, so that this node's own pauses blame nobody else.
+PROBE_SWEEPS: Final = 6
+TAKEOVER_SWEEPS: Final = 18
+RESEND_SWEEPS: Final = 24  # without progress at a leader that replies; doubled each time
+WARY_SECONDS: Final = 5.0  # after a takeover, in which the next one takes three times as long
+PROBE, ALIVE, BUSY, TAKEOVER = NOTES = [packb(["stage", 0, number]) for number in range(4)]
+
+
+class Takeover:
+    """Watches the leader, and answers the nodes that watch this one."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, proposer: Proposer, link: Link,
+        roles: Roles, availability: Availability, versions: Versions, events: Events,
+    ) -> None:  # fmt: skip
+        self._host, self._loop = host, loop
+        self._proposer, self._link, self._roles = proposer, link, roles
+        self._availability, self._versions, self._events = availability, versions, events
+        self.on_busy: Callable[[], None] = lambda: None  # another node is computing
+        self._watched = (0, 0)  # the term, and the oldest pending batch
+        self._silent = self._stuck = 0  # sweeps
+        self._resend_at = RESEND_SWEEPS
+        self._wary_until = 0.0
+        self._asked_term = 0
+
+    def sweep(self) -> None:
+        """Check on this node's batches. Call it regularly while any are pending."""
+        role = self._roles.current
+        watched = role.term, self._proposer.oldest_staged
+        if watched != self._watched or not (watched[1] and role.serving):
+            self._watched, self._silent, self._stuck, self._resend_at = watched, 0, 0, RESEND_SWEEPS
+            return
+        self._stuck += 1
+        if self._stuck == self._resend_at:
+            self._resend_at *= 2
+            self._proposer.resend()
+        # A leader that hung before this node started has never reported its level.
+        level = max(self._versions.level_of(role.leader_nid), self._host.store.level)
+        if level < rules.COMPUTED_WRITES:
+            return
+        self._silent += 1
+        if self._silent % PROBE_SWEEPS == 0:
+            self._link.send_note(role.leader_nid, PROBE)
+        if self._silent >= TAKEOVER_SWEEPS * (3 if self._loop.time() < self._wary_until else 1):
+            self._silent, self._wary_until = 0, self._loop.time() + WARY_SECONDS
+            self._link.send_note("", TAKEOVER)
+            self._take_over(role)
+
+    def _take_over(self, role: RoleStatus) -> None:
+        text = f"node {role.leader_nid} leads but does not run writes; asking it to hand over"
+        self._host.log_warn(text)
+        self._events.note(text)
+        # If asking for this node has not helped, as when its queue is full, any other may lead.
+        is_first, self._asked_term = role.term != self._asked_term, role.term
+        self._link.transfer(self._host.nid if role.role == "follower" and is_first else "")
+
+    def receive(self, nid: str, note: bytes) -> bool:
+        """Handle a note from another node. Returns False if it is about something else."""
+        if note == PROBE and self._availability.may_compute():  # not while it loads a snapshot
+            self._link.send_note(nid, ALIVE)
+        elif note == TAKEOVER:
+            self._wary_until = self._loop.time() + WARY_SECONDS
+        elif note == BUSY:
+            self._silent = self._stuck = 0
+            self._proposer.restart_timeouts()
+            self.on_busy()
+        elif note == ALIVE and nid == self._roles.current.leader_nid:
+            self._silent = 0
+        return note in NOTES

@@ -1,0 +1,119 @@
+"""Calls the timers of machines when they are due; see `machines._classes.timers`.
+
+The leader does that. Another node steps in if the same timer stays overdue, as it does when the
+leader's program is too old to have it. Nothing here is needed for safety: a call for a timer that
+has run already changes nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._commands.upgrades import MachineVersions
+from pyraft_fast._commands.words import Words
+from pyraft_fast._server.host import Host
+from pyraft_fast.errors import Unavailable, printable
+from pyraft_fast.future import Future
+
+BATCH_TIMERS_MAX: Final = 200  # of one field at a time, so that clients get their turn
+RETRY_SECONDS: Final = 0.05  # after a call that had no effect
+WARN_SECONDS: Final = 10.0  # between warnings about failed timers
+OVERDUE_MS: Final = 1000  # before a follower takes note of a timer
+ERROR_LENGTH_MAX: Final = 500
+
+
+class TimerDriver:
+    """`submit` runs a command, and `log_time_ms` is the log's clock. Loop thread only."""
+
+    def __init__(
+        self, host: Host, loop: asyncio.AbstractEventLoop, machines: MachineVersions,
+        submit: Callable[[list[Any], Future], object], log_time_ms: Callable[[], int],
+    ) -> None:  # fmt: skip
+        self._host = host
+        self._loop = loop
+        self._machines = machines
+        self._submit = submit
+        self._log_time_ms = log_time_ms
+        self._leads = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_soon = False  # it runs in the next turn
+        self._unanswered = 0
+        self._is_stuck = False  # a call of the current batch had no effect
+        self._overdue: set[tuple[Any, ...]] = set()  # as a follower saw it a second ago
+        self._warned: set[str] = set()
+        self._warn_at = 0.0
+        self.counts: list[dict[str, Any]] = []  # for INFO, at most a second old
+        machines.watch_timers(self._changed)
+
+    def lead(self, leads: bool) -> None:
+        """Set whether this node leads."""
+        if leads != self._leads:
+            self._leads = leads
+            self._check_in(0 if leads else None)
+
+    def second_passed(self, is_serving: bool) -> None:
+        """Warn about timers that cannot run, and look for those that nobody has run."""
+        with self._host.data_lock:
+            orphans = self._machines.orphaned_timers()
+            self.counts = self._machines.timer_counts()
+        for name in orphans.keys() - self._warned:
+            self._host.log_warn(orphans[name])
+        self._warned = {*orphans}
+        if self._leads:
+            self._changed()  # the data may have been replaced, or their index completed
+        elif is_serving and not self._unanswered:
+            due = self._look(OVERDUE_MS)[0]
+            before, self._overdue = self._overdue, {tuple(timer) for timer in due}
+            self._fire([timer for timer in due if tuple(timer) in before])
+
+    def _changed(self) -> None:
+        if self._leads and not (self._unanswered or self._is_soon):
+            self._check_in(0)
+
+    def _check_in(self, seconds: float | None) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._is_soon = seconds == 0
+        self._timer = None if seconds is None else self._loop.call_later(seconds, self._check)
+
+    def _look(self, late_ms: int) -> tuple[list[list[object]], float | None]:
+        """The calls that are this much overdue, and the seconds until the next one is."""
+        now_ms = self._log_time_ms() + self._host.store.shift_ms - late_ms
+        with self._host.data_lock:
+            calls = self._machines.earliest_timers(now_ms, BATCH_TIMERS_MAX)
+        waits = [(call[2] - now_ms) / 1000 for call in calls if call[2] > now_ms]
+        return [call for call in calls if call[2] <= now_ms], min(waits, default=None)
+
+    def _check(self) -> None:
+        self._is_soon = False
+        if not self._unanswered:
+            due, seconds = self._look(0)
+            self._check_in(None if due else seconds)
+            self._fire(due)
+
+    def _fire(self, calls: list[list[object]]) -> None:
+        self._unanswered += len(calls)
+        for words in calls:
+            answer = Future(words)
+            answer.add_done_callback(partial(self._loop.call_soon, partial(self._answered, words)))
+            self._submit([*words], answer)
+
+    def _answered(self, words: Words, answer: Future) -> None:
+        error, is_attempt = answer.value, not any(words[3:4])
+        if isinstance(error, Exception) and not isinstance(error, Unavailable) and is_attempt:
+            # Its write was undone, so a second one has to record the failure.
+            text = str(error).removeprefix(f"handler {words[0]!r} failed: ")
+            text = printable(text[:ERROR_LENGTH_MAX]) or type(error).__name__
+            self._fire([[*words[:3], text, *words[4:]]])
+            if self._loop.time() >= self._warn_at:
+                self._warn_at = self._loop.time() + WARN_SECONDS
+                self._host.log_warn(f"{words[0]}[{words[1]!r:.100}] failed, and is kept: {text}")
+        elif answer.value != 1:
+            self._is_stuck = True
+        self._unanswered -= 1
+        if not self._unanswered:
+            pause, self._is_stuck = RETRY_SECONDS * self._is_stuck, False
+            self._check_in(pause if self._leads else None)

@@ -1,0 +1,1 @@
+"""Gathers writes into batches, and proposes them."""

@@ -1,0 +1,31 @@
+cimport cython
+
+from pyraft_fast._server.writes.calls cimport CallTally
+
+
+cdef class OpenBatch(CallTally):
+    cdef public object commands
+    cdef public list ops
+    cdef public Py_ssize_t nbytes
+    cdef public double born
+
+    cdef reset(self)
+
+
+@cython.final
+cdef class SentBatch:
+    cdef public long long code
+    cdef public unsigned long long number
+    cdef public Py_ssize_t count
+    cdef public Py_ssize_t nbytes
+    cdef public list ops
+    cdef public double deadline
+    cdef list parts
+
+    cdef add(self, Py_ssize_t count, bytes payload, list ops)
+
+
+@cython.locals(sent=SentBatch)
+cpdef SentBatch sent_batch(
+    unsigned long long number, double deadline, Py_ssize_t count, bytes payload, list ops
+)

@@ -1,0 +1,91 @@
+cimport cython
+
+from pyraft_fast._native._entry cimport add_command
+from pyraft_fast._native._queues cimport Queue
+from pyraft_fast._native._system cimport monotonic_ns
+from pyraft_fast._server.writes.batches cimport OpenBatch, SentBatch, sent_batch
+from pyraft_fast._server.bounds cimport Bounds
+from pyraft_fast._server.dispatch.origin cimport Origin
+from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
+from pyraft_fast._server.dispatch.command_stats cimport CommandStats, Times
+
+cdef Bounds bounds
+cdef Py_ssize_t BATCH_CALLS_MAX, TIMED_ONE_IN
+
+
+cdef class Proposer:
+    cdef public object _loop, _time
+    cdef public object _sink
+    cdef public list dirty
+    cdef public object _resume
+    cdef public object _arm
+    cdef public Py_ssize_t batches_max
+    cdef public Py_ssize_t bytes_max
+    cdef public Py_ssize_t unsent_max
+    cdef public unsigned long long start
+    cdef public bint serving
+    cdef public bint full
+    cdef public OpenBatch open
+    cdef public long long serial
+    cdef public Queue _unsent, _sent
+    cdef OpenBatch _spare
+    cdef public SentBatch _growing
+    cdef public Py_ssize_t _unsent_bytes
+    cdef public Py_ssize_t _sent_bytes
+    cdef public unsigned long long _next_number
+    cdef public bint _turn_scheduled
+    cdef public Py_ssize_t _seen
+    cdef public Py_ssize_t _still
+    cdef public CommandStats refused
+    cdef public Times commits
+    cdef public unsigned long long _timed
+    cdef public long long _timed_ns
+    cdef public object _resent_after
+    cdef object _shortcut
+    cdef bint _was_lone
+    cdef readonly bint is_delegated
+    cdef object _direct_lock
+    cdef object _stage
+    cdef dict _codes
+    cdef unsigned long long _staged_number
+    cdef unsigned long long _returned_number
+
+    cpdef write(self, Origin origin, words, long long offset)
+    @cython.locals(name=str)
+    cdef _note_calls(self, OpenBatch batch, offset, words)
+    cdef _enter(self, Origin origin, OpenBatch batch, Py_ssize_t writes)
+    @cython.locals(most=Py_ssize_t, is_long=cython.bint)
+    cdef _close_full(self, OpenBatch batch)
+    cpdef Py_ssize_t piggybacks_left(self, Origin origin) except? -1
+    cpdef bint may_piggyback(self, Origin origin) except -1
+    cpdef piggyback(self, Origin origin, row, words)
+    @cython.locals(row=BoundCommand, writes=list, nbytes=Py_ssize_t)
+    cpdef write_together(self, Origin origin, Origin sender, list commands)
+    cdef _first(self, OpenBatch batch)
+    cdef _schedule(self)
+    @cython.locals(is_free=bint)
+    cpdef bint take_turn(self) except -1
+    cpdef end_turn(self)
+    @cython.locals(count=Py_ssize_t)
+    cdef bint _joins(self, OpenBatch batch, SentBatch sent) except -1
+    @cython.locals(count=Py_ssize_t)
+    cdef bint _may_grow(self, OpenBatch batch) except -1
+    @cython.locals(under_way=Py_ssize_t)
+    cdef bint _has_space(self, OpenBatch batch) except -1
+    cdef _close(self)
+    cdef OpenBatch _fresh(self)
+    cdef _send_unsent(self)
+    @cython.locals(batch=OpenBatch)
+    cdef OpenBatch _next_unsent(self)
+    cdef _relieve(self)
+    @cython.locals(count=Py_ssize_t, deadline=double, payload=bytes)
+    cdef _send(self, OpenBatch batch)
+    cdef bint _propose(self, SentBatch batch) except -1
+    cdef _keep(self, SentBatch sent)
+    cpdef delegate(self)
+    cpdef reclaim(self)
+    @cython.locals(sent=SentBatch, payload=bytes)
+    cpdef bint send_direct(self, Origin origin, words, double now) except -1
+    cpdef list applied(self, unsigned long long number)
+    @cython.locals(batch=SentBatch)
+    cdef SentBatch _next_sent(self)

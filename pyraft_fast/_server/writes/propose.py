@@ -1,0 +1,691 @@
+"""Gathers writes into batches, sends them to consensus, and keeps them until they are applied.
+
+It does not know whether this node leads, because consensus forwards batches itself. A batch with
+calls to machines goes to the leader's `stage` first. So do all batches behind it, or they would
+overtake it.
+
+A client's error depends on whether its batch got a number. If not, the write surely did not happen
+(CLUSTERDOWN). If so, it may happen now or later (UNCERTAIN). Such a batch is still resent, because
+the log accepts a session only without gaps.
+
+While the program sends one write at a time, the idle proposer is *delegated* to its threads. One of
+them may then send the next batch itself, which saves waking the serving thread. The loop takes the
+proposer back before it touches the session.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Iterable
+from itertools import islice
+from typing import Any, Final, NamedTuple, Protocol
+
+from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
+from pyraft_fast._commands.words import Words
+from pyraft_fast._limits import (
+    ANSWER_SECONDS_MAX,
+    LEADERLESS_SECONDS_MAX,
+    PENDING_BATCHES_MAX,
+    PENDING_BYTES_MAX,
+)
+from pyraft_fast._native._entry import Batch, add_command
+from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
+from pyraft_fast._native._queues import Queue
+from pyraft_fast._native._system import monotonic_ns
+from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.dispatch.bound_command import BoundCommand
+from pyraft_fast._server.dispatch.command_stats import CommandStats, Times
+from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.reads.rounds import ReadGroup
+from pyraft_fast._server.writes.batches import (
+    OpenBatch,
+    Ops,
+    PiggybackedRead,
+    SentBatch,
+    sent_batch,
+)
+from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
+
+SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
+ANSWER_SECONDS: Final = ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
+LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
+GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
+STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
+GROW_SECONDS_MAX: Final = 0.002  # how long a batch may grow while consensus is busy
+UNSENT_BATCHES_MAX: Final = PENDING_BATCHES_MAX
+BATCH_CALLS_MAX: Final = 64  # to machines; if one item that they saw expires, all run again
+TIMED_ONE_IN: Final = 8  # batches; a power of two
+
+
+def timeout_clock(now: float, serving: bool) -> float:
+    """The time to compare deadlines with. Without a leader, commands time out earlier."""
+    return now if serving else now + (1 - LEADERLESS_SHARE) * ANSWER_SECONDS
+
+
+class ProposalSink(Protocol):
+    """The part of consensus that accepts batches."""
+
+    def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
+        """Send a batch, and return whether `add` can extend it. RESEND or a gap reports a loss."""
+
+    def add(self, count: int, payload: bytes) -> bool:
+        """Extend the last batch. Returns False if it has been taken or has no room."""
+
+    def is_behind(self) -> bool:
+        """Whether consensus has yet to read something that was sent."""
+
+
+class Shortcut(NamedTuple):
+    """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
+
+    Neither runs Python code, so no signal handler can interrupt the compiled `send_direct`.
+    """
+
+    put: Callable[[int, int, int, bytes], int]
+    wake: Callable[[], None]
+
+
+class Proposer:
+    """Open, unsent and sent batches of this node. Loop thread only, except for `send_direct`."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        dirty: list[Origin],
+        resume: Callable[[], None],
+        arm: Callable[[], None],
+    ) -> None:
+        self._loop, self._time = loop, loop.time
+        self._sink: Any = None  # ProposalSink; None without consensus
+        self.dirty = dirty
+        self._resume = resume  # called when `full` has become false again
+        self._arm = arm  # schedules `sweep`
+        self.batches_max = PENDING_BATCHES_MAX  # sent and not applied
+        self.bytes_max = PENDING_BYTES_MAX  # of these
+        self.unsent_max = UNSENT_BATCHES_MAX
+        self.start = 0  # number of this serving session; 0: consensus is not there
+        self.serving = False  # whether a leader is known, so that sending makes sense
+        self.full = False  # back-pressure: connections must not add writes
+        self.open = OpenBatch(0.0)
+        self.serial = 0  # of the open batch
+        self._spare: OpenBatch | None = None  # one that was sent, and keeps its buffer
+        self._unsent: Queue[OpenBatch] = Queue()
+        self._sent: Queue[SentBatch] = Queue()
+        self._growing: SentBatch | None = None  # the last sent batch, while it can grow
+        self._unsent_bytes = self._sent_bytes = 0
+        self._next_number = 1
+        self._turn_scheduled = False
+        self._seen = 0  # commands in the open batch when it was last left open
+        self._still = 0  # turns since then that brought it none
+        self.refused = CommandStats()  # writes that failed without reaching their handler
+        self.commits = Times()  # from sending a batch to applying it here; one is timed at a time
+        self._timed = 0  # its number
+        self._timed_ns = 0  # when it left
+        self._resent_after = -1  # last applied number when everything was re-sent for a gap
+        self._shortcut: Shortcut | None = None
+        self._was_lone = False  # the batch that was applied last had a single command
+        self.is_delegated = False
+        self._direct_lock = threading.Lock()  # held to send directly, and to end the delegation
+        self._stage: Callable[[int, int, int, int, bytes], None] | None = None
+        self._codes: dict[str, int] = {}  # of the machines' writes
+        self._staged_number = 0  # of the newest pending batch that needs the stage
+        self._returned_number = 0  # of the newest batch that this node had to compute itself
+
+    def use_stage(
+        self, send: Callable[[int, int, int, int, bytes], None], codes: dict[str, int]
+    ) -> None:
+        """Send batches with any of these writes through `Stage.send`."""
+        self._stage, self._codes = send, codes
+
+    # Adding commands
+
+    def write(self, origin: Origin, words: Words, offset: int) -> None:
+        """Put a write into the open batch; raises CommandError when it cannot be encoded."""
+        if origin.noop_writes:
+            self.propose_queued(origin)
+        batch = self.open
+        batch.nbytes = add_command(batch.commands, words, offset)
+        self._enter(origin, batch, 1)
+        batch.ops.append(origin)
+        if self._codes:
+            self._note_calls(batch, offset, words)
+        self._close_full(batch)
+
+    def _note_calls(self, batch: OpenBatch, offset: int, words: Words) -> None:
+        """Record what a command needs from the stage."""
+        name = words[0]
+        if "." in name or offset == SYSTEM_OFFSET:
+            batch.tally(offset, words, self._codes, None, 0)
+            if batch.has_watched_call:
+                batch.calls += BATCH_CALLS_MAX  # it has to be the last one
+
+    def follow(self, origin: Origin) -> None:
+        """Piggyback the next read of `origin`, so that it sees all writes proposed here so far."""
+        if not origin.reads.size:
+            self._enter(origin, self.open, 0)
+
+    def _enter(self, origin: Origin, batch: OpenBatch, writes: int) -> None:
+        """Join the open batch, and bring along the reads that `origin` sent earlier."""
+        if not batch.ops:
+            self._first(batch)
+        origin.wrote(self.serial, writes)
+        if origin.reads.size:
+            for group, row, words in origin.withdraw_reads():
+                self._counts_from(batch, origin, group)
+                self.piggyback(origin, row, words)
+
+    def _close_full(self, batch: OpenBatch) -> None:
+        most = bounds.batch_commands_max
+        is_long = len(batch.ops) >= most and len(batch.commands) >= most  # the first is cheaper
+        if is_long or batch.nbytes >= bounds.batch_bytes_soft or batch.calls >= BATCH_CALLS_MAX:
+            self._close()
+            self._send_unsent()
+
+    def piggybacks_left(self, origin: Origin) -> int:
+        """How many more reads of `origin` may piggyback.
+
+        Back-pressure cannot delay their answers.
+        """
+        taken = origin.piggybacks if origin.batch_serial == self.serial else 0
+        return max(0, bounds.batch_reads_max - taken)  # a transaction may overshoot
+
+    def may_piggyback(self, origin: Origin) -> bool:
+        """Whether the next read of an origin goes along with its write in the open batch."""
+        return origin.batch_serial == self.serial and origin.piggybacks < bounds.batch_reads_max
+
+    def piggyback(self, origin: Origin, row: BoundCommand, words: Words) -> None:
+        """Let a read piggyback on the open batch, behind the write of its origin there."""
+        self.open.ops.append(PiggybackedRead(origin, row, words))
+        origin.piggybacked(row)
+
+    def write_together(
+        self, origin: Origin, sender: Origin, commands: list[tuple[BoundCommand, list[str]]]
+    ) -> None:
+        """Put writes and reads into one batch, with nothing between them.
+
+        `origin` gets their answers. Among the other commands of `sender`, they count as one write.
+        Raises CommandError, and proposes none of them, if they do not fit.
+        """
+        if sender.noop_writes:
+            self.propose_queued(sender)
+        writes = []
+        for row, words in commands:
+            if row.write:
+                writes.append((row.offset, words))
+        try:
+            nbytes = self.open.commands.add_all(writes)
+        except CommandError:
+            if not self.open.ops:
+                raise
+            self._close()  # they may fit into one of their own
+            nbytes = self.open.commands.add_all(writes)
+        batch = self.open
+        batch.nbytes = nbytes
+        self._enter(sender, batch, 1)
+        sender.count_piggybacks(len(commands) - len(writes))
+        for offset, words in writes if self._codes else ():
+            self._note_calls(batch, offset, words)
+        for row, words in commands:
+            batch.ops.append(origin if row.write else PiggybackedRead(origin, row, words))
+        origin.expect(len(commands))
+        self._close_full(batch)
+
+    def write_ahead(self, words: Words, offset: int) -> None:
+        """Queue a write ahead of all unsent ones. Its answer is dropped."""
+        batch, origin = OpenBatch(self._time()), Origin()
+        batch.nbytes = batch.commands.add(words, offset)
+        if self._codes:
+            self._note_calls(batch, offset, words)
+        batch.ops.append(origin)
+        origin.expect(1)
+        self._unsent.append(batch)
+        for _ in range(self._unsent.size - 1):
+            self._unsent.append(self._unsent.popleft())
+        self._unsent_bytes += batch.nbytes
+        self._arm()
+        self._schedule()
+
+    def tick(self) -> None:
+        """Propose an empty batch, whose timestamp expires keys."""
+        self._unsent.append(OpenBatch(self._time()))
+        self._arm()
+        self._schedule()
+
+    def propose_queued(self, origin: Origin) -> None:
+        """Propose the queued writes that we had hoped to answer without the log, in order."""
+        reads = origin.withdraw_reads()
+        while reads.size:
+            group, row, words = reads.at(0)
+            if row.write:
+                if origin.queued_count > self.piggybacks_left(origin):
+                    break  # retried once the client has read the earlier answers
+                batch = self.open
+                try:
+                    self.write(origin, words, row.offset)
+                    self._counts_from(batch, origin, group)
+                    reads.popleft()
+                    continue
+                except CommandError as error:
+                    row = row.failing(error)
+            reads.popleft()
+            if self.may_piggyback(origin):
+                self.piggyback(origin, row, words)
+            else:
+                origin.queue_read(group, row, words)
+        for group, row, words in reads:
+            origin.queue_read(group, row, words)
+
+    def backdate(self, since: float) -> float:
+        """Count the open batch's time limit from `since`, and return its new deadline.
+
+        Part of the limit always remains. A batch that left with none would be UNCERTAIN at once.
+        """
+        since = max(since, self._time() - LEADERLESS_SHARE * ANSWER_SECONDS)
+        self.open.born = min(self.open.born, since)
+        return since + ANSWER_SECONDS
+
+    def _counts_from(self, batch: OpenBatch, origin: Origin, group: ReadGroup) -> None:
+        """Keep the deadline of a command that moves from `group` to `batch`.
+
+        Answers are given in order, so the whole batch inherits it.
+        """
+        if group.deadline:
+            since = max(group.deadline - ANSWER_SECONDS, origin.counts_from)
+            batch.born = min(batch.born, since)
+
+    def _first(self, batch: OpenBatch) -> None:
+        """Start a batch's timeout, and schedule sending it."""
+        batch.born = self._time()
+        self._arm()
+        self._schedule()
+
+    # Sending
+
+    def _schedule(self) -> None:
+        if not self._turn_scheduled:
+            self.reclaim()
+            self._turn_scheduled = True
+            self._loop.call_soon(self.end_turn)
+
+    def take_turn(self) -> bool:
+        """Schedule nothing until the caller calls `end_turn`. False: it is scheduled already."""
+        self.reclaim()
+        is_free, self._turn_scheduled = not self._turn_scheduled, True
+        return is_free
+
+    def end_turn(self) -> None:
+        """Send the open batch at the end of a turn, unless it is worth letting it grow."""
+        batch = self.open
+        self._turn_scheduled = False
+        if self._growing is not None and batch.ops and self._joins(batch, self._growing):
+            self._fresh()
+            return
+        if self._may_grow(batch):
+            self._schedule()
+            return
+        if batch.ops and (self._has_space(batch) or self._time() - batch.born >= GATHER_SECONDS):
+            self._close()
+        self._send_unsent()
+
+    def _joins(self, batch: OpenBatch, sent: SentBatch) -> bool:
+        """Add this turn's commands to the last sent batch, if consensus has not taken it yet."""
+        count = len(batch.commands)
+        if (
+            sent.ops is None
+            or not count  # only reads
+            or batch.code
+            or self._unsent.size
+            or batch.born + ANSWER_SECONDS < sent.deadline  # it has to be answered sooner
+            or not self._has_space(batch)
+            or sent.count + count > bounds.batch_commands_max
+        ):
+            return False
+        payload = batch.commands.peek()
+        if not self._sink.add(count, payload):
+            self._growing = None
+            return False
+        sent.add(count, payload, batch.ops)
+        self._sent_bytes += len(payload)
+        return True
+
+    def _may_grow(self, batch: OpenBatch) -> bool:
+        """Whether to keep the batch open for another turn, while the previous one is in the pipe.
+
+        Consensus could not take it any sooner, and every node saves the work of one batch. We wait
+        only while commands keep arriving. Turns can be very short, so a few empty ones are allowed.
+        """
+        count = len(batch.ops)
+        self._still = 0 if count > self._seen else self._still + 1
+        self._seen = count
+        return (
+            count > 0
+            and self._has_space(batch)
+            and self._sink.is_behind()
+            and self._still <= STILL_TURNS_MAX
+            and self._time() - batch.born < GROW_SECONDS_MAX
+        )
+
+    def _has_space(self, batch: OpenBatch) -> bool:
+        """Whether `batch` can be sent without overflowing the queue of the link to the leader.
+
+        A batch of any size may go when nothing else is in flight.
+        """
+        under_way = self._sent_bytes
+        return (
+            self.serving
+            and self.start != 0
+            and self._sent.size < self.batches_max
+            and not (
+                self._returned_number and self._sent.size
+            )  # each pauses the stage, so gather more
+            and (not under_way or under_way + batch.nbytes <= self.bytes_max)
+        )
+
+    def _close(self) -> None:
+        batch = self._fresh()
+        self._unsent.append(batch)
+        self._unsent_bytes += batch.nbytes
+        if self._unsent.size >= self.unsent_max or self._unsent_bytes >= self.bytes_max:
+            self.full = True
+
+    def _fresh(self) -> OpenBatch:
+        """Open a new batch, and return the previous one."""
+        batch = self.open
+        self.open = OpenBatch(0.0) if self._spare is None else self._spare
+        self._spare = None
+        self.serial += 1
+        self._seen = self._still = 0
+        return batch
+
+    def _send_unsent(self) -> None:
+        while self._unsent.size and self._has_space(self._unsent.at(0)):
+            self._send(self._next_unsent())
+        if self.full:
+            self._relieve()
+
+    def _next_unsent(self) -> OpenBatch:
+        batch = self._unsent.popleft()
+        self._unsent_bytes -= batch.nbytes
+        return batch
+
+    def _relieve(self) -> None:
+        """End back-pressure once the queue is half empty."""
+        if (
+            self.full
+            and self._unsent.size <= self.unsent_max // 2
+            and self._unsent_bytes <= self.bytes_max // 2
+        ):
+            self.full = False
+            self._resume()
+
+    def _send(self, batch: OpenBatch) -> None:
+        count, deadline = len(batch.commands), batch.born + ANSWER_SECONDS
+        payload = batch.commands.take()
+        sent = sent_batch(self._next_number, deadline, count, payload, batch.ops)
+        self._keep(sent)
+        if batch.code:
+            sent.code, self._staged_number = batch.code, sent.number
+        batch.reset()
+        self._spare = batch
+        self._growing = sent if self._propose(sent) else None
+
+    def _propose(self, batch: SentBatch) -> bool:
+        """Send a numbered batch on its way. Returns whether `add` can extend it."""
+        if not self._staged_number or self._stage is None:
+            return bool(self._sink.propose(self.start, batch.number, batch.count, batch.payload))
+        self._stage(self.start, batch.number, *self._for_stage(batch))
+        return False
+
+    def _for_stage(self, batch: SentBatch) -> tuple[int, int, bytes]:
+        """A batch's count, code and payload.
+
+        Its calls are left out once their callers have timed out, since one of them may be what has
+        hung the last leader. Whichever copy comes first in the log counts.
+        """
+        if batch.code > 1 and batch.ops is None:
+            return 0, 1, b""
+        return batch.count, batch.code or 1, batch.payload
+
+    def returned(self, number: int) -> tuple[int, int, bytes] | None:
+        """The count, code and payload of a batch that the leader cannot compute, if pending."""
+        for batch in self._sent:
+            if batch.number == number:
+                self._returned_number = number
+                return self._for_stage(batch)
+        return None
+
+    @property
+    def oldest_staged(self) -> int:
+        """The number of the oldest pending batch, if any has to pass the stage; otherwise 0."""
+        return self._sent.at(0).number if self._staged_number else 0
+
+    def restart_timeouts(self) -> None:
+        """The pending batches are held up by a slow write, which does not count against them."""
+        self.reclaim()
+        if self._staged_number:
+            now = self._time()
+            for sent in self._sent:
+                sent.deadline = now + ANSWER_SECONDS
+            for batch in (*self._unsent, self.open):
+                batch.born = now
+
+    def _keep(self, sent: SentBatch) -> None:
+        """Make a batch the newest of the session."""
+        self._next_number += 1
+        self._sent.append(sent)
+        self._sent_bytes += sent.nbytes
+        if not self._timed and sent.number % TIMED_ONE_IN == 1:
+            self._timed, self._timed_ns = sent.number, monotonic_ns()
+
+    def resend(self) -> None:
+        """Resend all unapplied batches in order, after a gap or a change of leader or link."""
+        self.reclaim()
+        self._growing = None  # both copies must stay identical
+        for batch in self._sent:
+            self._propose(batch)
+
+    def gap_seen(self, applied: int) -> None:
+        """Resend once after the log skipped a batch. `applied` is the last one that it took."""
+        if self._resent_after != applied:
+            self._resent_after = applied
+            self.resend()
+
+    def set_serving(self, serving: bool) -> None:
+        """Record whether a leader is known."""
+        self.reclaim()
+        self.serving = serving
+        if serving:
+            self._schedule()
+
+    # Writes from other threads
+
+    def delegate(self) -> None:
+        """Let another thread send the next batch, if nothing is pending and the last was lone.
+
+        Concurrent writes are better off in the serving thread, where they share a batch and a sync.
+        """
+        is_ready = self.serving and self._shortcut is not None and not self._turn_scheduled
+        if is_ready and self._was_lone and not self.is_delegated and self.idle:
+            self.is_delegated = True
+
+    def reclaim(self) -> None:
+        """End the delegation. A thread that is sending finishes first."""
+        if self.is_delegated:
+            with self._direct_lock:
+                self.is_delegated = False
+
+    def send_direct(self, origin: Origin, words: Words, now: float) -> bool:
+        """Send a write from any thread, and end the delegation. False: it was not sent.
+
+        `now` is the loop's time. The caller must see to a sweep. Raises CommandError like `write`.
+        """
+        commands = Batch()
+        add_command(commands, words, 0)
+        if self._codes and "." in words[0]:
+            return False  # it may need the stage
+        payload = commands.take()
+        sent = sent_batch(0, now + ANSWER_SECONDS, 1, payload, [origin])
+        # Create no containers under the lock: a garbage collection could run the program's code.
+        if not self._direct_lock.acquire(False):
+            return False
+        try:
+            if not self.is_delegated or self._shortcut is None:
+                return False
+            sent.number = self._next_number
+            added = self._shortcut.put(self.start, sent.number, 1, payload)
+            if added == NOT_ADDED:
+                return False
+            origin.expect(1)
+            self._keep(sent)
+            if added == ADDED_WAKE:
+                self._shortcut.wake()
+            self.is_delegated = False  # last, because the loop then goes on without the lock
+            return True
+        finally:
+            self._direct_lock.release()
+
+    # Answers
+
+    def applied(self, number: int) -> Ops | None:
+        """Retire batch `number`, and return the recipients of its answers."""
+        self.reclaim()
+        if not self._sent.size:
+            check(False, "an applied batch of this session is pending", number)
+        batch = self._next_sent()
+        if batch.number != number:
+            check(False, "batches apply in order", batch.number, number)
+        if batch.number == self._timed:
+            self._timed = 0
+            self.commits.add(monotonic_ns() - self._timed_ns, 1)
+        if self._unsent.size or self.full or (self._returned_number and self.open.ops):
+            self._schedule()
+        if number > self._returned_number:
+            self._returned_number = 0
+        self._was_lone = batch.count == 1 and not batch.code
+        return batch.ops
+
+    def _next_sent(self) -> SentBatch:
+        batch = self._sent.popleft()
+        self._sent_bytes -= batch.nbytes
+        if batch.number == self._staged_number:
+            self._staged_number = 0
+        if batch is self._growing:
+            self._growing = None
+        return batch
+
+    def covered(self, number: int) -> None:
+        """Retire the batches up to `number`, which a snapshot covers. Their results are lost."""
+        self.reclaim()
+        self._timed = 0
+        error = Uncertain("the write was applied, but its result was lost with a snapshot install")
+        while self._sent.size and self._sent.at(0).number <= number:
+            batch = self._next_sent()
+            if batch.ops:
+                self._refuse(batch.ops, error)
+        if self._unsent.size or self.full:
+            self._schedule()
+
+    def new_session(
+        self, start: int, sink: ProposalSink | None, shortcut: Shortcut | None = None
+    ) -> None:
+        """Start numbering from 1 for a new consensus process."""
+        check(not self._sent, "a new session begins with nothing sent", self._sent.size)
+        self.start = start
+        self._sink, self._shortcut = sink, shortcut
+        self._next_number = 1
+        self._timed = 0
+        self._resent_after = -1
+        self._growing = None
+        self._schedule()
+
+    def drop_session(self, error: RaftException | None = None) -> None:
+        """Fail all sent batches when consensus ends. They may still take effect."""
+        error = error or Uncertain(
+            "the consensus process ended before the answer; the write may have happened"
+        )
+        self.reclaim()
+        self.start = 0
+        self.serving = False
+        self._shortcut = None
+        sent, self._sent = self._sent, Queue()
+        self._sent_bytes = self._staged_number = self._returned_number = 0
+        for batch in sent:
+            if batch.ops:
+                self._refuse(batch.ops, error)
+
+    def refuse_unsent(self, error: RaftException) -> None:
+        """Fail all batches that have no number yet."""
+        while self._unsent.size:
+            self._refuse(self._next_unsent().ops, error)
+        if self.open.ops:
+            self._refuse(self._fresh().ops, error)
+        self._relieve()
+
+    def sweep(self, now: float) -> None:
+        """Fail overdue batches, and all earlier ones so that answers stay in order.
+
+        A later batch can be due first if it inherited a deadline (`_counts_from`).
+        """
+        if self.is_delegated:
+            return
+        now = timeout_clock(now, self.serving)
+        oldest = now - ANSWER_SECONDS
+        is_open_late = bool(self.open.ops) and self.open.born <= oldest
+        unsent, sent = self._unsent.size, self._sent.size
+        if not is_open_late:
+            unsent = up_to_last(batch.born <= oldest for batch in self._unsent)
+            if not unsent:
+                sent = up_to_last(batch.deadline <= now for batch in self._sent)
+        self._give_up_sent(sent)
+        error = ClusterDown("no leader is known or reachable; the command was not executed")
+        for _ in range(unsent):
+            self._refuse(self._next_unsent().ops, error)
+        if is_open_late:
+            self._refuse(self._fresh().ops, error)
+        if self._unsent.size or self.open.ops or self.full:
+            self._schedule()
+
+    def _refuse(self, ops: Ops, error: RaftException) -> None:
+        """Answer a batch's writes with `error`, and its reads with TRYAGAIN."""
+        self.refused.fail(error, len(ops))
+        retry = TryAgain("the read was behind a write without an answer; it was not executed")
+        for op in ops:
+            origin = op.origin if isinstance(op, PiggybackedRead) else op
+            origin.refuse(error if origin is op else retry)
+            origin.wake(self.dirty)
+
+    def _give_up_sent(self, count: int) -> None:
+        """Time out the first `count` sent batches. They stay in the session."""
+        error = Uncertain(
+            "no answer from the cluster in time; the write may have happened or may happen later"
+        )
+        for batch in islice(self._sent, count):
+            if batch.ops:
+                ops, batch.ops = batch.ops, None
+                self._refuse(ops, error)
+
+    @property
+    def idle(self) -> bool:
+        """Whether no batch is pending."""
+        return not (self._sent.size or self._unsent.size or self.open.ops)
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether any pending batch still has a client waiting."""
+        return self.is_awaited_sent or bool(self.open.ops) or any(b.ops for b in self._unsent)
+
+    @property
+    def is_awaited_sent(self) -> bool:
+        """Whether any sent batch still has a client waiting."""
+        return any(batch.ops for batch in self._sent)
+
+    @property
+    def pending_batches(self) -> int:
+        """How many sent batches the log has not applied yet."""
+        return self._sent.size
+
+
+def up_to_last(late: Iterable[bool]) -> int:
+    """Count the items up to and including the last true one."""
+    return max((count for count, is_late in enumerate(late, 1) if is_late), default=0)

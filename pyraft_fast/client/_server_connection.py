@@ -1,0 +1,78 @@
+"""A blocking connection that sends bytes and parses replies. It knows nothing about commands."""
+
+from __future__ import annotations
+
+import contextlib
+import select
+import socket
+import ssl
+from typing import Any
+
+from pyraft_fast._config.address import Address
+from pyraft_fast._native._resp import ReplyParser
+from pyraft_fast.errors import ProtocolError
+
+
+def secured(sock: socket.socket, context: ssl.SSLContext, host: str) -> socket.socket:
+    """Wrap a socket in TLS, and close it if the handshake fails."""
+    try:
+        return context.wrap_socket(sock, server_hostname=host)
+    except BaseException:
+        sock.close()
+        raise
+
+
+class ServerConnection:
+    """One connection. Methods raise OSError if it fails, including TimeoutError if it is silent."""
+
+    def __init__(
+        self, member: Address, seconds: float, context: ssl.SSLContext | None = None
+    ) -> None:
+        self.member = member
+        self._parser = ReplyParser(text=True)
+        self._socket = socket.create_connection(member, seconds)
+        if context is not None:
+            self._socket = secured(self._socket, context, member.host)
+        self._seconds = seconds
+        self._poll = select.poll()
+        self._poll.register(self._socket, select.POLLIN)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def is_quiet(self) -> bool:
+        """Whether nothing unexpected has arrived, such as the end of the stream."""
+        return not self._poll.poll(0)
+
+    def limit(self, seconds: float) -> None:
+        """Set the timeout for sending and receiving."""
+        if seconds != self._seconds:
+            self._seconds = seconds
+            self._socket.settimeout(seconds)
+
+    def send(self, data: bytes) -> None:
+        """Send all the data. The timeout applies to each stall, not to the whole transfer."""
+        left = memoryview(data)
+        while left:
+            left = left[self._socket.send(left) :]
+
+    def receive(self, count: int) -> list[Any]:
+        """Read the next `count` replies."""
+        replies: list[Any] = []
+        while len(replies) < count:
+            size = self._socket.recv_into(self._parser.get_buffer())
+            if not size:
+                raise ConnectionResetError("the node closed the connection")
+            self._parser.buffer_updated(size)
+            try:
+                replies += self._parser.take()
+            except ProtocolError as error:
+                raise ConnectionResetError(f"invalid reply: {error}") from None
+        return replies
+
+    def end(self) -> None:
+        """Interrupt a thread that is waiting for a reply. Safe to call from any thread."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """Close the socket. No thread may be using it."""
+        self._socket.close()

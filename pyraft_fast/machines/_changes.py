@@ -1,0 +1,289 @@
+"""How a program follows a machine: change by change, or until a condition holds.
+
+    async for change in node.changes(Orders, since=position): ...
+    order = await node.until(Orders, lambda orders: orders.get("a"), seconds=30)
+
+Threads use a plain `for`, and `.get()` instead of `await`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable, Generator, Mapping
+from functools import partial
+from types import SimpleNamespace
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+
+from pyraft_fast._commands.blocking import PendingRead
+from pyraft_fast.errors import ConfigError, Unavailable
+from pyraft_fast.future import AwaitableCall, Future, in_thread
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import VERSION, shape_of
+from pyraft_fast.machines._feed.dict_changes import DictChanges
+from pyraft_fast.machines._feed.feed import BufferedChange, Position, StateCopy, field_of
+from pyraft_fast.machines._feed.frozen import LazyItems, key_of
+from pyraft_fast.machines._machines import Machines, changed_key
+from pyraft_fast.machines._state.tables import StoredDict, StoredFields
+from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
+
+M = TypeVar("M", bound=Machine)
+K = TypeVar("K")
+T = TypeVar("T")
+AGAIN_SECONDS: Final = 0.1  # before asking for the whole state again
+CHANGES_AT_ONCE: Final = 100  # before a coroutine yields to its event loop
+
+
+class ReadFunction(Protocol):
+    """Runs a function on the node's current data, between two log entries.
+
+    If the function returns `Wait`, it runs again when something changes.
+    """
+
+    def __call__(self, name: str, function: Callable[[], Any], /) -> PendingRead: ...
+
+
+class Change(NamedTuple):
+    """A change to one item of a machine.
+
+    `key` is None for a field that is not a dict. If the item was removed or expired, `value` is
+    None and `is_gone` is true.
+
+    If `field` is None, `value` is the whole state as a dict by field, and replaces all earlier
+    changes.
+    """
+
+    machine: type[Machine]
+    field: str | None
+    key: Any
+    value: Any
+    position: Position
+    is_gone: bool = False
+
+
+class Changes(Generic[M]):
+    """The changes of one machine. Use `async for` in a coroutine, and `for` in a thread.
+
+    Iteration starts with the whole state, or after the given position, and ends when the node
+    stops. You can leave the loop and resume later with the same object.
+    """
+
+    def __init__(
+        self, machines: Machines, kind: type[M], read: ReadFunction, since: Position | None,
+        is_lazy: bool = False, backlog_bytes: int = 0,
+    ) -> None:  # fmt: skip
+        self._is_lazy = is_lazy
+        self._feed = machines.feed
+        self._kind = kind
+        self._key = changed_key(kind)
+        self._read_state = machines.reading(kind, self._feed.whole)
+        self._read = read
+        self.position = since  # of the last change returned
+        self.number: int | None = None  # of the next change in the feed
+        if not isinstance(backlog_bytes, int) or backlog_bytes < 0:
+            raise ConfigError(f"backlog_bytes is a number of bytes, not {backlog_bytes!r:.100}")
+        self.backlog_bytes = backlog_bytes
+        if backlog_bytes:
+            self._feed.keep_for(self)
+
+    def of(self, select: Callable[[M], Mapping[K, T]]) -> DictChanges[K, T]:
+        """Follow one dict, with its types: `node.changes(Shop).of(lambda shop: shop.orders)`."""
+        fields: Any = SimpleNamespace(**{name: name for name in shape_of(self._kind).tables})
+        with contextlib.suppress(AttributeError, KeyError, TypeError):
+            return DictChanges(self, vars(fields)[select(fields)])
+        raise ConfigError(f"`of` must select a dict of the machine: {', '.join(vars(fields))}")
+
+    # For coroutines
+
+    def __aiter__(self) -> Changes[M]:
+        return self
+
+    async def __anext__(self) -> Change:
+        if (self.number or 0) % CHANGES_AT_ONCE == 0:
+            await asyncio.sleep(0)  # before taking a change, so cancellation loses nothing
+        steps = self._steps()
+        try:
+            while True:
+                step = next(steps)
+                if isinstance(step, Future):
+                    with contextlib.suppress(Exception):  # `_steps` looks at the answer
+                        await step
+                else:
+                    await asyncio.sleep(step)
+        except StopIteration as end:
+            if end.value is None:
+                raise StopAsyncIteration from None
+            return end.value  # type: ignore[no-any-return]
+        finally:
+            steps.close()
+
+    # For threads
+
+    def __iter__(self) -> Changes[M]:
+        return self
+
+    def __next__(self) -> Change:
+        steps = self._steps()
+        try:
+            while True:
+                step = next(steps)
+                if isinstance(step, Future):
+                    _wait_for(step)
+                else:
+                    time.sleep(step)
+        except StopIteration as end:
+            if end.value is None:
+                raise
+            return end.value  # type: ignore[no-any-return]
+        finally:
+            steps.close()
+
+    # Shared logic. It yields what to wait for: a future, or a number of seconds.
+
+    def _steps(self) -> Generator[Future | float, None, Change | None]:
+        """Find the next change; None at the end."""
+        feed = self._feed
+        while True:
+            if self.number is None and self.position is not None:
+                if not feed.cluster() and not feed.has_ended:  # the node is still starting
+                    yield AGAIN_SECONDS
+                    continue
+                self.number = feed.find(self.position)
+            if self.number is None:
+                whole = yield from self._whole()
+                if whole is not None or feed.has_ended:
+                    return whole
+                continue
+            record = feed.get(self.number)
+            if record is not None:
+                self.number += 1
+                if record.part.key == self._key and self._is_new(record):
+                    return self._change(record)
+            elif feed.next == self.number:
+                if feed.has_ended:
+                    return None
+                waiting = feed.wait(self.number)
+                try:
+                    yield waiting
+                finally:
+                    feed.leave(waiting)
+            elif feed.get(self.number) is None:  # check again: it may just have arrived
+                self.number = None  # it was dropped
+
+    def _is_new(self, record: BufferedChange) -> bool:
+        """Whether the reader has yet to see it. Its position may be from a node ahead of ours."""
+        at = self.position
+        return at is None or (record.entry, record.place) > (at.entry, at.place)
+
+    def _change(self, record: BufferedChange) -> Change:
+        part, name, stored = record.part, record.name, record.stored
+        value = None if stored is None else part.form_of(name).fetch(stored)
+        self.position = Position(self._feed.cluster(), record.entry, record.place)
+        return Change(
+            self._kind, field_of(part, name), key_of(part, name), value, self.position,
+            stored is None,
+        )  # fmt: skip
+
+    def _whole(self) -> Generator[Future | float, None, Change | None]:
+        """Fetch the whole state, or return None if the node cannot serve it now."""
+        read = self._read("changes", self._read_state)
+        try:
+            yield read
+        finally:
+            read.leave()
+        if isinstance(read.value, Unavailable):  # even if uncertain, since it is only a read
+            if not self._feed.has_ended:
+                yield AGAIN_SECONDS
+            return None
+        whole: StateCopy = read.get(0)
+        state = whole.values
+        if state is None:
+            making = in_thread(partial(state_of, whole, self._is_lazy), "pyraft-state")
+            yield making
+            state = making.get(0)
+        self.number = whole.next
+        self.position = Position(self._feed.cluster(), whole.entry + 1, 0)
+        return Change(self._kind, None, None, state, self.position)
+
+
+def _wait_for(future: Future) -> None:
+    """Wait without raising the answer. Other exceptions, as from a signal handler, get through."""
+    try:
+        future.get(None)
+    except Exception:
+        if not isinstance(future.value, BaseException):
+            raise
+
+
+def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
+    """The values of all fields of a machine."""
+    state: dict[str, Any] = {}
+    for frozen in whole.parts:
+        part = frozen.part
+        if isinstance(part, StoredDict):
+            items = LazyItems(part, frozen) if is_lazy else frozen.decode(part.form)
+            state[field_of(part, "")] = items
+        elif isinstance(part, StoredFields):
+            stored = {**part.defaults, **frozen.by_key()}
+            forms = part.forms.items()
+            state.update(
+                (name, form.fetch(stored[name]))
+                for name, form in forms
+                if name in stored and name != VERSION
+            )
+    return state
+
+
+class Condition(AwaitableCall[T]):
+    """The value of a condition once it becomes true. Await it, or call `get`."""
+
+    __slots__ = ("_read", "_seconds")
+
+    def __init__(self, read: PendingRead, seconds: float | None) -> None:
+        self._read = read
+        self._seconds = seconds
+
+    def get(self) -> T:
+        """Block until the condition holds. Raises TimeoutError."""
+        try:
+            return self._take(self._read.get(None))
+        finally:
+            self._read.leave()
+
+    def __await__(self) -> Generator[Any, None, T]:
+        try:
+            found = yield from self._read.__await__()
+        finally:
+            self._read.leave()
+        return self._take(found)
+
+    def _give_up(self) -> None:
+        self._read.leave()
+
+    def _take(self, found: Any) -> T:
+        if found is LATE:
+            raise TimeoutError(f"the condition did not become true within {self._seconds} s")
+        return found  # type: ignore[no-any-return]
+
+
+class _Late:
+    """Marks a timeout in place of a result."""
+
+
+LATE: Final = _Late()
+
+
+def until(
+    read: ReadFunction, machines: Machines, kind: type[M], condition: Callable[[M], T],
+    seconds: float | None,
+) -> Condition[T]:  # fmt: skip
+    """Evaluate a condition now and after each change to its machine, until it is true."""
+
+    def until(machine: M) -> Any:
+        found = condition(machine) or machine.wait(seconds, LATE)
+        if isinstance(found, TableKeys | TableValues):
+            return [*found]
+        return found.copy() if isinstance(found, StoredDict) else found
+
+    return Condition(read("until", machines.reading(kind, until, (seconds, LATE))), seconds)

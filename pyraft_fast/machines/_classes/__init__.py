@@ -1,0 +1,1 @@
+"""The base class of machines, and what a subclass may declare."""

@@ -1,0 +1,281 @@
+"""Typed state machines: a class whose fields are replicated and whose methods are commands.
+
+    class Orders(Machine):
+        orders: dict[str, Order]
+        shipped: int = 0
+
+        @write
+        def add(self, id: str, item: str, amount: int) -> bool: ...
+
+        @read
+        def find(self, id: str) -> Order | None: ...
+
+A Redis client sends `ORDERS.ADD a pen 3`, the program awaits `node[Orders].add("a", "pen", 3)`.
+For type checkers, a `Command` is a plain method on an instance and returns an `Answer` on the
+class. That is why `node[Orders]` is typed as the class.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Callable, Iterable, Sequence
+from datetime import datetime, timedelta, timezone
+from functools import partial
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    ClassVar,
+    Concatenate,
+    Final,
+    Generic,
+    NoReturn,
+    ParamSpec,
+    TypeVar,
+    overload,
+)
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._limits import NAME_LENGTH_MAX
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._state.assignments import assign_table
+from pyraft_fast.machines._state.attributes import assign_attribute
+from pyraft_fast.machines._state.tables import Field, MachineTransaction, StoredFields
+from pyraft_fast.machines._values.table import Table
+
+if TYPE_CHECKING:
+    from pyraft_fast.machines._values.answer import Answer
+
+M = TypeVar("M", bound="Machine")
+P = ParamSpec("P")
+R = TypeVar("R")
+
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_NAME: Final = re.compile(r"[a-z][a-z0-9_-]*")
+
+
+class NothingYet(BaseException):
+    """A command has nothing for its caller yet; see `Machine.wait`.
+
+    Like `CancelledError`, it passes through the command's own `except Exception`.
+    """
+
+    def __init__(self, seconds: float | None, otherwise: Any, line: str | None) -> None:
+        super().__init__()
+        self.seconds = seconds
+        self.otherwise = otherwise
+        self.line = line
+
+
+class _EarlyNothingYet(NothingYet, Exception):
+    """Below agreement level 4 a write can catch it, and all nodes must act alike."""
+
+
+class Command(Generic[M, P, R]):
+    """A method that is a command of its machine."""
+
+    def __init__(
+        self,
+        method: Callable[Concatenate[M, P], R],
+        is_write: bool,
+        waits: bool,
+        grows: bool = False,
+        since: int | None = None,
+        is_internal: bool = False,
+    ) -> None:
+        self.method = method
+        self.is_write = is_write
+        self.waits = waits
+        self.grows = grows
+        self.since = since
+        self.is_internal = is_internal
+        self.__doc__ = method.__doc__
+        self.__name__ = method.__name__
+
+    @overload
+    def __get__(self, machine: None, kind: type[M]) -> Callable[P, Answer[R]]: ...
+
+    @overload
+    def __get__(self, machine: M, kind: type[M]) -> Callable[P, R]: ...
+
+    def __get__(self, machine: M | None, kind: type[M]) -> Any:
+        return self if machine is None else self.method.__get__(machine, kind)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> NoReturn:
+        kind = self.method.__qualname__.rpartition(".")[0]
+        raise TypeError(f"call it on a node: node[{kind}].{self.__name__}(...)")
+
+
+@overload
+def write(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
+
+
+@overload
+def write(
+    *, waits: bool = False, grows: bool = True, since: int | None = None, internal: bool = False
+) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
+
+
+def write(
+    method: Any = None, /, *, waits: bool = False, grows: bool = True, since: int | None = None,
+    internal: bool = False,
+) -> Any:  # fmt: skip
+    """A command that changes its machine. It takes effect once, and every node stores its changes.
+
+    The leader runs it, so it may be any Python. It may run more than once, and only one result
+    counts. An exception undoes its changes. With `waits`, it may call `self.wait`. Pass
+    `grows=False` if it needs no more memory than it frees, so that it still runs at `maxmemory`.
+
+    `since=1` promises that its arguments and answer have meant the same since version 1. Callers of
+    any of those versions are then served throughout a rollout.
+
+    An `internal` command can be called only by the node's own program, and not by clients.
+    """
+    command = partial(
+        Command, is_write=True, waits=waits, grows=grows, since=since, is_internal=internal
+    )
+    return command if method is None else command(method)
+
+
+@overload
+def read(method: Callable[Concatenate[M, P], R], /) -> Command[M, P, R]: ...
+
+
+@overload
+def read(
+    *, waits: bool = False, since: int | None = None, internal: bool = False
+) -> Callable[[Callable[Concatenate[M, P], R]], Command[M, P, R]]: ...
+
+
+def read(
+    method: Any = None, /, *, waits: bool = False, since: int | None = None, internal: bool = False
+) -> Any:
+    """A read-only command. It runs on the node that was asked, on current data."""
+    command = partial(Command, is_write=False, waits=waits, since=since, is_internal=internal)
+    return command if method is None else command(method)
+
+
+class Converter:
+    """A function that turns one stored value of the previous version into one of this version."""
+
+    def __init__(self, field: str, source: str, function: Callable[..., Any]) -> None:
+        self.field = field
+        self.source = source
+        self.function: Callable[..., Any] = getattr(function, "__func__", function)
+
+
+def converts(field: str, source: str | None = None) -> Callable[[Callable[..., Any]], Converter]:
+    """Mark a static method that migrates the values of `field` one at a time.
+
+    It takes the old value, annotated with its old type, and returns the new one. `source` is the
+    name that the field had in the previous version, if it was renamed.
+    """
+    return partial(Converter, field, source or field)
+
+
+class Machine:
+    """Base of typed state machines.
+
+    Annotated names are the state. `dict[K, V]` stores each item by itself, and every other type as
+    one value, which may have a default. Methods marked `@write` and `@read` are the
+    commands, called NAME.METHOD by Redis clients. NAME is the class in lower case, or `name=`.
+
+    A class may state its `version`, and name the `earlier` ones that it can stand in for while a
+    cluster is upgraded; `converts` and `migrate` carry their state over. `drops` names fields of
+    the previous version whose data are to be deleted.
+    """
+
+    machine_name: ClassVar[str]
+    machine_version: ClassVar[int]
+    machine_earlier: ClassVar[Sequence[type[Machine]]]
+    machine_drops: ClassVar[Sequence[str]]
+    _work: MachineTransaction
+    _fields: StoredFields
+    _random: Callable[[], random.Random]
+    _others: Callable[[type[Machine]], Machine]
+
+    def __init_subclass__(
+        cls,
+        name: str | None = None,
+        version: int = 0,
+        earlier: Sequence[type[Machine]] = (),
+        drops: Sequence[str] = (),
+        **kwargs: Any,
+    ) -> None:
+        super().__init_subclass__(**kwargs)
+        check_names(cls, cls.__dict__)
+        cls.machine_name = cls.__name__.lower() if name is None else name
+        cls.machine_version = version
+        cls.machine_earlier = tuple(earlier)
+        cls.machine_drops = (drops,) if isinstance(drops, str) else tuple(drops)
+        if not _NAME.fullmatch(cls.machine_name) or len(cls.machine_name) > NAME_LENGTH_MAX // 2:
+            raise ConfigError(
+                f"{cls.__name__}: {cls.machine_name!r} cannot be a machine's name: use lowercase "
+                "letters, digits, - and _, as in class Orders(Machine, name='orders')"
+            )
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if type(getattr(type(self), name, None)) is Field:
+            self._fields.assign(name, value)
+            return
+        if isinstance(self.__dict__.get(name), Table):
+            assign_table(self, name, value)
+        elif hasattr(type(self), name):
+            assign_attribute(self, name, value)
+        else:
+            raise AttributeError(
+                f"{type(self).__name__} has no field {name!r}, and a variable of one process would "
+                f"be lost: annotate it in the class, as in {name}: {type(value).__name__}"
+            )
+
+    def __delattr__(self, name: str) -> None:
+        is_table = isinstance(self.__dict__.get(name), Table)
+        if is_table and self._work.store.level >= rules.PYTHON_DICTS:
+            raise AttributeError(f"{name} is a field and cannot be deleted: use {name}.clear()")
+        super().__delattr__(name)
+
+    @property
+    def now(self) -> datetime:
+        """The time of the command by the cluster's clock, which also decides when items expire."""
+        return EPOCH + timedelta(milliseconds=self._work.store.wall_ms)
+
+    @property
+    def random(self) -> random.Random:
+        """A random generator. In a test cluster, it gives the same numbers in every run."""
+        return self._random()
+
+    def other(self, machine: type[M]) -> M:
+        """Another machine of this node. Its changes are part of the running command.
+
+        A call to one of its commands is checked like one from outside, and undone if it raises.
+        """
+        return self._others(machine)  # type: ignore[return-value]
+
+    def wait(
+        self, seconds: float | None = None, otherwise: Any = None, line: str | None = None
+    ) -> NoReturn:
+        """Undo this command, and run it again when an item that it looked at changes.
+
+        After `seconds` (None means no limit) the caller gets `otherwise`. Inside MULTI and scripts
+        that happens at once.
+
+        Writes that name the same `line` take turns. The oldest on each node runs again first, and
+        the next one only if that succeeded.
+        """
+        is_early = self._work.is_write and not self._work.is_complete
+        raise (_EarlyNothingYet if is_early else NothingYet)(seconds, otherwise, line)
+
+    def migrate(self, version: int) -> None:
+        """Carry over the state of `version`. Runs once, and sees the results of `converts`."""
+
+
+_RESERVED: Final = frozenset(dir(Machine)) | set(Machine.__annotations__)
+
+
+def check_names(kind: type[Machine], names: Iterable[str]) -> None:
+    """Raise ConfigError for state or commands with names that a machine itself needs."""
+    for name in names:
+        if name in _RESERVED and name != "migrate" and not name.startswith("__"):
+            raise ConfigError(
+                f"{kind.__name__}.{name}: Machine already uses that name; choose another"
+            )

@@ -1,0 +1,147 @@
+"""`self.other(Stock).take(...)`: a call that is checked, and undone by itself if it raises.
+
+A savepoint remembers each item as it was when the inner call first touched it. The outer call may
+hold the same objects, so these are restored in place.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import deque
+from collections.abc import Callable
+from enum import Enum
+from functools import lru_cache, partial
+from types import MemberDescriptorType, ModuleType
+from typing import Any, Final
+
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
+from pyraft_fast.machines._state.tables import GONE, MachineTransaction, StoreView
+
+ATOMS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # no value owns these
+
+
+class Savepoint:
+    """How to return to the moment at which an inner call began."""
+
+    def __init__(self, work: MachineTransaction) -> None:
+        self.outer: Savepoint | None = work.savepoint
+        self._noted: set[tuple[int, str]] = set()
+        self._objects: dict[int, Any] = {}
+        self._steps: list[Callable[[], Any]] = [
+            partial(setattr, work, "assignments", work.assignments)
+        ]
+        if work.assignments is not None:
+            self._steps.append(work.assignments.checkpoint(self.keep))
+
+    def note(self, part: StoreView, name: str) -> None:
+        """An item is about to be fetched or changed."""
+        if (id(part), name) not in self._noted:
+            self._noted.add((id(part), name))
+            for items in (part.held, part.changes, part.deadlines):
+                self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
+            for names in (part.set_names, part.removed, part.updated):
+                self._steps.append(partial(names.add if name in names else names.discard, name))
+            self.keep(part.held.get(name))
+            if self.outer is not None:
+                self.outer.note(part, name)
+
+    def keep(self, value: Any) -> None:
+        """Remember the contents of an object, and of all objects in it."""
+        todo = [value]
+        while todo:
+            one = todo.pop()
+            if type(one) in ATOMS or id(one) in self._objects or isinstance(one, SHARED):
+                continue
+            self._objects[id(one)] = one
+            if isinstance(one, (dict, list, set, deque, bytearray)):
+                self._steps.append(partial(_refill, one, one.copy()))
+            if isinstance(one, (dict, list, set, deque, tuple, frozenset)):
+                todo += one.values() if isinstance(one, dict) else one
+            elif not callable(one):
+                todo.append(getattr(one, "__dict__", None))
+                for slot in _slots_of(type(one)):  # type: ignore[arg-type]  # a class is hashable
+                    with contextlib.suppress(AttributeError):
+                        todo.append(slot.__get__(one))
+                        self._steps.append(partial(_set_slot, slot, one, todo[-1]))
+
+    def roll_back(self, work: MachineTransaction) -> None:
+        """Undo everything since the savepoint."""
+        if work.assignments is not None:
+            work.assignments.undo()
+        for step in reversed(self._steps):
+            step()
+
+
+def _put_back(items: dict[str, Any], name: str, value: Any) -> None:
+    if value is GONE:
+        items.pop(name, None)
+    else:
+        items[name] = value
+
+
+def _refill(container: Any, contents: Any) -> None:
+    container.clear()
+    (container.update if isinstance(container, (dict, set)) else container.extend)(contents)
+
+
+def _set_slot(slot: MemberDescriptorType, owner: Any, value: Any) -> None:
+    with contextlib.suppress(AttributeError):  # read-only, so it has not changed
+        slot.__set__(owner, value)
+
+
+@lru_cache(maxsize=1024)
+def _slots_of(kind: type) -> list[MemberDescriptorType]:
+    members = (member for base in kind.__mro__ for member in vars(base).values())
+    return [member for member in members if isinstance(member, MemberDescriptorType)]
+
+
+class OtherMachine:
+    """A machine as another one sees it: its commands are wrapped, and the rest is its own."""
+
+    def __init__(self, machine: Machine) -> None:
+        vars(self)["_machine"] = machine
+        for name, method in shape_of(type(machine)).methods.items():
+            vars(self)[name] = partial(_call, machine, method)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type[Machine]:  # type: ignore[override]
+        return type(self._machine)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._machine, name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(self._machine, name, value)
+
+
+def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any:
+    bound = method.signature.bind(*args, **kwargs)
+    given, parameters = (
+        bound.arguments,
+        dict(zip(method.signature.parameters, (*method.parameters, method.more), strict=False)),
+    )
+    for name, value in given.items():
+        parameter = parameters[name]
+        if parameter is not None:
+            check = partial(_checked, parameter)
+            given[name] = tuple(map(check, value)) if parameter is method.more else check(value)
+    work = machine._work
+    savepoint = work.savepoint = Savepoint(work)
+    try:
+        savepoint.keep([*given.values()])
+        return method.function(machine, *bound.args, **bound.kwargs)
+    except BaseException:
+        savepoint.roll_back(work)
+        raise
+    finally:
+        work.savepoint = savepoint.outer
+
+
+def _checked(parameter: Parameter, value: Any) -> Any:
+    """An argument as a call from outside would get it, or the very object if that is the same."""
+    read = parameter.read if parameter.intake is None else parameter.intake.accept
+    checked = read(parameter.form.plain(value), True, True)
+    is_same = parameter.form.kind is Any or (type(checked) is type(value) and checked == value)
+    return value if is_same else checked

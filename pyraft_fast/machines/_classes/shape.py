@@ -1,0 +1,419 @@
+"""Inspects a machine's class, once, to find its state and its commands."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import logging
+import threading
+import zlib
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, MutableMapping
+from functools import partial
+from typing import Annotated, Any, ClassVar, Final, NamedTuple, get_args, get_origin, get_type_hints
+
+import msgspec
+
+from pyraft_fast._commands.fingerprint import fingerprint
+from pyraft_fast._commands.reach import reach_of
+from pyraft_fast._commands.state import rules
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.machines._classes.machine import Command, Converter, Machine, check_names
+from pyraft_fast.machines._classes.timers import Timer, Timers, TimerTable, firing
+from pyraft_fast.machines._indexes.index import Index
+from pyraft_fast.machines._state.attributes import ImplicitField, implicit_fields
+from pyraft_fast.machines._state.containers import CounterTable, DefaultTable, PausedTtlTable
+from pyraft_fast.machines._state.tables import Field, StoredDict
+from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of
+from pyraft_fast.machines._values.codecs import Foreign, ItemsCodec, MapCodec, Model, factory_of
+from pyraft_fast.machines._values.constraints import annotate, check_of
+from pyraft_fast.machines._values.records import bind
+from pyraft_fast.machines._values.table import Leases, Table
+from pyraft_fast.machines._values.value_type import ValueType, explained, reading
+
+logger = logging.getLogger(__name__)
+
+DICTS: Final = (dict, Table, Leases, MutableMapping, Mapping, defaultdict, Counter)
+NONE: Final = inspect.Parameter.empty  # in place of a default
+VERSION: Final = "@version"  # of the state, among the fields of a machine that states one
+# `_inspect` changes the class that another thread would walk.
+_INSPECTING: Final = threading.RLock()
+
+
+class Parameter(NamedTuple):
+    """A parameter of a command."""
+
+    name: str
+    form: ValueType
+    read: Callable[..., Any]
+    is_needed: bool
+    intake: ArgumentIntake | None  # if its arguments need more than `read`
+
+
+class Method(NamedTuple):
+    """One command of a machine; `more` is its `*args` parameter."""
+
+    name: str  # as clients call it, in lower case
+    function: Callable[..., Any]  # of the class
+    is_write: bool
+    waits: bool
+    grows: bool
+    parameters: tuple[Parameter, ...]
+    more: Parameter | None
+    answer: ValueType
+    signature: inspect.Signature
+    since: int  # the first version of the machine in which it has this meaning
+    keywords: tuple[str, ...]  # its last parameters, which Python callers must name
+    is_internal: bool
+
+    @property
+    def pinned(self) -> str:
+        """The name for a call that must have this meaning or be refused."""
+        return f"{self.name}@{self.since}"
+
+    @property
+    def least(self) -> int:
+        """The minimum number of arguments."""
+        parameters = self.parameters
+        count = len(parameters)
+        while count and not parameters[count - 1].is_needed:
+            count -= 1
+        return count
+
+    @property
+    def most(self) -> int:
+        """The maximum number of arguments. As in the handler table, 0 means no limit."""
+        return 0 if self.more is not None else len(self.parameters)
+
+    @property
+    def help(self) -> str:
+        """The text for COMMAND DOCS: the syntax and the first line of the docstring."""
+        names = [parameter.name for parameter in self.parameters]
+        words = [*names[: self.least], *(f"[{name}]" for name in names[self.least :])]
+        words += [] if self.more is None else [f"[{self.more.name} ...]"]
+        first = (self.function.__doc__ or "").strip().partition("\n")[0]
+        line = " ".join([self.name.upper(), *words])
+        return f"`{line}`: {first or 'A command of this program.'}"
+
+    @property
+    def positional(self) -> Callable[..., Any]:
+        """The function, with all parameters in the order of a command's words."""
+        function, keywords = self.function, self.keywords
+        count = 1 + len(self.parameters) - len(keywords)
+
+        def call(*args: Any) -> Any:
+            return function(*args[:count], **dict(zip(keywords, args[count:], strict=False)))
+
+        return call if keywords else function
+
+    def words(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> list[Any]:
+        """A call from Python as the words of a command. Raises TypeError as the method would."""
+        if kwargs or self.keywords or not self.least <= len(args) <= (self.most or len(args)):
+            bound = self.signature.bind(*args, **kwargs)
+            if bound.kwargs:  # an earlier parameter was left out, or some are keyword-only
+                bound.apply_defaults()
+            args = (*bound.args, *bound.kwargs.values())
+        forms = [parameter.form for parameter in self.parameters]
+        if self.more is not None:
+            forms += [self.more.form] * (len(args) - len(forms))
+        return [self.name, *(form.plain(arg) for form, arg in zip(forms, args, strict=False))]
+
+
+class FieldMigration(NamedTuple):
+    """How the values of one field are migrated; see `converts`."""
+
+    source: str
+    old: ValueType
+    function: Callable[[Any], Any]
+
+
+class Shape(NamedTuple):
+    """A machine's state and commands."""
+
+    kind: type[Machine]
+    tables: Mapping[str, tuple[ValueType, ValueType]]  # of keys and values
+    fields: dict[str, ValueType]
+    defaults: dict[str, Any]  # as they are stored
+    methods: Mapping[str, Method]  # by the name in the class
+    inexact_defaults: dict[str, Any]  # as they are stored below agreement level 3
+    indexes: Mapping[str, Index[Any]]
+    steps: Mapping[str, FieldMigration]  # by the field that they fill
+    table_classes: Mapping[str, Callable[..., StoredDict]]
+    empties: frozenset[str]  # fields whose default is not declared, but an empty collection
+    implicit: dict[str, ValueType]  # fields without an annotation, which schemas leave out
+    timers: Mapping[str, Method]  # the hidden writes that run timers, by field
+    known_codes: dict[str, tuple[int, int]]  # what `codes` has computed, by command
+
+    @property
+    def version(self) -> int:
+        """A class that states no version has version 1."""
+        return self.kind.machine_version or 1
+
+    @property
+    def forms(self) -> list[ValueType]:
+        """The types in the state."""
+        return [form for pair in self.tables.values() for form in pair] + [*self.fields.values()]
+
+    @property
+    def level(self) -> int:
+        """The agreement level that the features of the class need."""
+        if self.timers:
+            return rules.TIMERS
+        methods = self.methods.values()
+        given = [
+            parameter.form
+            for each in methods
+            for parameter in (*each.parameters, each.more)
+            if parameter
+        ]
+        parts = (part for form in (*self.forms, *given) for part in form.codec.walk(set()))
+        if any(isinstance(part, Model) for part in parts):
+            return rules.COMPLETE_VALUES
+        is_new = bool(self.indexes or self.steps or self.kind.machine_drops)
+        return (
+            rules.MACHINE_CATALOG if is_new or any(form.needs_codec for form in self.forms) else 1
+        )
+
+    @property
+    def plain_bytes(self) -> list[tuple[str, str]]:
+        """The parts of the state, and (title, name) of fields, whose bytes are the values.
+
+        Elsewhere bytes are msgpack.
+        """
+        title = self.kind.machine_name
+        parts = [(f"{title}.{name}", "") for name, (_, table) in self.tables.items()
+                 if table.kind is bytes]  # fmt: skip
+        return parts + [(title, name) for name, field in self.fields.items() if field.kind is bytes]
+
+    def codes(self, method: Method) -> tuple[int, int]:
+        """Both fingerprints of a command. They take milliseconds, so nodes share them."""
+        if method.name not in self.known_codes:
+            self.known_codes[method.name] = self.code(method), reach_of(method.function, self.kind)
+        return self.known_codes[method.name]
+
+    def code(self, method: Method) -> int:
+        """A fingerprint of a command's code and of the types in the state."""
+        found = fingerprint(method.function)
+        forms = [form.inexact for form in self.forms]
+        classes = dict.fromkeys(cls for form in forms for cls in form.classes)
+        types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
+        for cls in classes:
+            found += fingerprint(cls)
+        return (found + zlib.crc32(" ".join(types).encode())) % (2**32 - 1) + 1 if found else 0
+
+
+def shape_of(kind: type[Machine]) -> Shape:
+    """The shape of a machine's class. Raises ConfigError if the class is invalid."""
+    known = kind.__dict__.get("_shape")
+    if known is None:
+        with _INSPECTING:
+            known = kind.__dict__.get("_shape") or _inspect(kind)
+            kind._shape = known  # type: ignore[attr-defined]
+    return known
+
+
+def _inspect(kind: type[Machine]) -> Shape:
+    tables: dict[str, tuple[ValueType, ValueType]] = {}
+    fields = {VERSION: ValueType(int, kind.__name__)} if kind.machine_version else {}
+    defaults: dict[str, Any] = {}
+    inexact_defaults: dict[str, Any] = {}
+    places: dict[str, Field] = {}
+    table_classes: dict[str, Callable[..., StoredDict]] = {}
+    empties: set[str] = set()
+    timers: dict[str, Method] = {}
+    annotated = _hints(kind, kind.__name__, has_extras=True)
+    indexes = dict(inspect.getmembers(kind, lambda value: isinstance(value, Index)))
+    base = get_type_hints(Machine)
+    hints = {name: hint for name, hint in _hints(kind, kind.__name__).items() if name not in base}
+    check_names(kind, hints)
+    for name, hint in hints.items():
+        if get_origin(hint) is ClassVar or hint is ClassVar or name in indexes:
+            continue
+        where, origin = f"{kind.__name__}.{name}", get_origin(hint)
+        default = _default(kind, name)
+        if Index in (hint, origin):
+            raise ConfigError(f'{where}: say what it orders, as in = Index("seats", "price")')
+        if Timers in (hint, origin):
+            if default is not NONE:
+                raise ConfigError(f"{where}: timers need no default; set them in a write")
+            tables[name] = ValueType(str, where), ValueType(Timer, where)
+            timers[name] = _method(kind, name, Command(firing(name), True, False, is_internal=True))
+            continue
+        if hint in DICTS or origin in DICTS:
+            if default is not NONE and default:
+                raise ConfigError(f"{where}: a dict begins empty; fill it in a command")
+            tables[name] = _table(kind, name, hint, annotated[name])
+            table_classes[name] = _table_class(where, origin or hint, default, tables[name][1])
+            continue
+        form = ValueType(bind(hint, kind, name), where, hint, bind(annotated[name], kind, name))
+        fields[name] = form
+        if default is NONE and isinstance(form.codec, ItemsCodec | MapCodec):
+            empties.add(name)
+            defaults[name] = form.keep(factory_of(form.codec)())
+        elif default is not NONE:
+            try:
+                defaults[name] = form.keep(default)
+            except (msgspec.ValidationError, TypeError) as error:
+                raise ConfigError(
+                    f"{where}: the default {default!r} does not fit {form.title}: "
+                    f"{explained(error)}"
+                ) from None
+            with contextlib.suppress(TypeError):  # not every type can be stored that way
+                inexact_defaults[name] = form.keep(default, None, False)
+        places[name] = Field(name, default)
+    _check_rest(kind, {*hints})  # a ClassVar says that it is a constant
+    methods = {
+        name: _method(kind, name, value)
+        for name, value in inspect.getmembers(kind, lambda value: isinstance(value, Command))
+    }
+    if not methods:
+        raise ConfigError(f"{kind.__name__} has no commands: mark methods with @write and @read")
+    table_classes.update(dict.fromkeys(timers, partial(TimerTable, methods=methods)))
+    for name, index in indexes.items():
+        index.check(f"{kind.__name__}.{name}", tables)
+    steps = _steps(kind, {*tables, *fields})
+    implicit = implicit_fields(kind, {*hints, *base})
+    for name, place in (*places.items(), *implicit.items()):
+        setattr(kind, name, place)
+    return Shape(
+        kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps, table_classes,
+        frozenset(empties), {name: field.form for name, field in implicit.items()}, timers, {},
+    )  # fmt: skip
+
+
+def _table(
+    kind: type[Machine], name: str, hint: Any, annotated: Any
+) -> tuple[ValueType, ValueType]:
+    """The types of the keys and values of a dict."""
+    where = f"{kind.__name__}.{name}"
+    if get_origin(annotated) is Annotated:
+        annotated, *metadata = get_args(annotated)
+        if check_of(annotate(dict, metadata), is_argument=False):
+            logger.warning("%s: only constraints on its keys and values are checked", where)
+    rest = (int if Counter in (hint, get_origin(hint)) else Any,)
+    pairs = [(*(get_args(alias) or (str,)), *rest)[:2] for alias in (hint, annotated)]
+    keys, values = (
+        ValueType(bind(bare, kind, name), place, bare, bind(full, kind, name))
+        for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
+    )
+    if keys.needs_codec and not (isinstance(keys.codec, Foreign) and keys.is_fixed):
+        raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
+    return keys, values
+
+
+def _table_class(
+    where: str, origin: Any, default: Any, values: ValueType
+) -> Callable[..., StoredDict]:
+    if origin is not defaultdict:
+        return {Counter: CounterTable, Leases: PausedTtlTable}.get(origin, StoredDict)
+    try:
+        factory = getattr(default, "default_factory", None) or factory_of(values.codec)
+    except TypeError:
+        raise ConfigError(
+            f"{where}: say what a missing key has, as in = defaultdict(lambda: ...)"
+        ) from None
+    return partial(DefaultTable, factory=factory)
+
+
+def _steps(kind: type[Machine], fields: set[str]) -> dict[str, FieldMigration]:
+    """The converters of this very class: inherited ones belong to an earlier migration."""
+    steps: dict[str, FieldMigration] = {}
+    used = [*kind.machine_drops]
+    for name, member in vars(kind).items():
+        if not isinstance(member, Converter):
+            continue
+        where = f"{kind.__name__}.{name}"
+        hints = _hints(member.function, where)
+        parameters = [*inspect.signature(member.function).parameters]
+        if kind.machine_version < 2:
+            raise ConfigError(f"{where}: a class that converts data needs version=2 or higher")
+        if member.field not in fields or name in fields:
+            raise ConfigError(f"{where} must convert a field, and have a name that no field has")
+        if len(parameters) != 1 or parameters[0] not in hints:
+            raise ConfigError(f"{where} must take only the old value, as in (old: OldType)")
+        steps[member.field] = FieldMigration(
+            member.source, ValueType(hints[parameters[0]], where), member.function
+        )
+        used += {member.field, member.source}
+    for name in used:
+        if used.count(name) > 1:
+            raise ConfigError(f"{kind.__name__} converts or drops {name!r} more than once")
+    return steps
+
+
+def _default(kind: type[Machine], name: str) -> Any:
+    """A field's default, or NONE."""
+    value = inspect.getattr_static(kind, name, NONE)
+    return value.default if isinstance(value, Field | ImplicitField) else value
+
+
+def _hints(source: Any, where: str, has_extras: bool = False) -> dict[str, Any]:
+    try:
+        return get_type_hints(source, include_extras=has_extras)
+    except NameError as error:
+        raise ConfigError(
+            f"{where}: {error}: a machine's types must be available in its module at run time"
+        ) from None
+
+
+def _check_rest(kind: type[Machine], known: set[str]) -> None:
+    """Refuse class attributes that look like state and would differ from node to node."""
+    for name, value in vars(kind).items():
+        is_ours = name in known or name.startswith("__")
+        if not is_ours and isinstance(value, list | dict | set | bytearray):
+            raise ConfigError(
+                f"{kind.__name__}.{name} would not be replicated; to make it part of the state, "
+                f"annotate it, as in {name}: {type(value).__name__}[...]"
+            )
+
+
+def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> Method:
+    called = f"{kind.machine_name}.{name.lower()}"
+    if inspect.iscoroutinefunction(command.method) or inspect.isgeneratorfunction(command.method):
+        raise ConfigError(f"{called} must finish before it returns: make it a plain method")
+    signature = inspect.signature(command.method)
+    hints = _hints(command.method, called)
+    annotated = _hints(command.method, called, has_extras=True)
+    parameters: list[Parameter] = []
+    more = None
+    for declared in [*signature.parameters.values()][1:]:
+        if declared.name not in hints:
+            raise ConfigError(
+                f"{called}: annotate the type of {declared.name!r}, as in {declared.name}: str"
+            )
+        what = f"{called}: {declared.name}"
+        form = ValueType(bind(hints[declared.name], kind, name), what, hints[declared.name])
+        intake = intake_of(form, bind(annotated[declared.name], kind, name), what)
+        parameter = Parameter(
+            declared.name, form, reading(form, what), declared.default is declared.empty, intake
+        )
+        if declared.kind is declared.VAR_KEYWORD or more is not None:
+            raise ConfigError(
+                f"{what} has no fixed position among the words of a command: take a list or a "
+                "dict in place of *args and **kwargs"
+            )
+        if declared.kind is declared.VAR_POSITIONAL:
+            more = parameter
+        else:
+            parameters.append(parameter)
+    keywords = [
+        name
+        for name, parameter in signature.parameters.items()
+        if parameter.kind is parameter.KEYWORD_ONLY
+    ]
+    given = [
+        parameter.replace(annotation=annotated[parameter.name])
+        for parameter in [*signature.parameters.values()][1:]
+    ]
+    signature = signature.replace(
+        parameters=given, return_annotation=annotated.get("return", signature.return_annotation)
+    )
+    answer = ValueType(bind(hints.get("return", Any), kind, name), f"{called}, its answer")
+    version = kind.machine_version or 1
+    since = version if command.since is None else command.since
+    if type(since) is not int or not 1 <= since <= version:
+        raise ConfigError(f"{called}: since must be a version from 1 to {version}, not {since!r}")
+    return Method(
+        called, command.method, command.is_write, command.waits, command.grows, tuple(parameters),
+        more, answer, signature, since, tuple(keywords), command.is_internal,
+    )  # fmt: skip

@@ -1,0 +1,264 @@
+"""Timers: writes that a machine has asked for, and that run at their time.
+
+A timer is an item of a table, so it is stored with the write that sets it. When it is due, the
+leader calls a hidden write that removes it and runs its command. Both happen or neither, so it does
+no harm if two leaders do that. `_server.stage.timers` has the leader's part.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
+from pyraft_fast.errors import CommandError, Unavailable
+from pyraft_fast.machines._indexes.entries import EPOCH
+from pyraft_fast.machines._indexes.index import Index
+from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict
+from pyraft_fast.machines._values.value_type import ValueType
+
+if TYPE_CHECKING:
+    import typing_extensions
+
+    M = typing_extensions.TypeVar("M", default=Any)
+else:
+    M = TypeVar("M")
+
+MILLISECOND: Final = timedelta(milliseconds=1)
+RETRY_SECONDS_MAX: Final = 600
+PAGE_TIMERS: Final = 100
+KEY_LENGTH_SHOWN: Final = 1000
+
+
+@dataclass
+class Timer:
+    """A waiting call. If it has raised, `error` says what, and `due` is its next attempt."""
+
+    command: str
+    arguments: list[Any]  # as plain data
+    due: datetime
+    failures: int
+    error: str
+
+
+class Timers(Mapping[Any, Timer], Generic[M]):
+    """Calls of a machine's writes that run later, once each: `timers: Timers`.
+
+        self.timers.after(900, key=id).release(id)
+
+    A timer replaces an earlier one with the same key. Keys are compared as text. As a mapping, it
+    has the waiting timers by key. Write `Timers["Shop"]` to have their calls type-checked.
+    """
+
+    __slots__ = ()
+
+    @abstractmethod
+    def after(self, seconds: float | timedelta, *, key: Any = None) -> M:
+        """The machine's writes, one of which is to run after this long."""
+
+    @abstractmethod
+    def at(self, time: datetime, *, key: Any = None) -> M:
+        """The machine's writes, one of which is to run at this time, or at once if it is past."""
+
+    @abstractmethod
+    def cancel(self, key: Any) -> bool:
+        """Remove a timer, and return whether there was one."""
+
+
+@Timers.register
+class TimerTable(StoredDict):
+    """The implementation of `Timers`. `methods` are the machine's, by their names in its class."""
+
+    def __init__(
+        self,
+        title: str,
+        work: MachineTransaction,
+        names: ValueType,
+        form: ValueType,
+        methods: Mapping[str, Any],
+    ) -> None:
+        super().__init__(title, work, names, form)
+        self._writes = {name: method for name, method in methods.items() if method.is_write}
+        self._by_due: Index[Timer] = Index(title, "due").over(self)
+        self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
+        self._serial = 0
+
+    def name_of(self, key: Any) -> str:
+        """Any key counts as its text."""
+        return str(key)
+
+    def touched(self, names: Any) -> None:
+        """Also tell the leader, whose next timer may be another one now."""
+        super().touched(names)
+        self.work.on_timers()
+
+    @property
+    def _now(self) -> datetime:
+        return EPOCH + self.work.store.wall_ms * MILLISECOND
+
+    # For the machine's writes
+
+    def after(self, seconds: float | timedelta, *, key: Any = None) -> Any:
+        """See `Timers`."""
+        delay = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
+        return self.at(self._now + delay, key=key)
+
+    def at(self, time: datetime, *, key: Any = None) -> Any:
+        """See `Timers`."""
+        if not isinstance(time, datetime) or time.utcoffset() is None:
+            raise CommandError(f"{self.title}.at needs a datetime with a time zone, not {time!r}")
+        return LaterCalls(partial(self._setter, time.astimezone(timezone.utc), key))
+
+    def cancel(self, key: Any) -> bool:
+        """See `Timers`."""
+        return self.pop(key, None) is not None
+
+    def _setter(self, due: datetime, key: Any, command: str) -> Callable[..., None]:
+        if command not in self._writes:
+            raise AttributeError(f"a timer can only call a @write, and {command!r} is none")
+
+        def set_timer(*args: Any, **kwargs: Any) -> None:
+            words = self._writes[command].words(args, kwargs)[1:]
+            self._arguments(command, words)  # a mistake shows now, and not when the timer is due
+            self[self._new_key() if key is None else key] = Timer(command, words, due, 0, "")
+
+        return set_timer
+
+    def _new_key(self) -> str:
+        """Timers of the same instant run in the order of their keys, so these keys grow."""
+        while True:
+            self._serial = (self._serial + 1) % 16**8
+            if (key := f"@{self.work.store.now_ms:x}{self._serial:08x}") not in self:
+                return key
+
+    def _arguments(self, command: str, words: list[Any]) -> list[Any]:
+        """The values in a timer's words. Raises CommandError, as for a call from outside."""
+        method = self._writes.get(command)
+        if method is None:
+            raise CommandError(f"this program has no write called {command!r}")
+        count = len(method.parameters)
+        if len(words) < method.least or (len(words) > count and method.more is None):
+            raise CommandError(f"{method.name} does not take {len(words)} arguments")
+        parameters = [*method.parameters, *[method.more] * (len(words) - count)]
+        return [
+            (param.read if param.intake is None else param.intake.accept)(word, True, True)
+            for param, word in zip(parameters, words, strict=False)
+        ]
+
+    # For the leader
+
+    def fire(self, machine: Any, key: str, due_ms: int, error: str, command: str) -> bool:
+        """Run a timer, or with `error`, note that this has failed. False if it may not run now."""
+        timer = self.get(key)
+        if timer is None or _ms(timer.due) != due_ms or due_ms > self.work.store.wall_ms:
+            return False
+        if command not in ("", timer.command) or self._is_held(key):
+            return False
+        if error:
+            pause = timedelta(seconds=min(2 ** min(timer.failures, 20), RETRY_SECONDS_MAX))
+            timer.due, timer.failures, timer.error = self._now + pause, timer.failures + 1, error
+            return True
+        del self[key]  # first, since the command may set it again
+        try:
+            arguments = self._arguments(timer.command, timer.arguments)
+            self._writes[timer.command].positional(machine, *arguments)
+        except Unavailable as refusal:  # the leader would take it for an outage, and try at once
+            raise CommandError(str(refusal)) from refusal
+        return True
+
+    def _is_held(self, key: str) -> bool:
+        holds = holds_of(self.work.databases)
+        return ALL in holds or hold_name(self.title, key) in holds
+
+    def earliest(self, now_ms: int, count: int) -> list[list[Any]]:
+        """The arguments of the hidden write for up to `count` due timers, or else for the next."""
+        holds = holds_of(self.work.databases)
+        if ALL in holds:
+            return []
+        for until, most in ((EPOCH + now_ms * MILLISECOND, count), (None, 1)):
+            keys = self._by_due.keys(None, until, limit=most + len(holds))
+            if keys := [key for key in keys if not self._is_held(key)][:most]:
+                break
+        end = None if self.work.store.level >= rules.NAMED_TIMERS else 2
+        return [[key, _ms(self[key].due), "", self[key].command][:end] for key in keys]
+
+    def _commands(self) -> Iterator[str]:
+        """The commands that timers wait for."""
+        low = ""
+        while found := self._by_command.values(low, limit=1):
+            yield found[0].command
+            low = found[0].command + "\0"
+
+    def orphans(self) -> Iterator[tuple[str, int]]:
+        """The commands that this class lacks, and how many timers wait for each."""
+        for command in self._commands():
+            if command not in self._writes:
+                yield command, self._by_command.count(command, command)
+
+    # For operators
+
+    def _held_keys(self) -> list[str]:
+        """The keys with a hold of their own, which outlasts a timer that the program cancels."""
+        prefix, holds = hold_name(self.title, ""), holds_of(self.work.databases)
+        return [name.removeprefix(prefix) for name in holds if name.startswith(prefix)]
+
+    def counts(self) -> dict[str, Any]:
+        """How many timers there are, how many have failed, and how many are held."""
+        failing = sum(self._by_command.count((name, 1), name) for name in self._commands())
+        is_all = ALL in holds_of(self.work.databases)
+        return {
+            "field": self.title, "waiting": len(self), "failing": failing,
+            "held": len(self) if is_all else len(self._held_keys()), "all_held": int(is_all),
+        }  # fmt: skip
+
+    def listing(self, which: str) -> dict[str, Any]:
+        """A page of timers: the FAILING ones, the HELD ones, or those that follow a cursor."""
+        cursor = None
+        if which.upper() == "HELD":
+            keys = self._held_keys()
+        elif which.upper() == "FAILING":
+            keys = []
+            for name in self._commands():
+                keys += self._by_command.keys((name, 1), name, limit=PAGE_TIMERS - len(keys))
+        else:
+            page = self._by_due.page_items(after=which, limit=PAGE_TIMERS)
+            keys, cursor = [key for key, _ in page.items], page.next
+        return {"timers": [*map(self._shown, keys)], "next": cursor}
+
+    def _shown(self, key: str) -> dict[str, Any]:
+        shown = {"key": key[:KEY_LENGTH_SHOWN], "held": int(self._is_held(key))}
+        if (timer := self.get(key)) is not None:
+            due = timer.due.isoformat(timespec="milliseconds")
+            shown.update(command=timer.command, due=due, failures=timer.failures, error=timer.error)
+        return shown
+
+
+class LaterCalls:
+    """The proxy that `after` and `at` return. Calling one of its attributes sets the timer."""
+
+    def __init__(self, setter: Callable[[str], Callable[..., None]]) -> None:
+        self.__setter = setter
+
+    def __getattr__(self, name: str) -> Callable[..., None]:
+        return self.__setter(name)
+
+
+def firing(field: str) -> Callable[..., bool]:
+    """The hidden write of a machine that has timers in this field. `command` is for log readers."""
+
+    def fire(self: Any, key: str, due_ms: int, error: str = "", command: str = "") -> bool:
+        """Runs a timer that is due."""
+        table: TimerTable = vars(self)[field]
+        return table.fire(self, key, due_ms, error, command)
+
+    return fire
+
+
+def _ms(time: datetime) -> int:
+    """Rounded up, so that no timer runs early."""
+    return -((EPOCH - time) // MILLISECOND)

@@ -1,0 +1,1 @@
+"""Runs a machine's commands, and turns a write into changes for the log."""

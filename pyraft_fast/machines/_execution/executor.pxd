@@ -1,0 +1,30 @@
+cimport cython
+
+from pyraft_fast._commands.state.computed cimport Executor
+from pyraft_fast._native._keyspace cimport get_untracked
+from pyraft_fast.machines._state.overlay cimport Overlay
+from pyraft_fast.machines._state.tables cimport StoreView, MachineTransaction
+
+cdef object _pack_any(value)
+cdef object _pack_answer(answer)
+cdef object _unpack_answer(packed)
+
+
+cdef class MachineExecutor(Executor):
+    cdef readonly dict writes
+    cdef readonly set idle
+    cdef public object steps
+    cdef MachineTransaction _work
+    cdef object _find_part, _rng
+    cdef long long _calls, _seeded
+
+    cdef _add(self, list changes)
+    @cython.locals(work=MachineTransaction, overlay=Overlay)
+    cpdef tuple end(self)
+    @cython.locals(work=MachineTransaction, overlay=Overlay, deltas=list, size=Py_ssize_t)
+    cpdef tuple run(self, words, failure)
+    cdef bint _is_same(self, Overlay overlay, change) except -1
+    @cython.locals(items=dict, logged=dict, moved=list)
+    cdef list _delta(self, Overlay overlay, change)
+    @cython.locals(part=StoreView, items=dict)
+    cpdef store(self, list deltas)

@@ -1,0 +1,309 @@
+# cython: binding=False
+"""Runs a machine's write on one node, and stores its result on every node.
+
+A result is `[kind, answer, deltas]`. Each delta is `[title, changes, deadlines, removed]` for one
+store, with their meaning in a `StoreView`. Two things keep it short: a long value may be a
+patch, and `removed` is None if all items were removed. Storing a result needs none of the program's
+code, not even the machine's class.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from itertools import filterfalse
+from threading import get_ident
+from typing import Any, Final
+
+import msgpack  # type: ignore[import-untyped, unused-ignore]
+
+from pyraft_fast._commands.blocking import Wait, anything
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.computed import Executor, Interrupted, Result
+from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._commands.state.rng import SeededRandom
+from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._native._entry import packb, unpackb
+from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
+from pyraft_fast.machines._execution.raised import pack_error, unpack_error
+from pyraft_fast.machines._state.overlay import Overlay
+from pyraft_fast.machines._state.tables import MachineTransaction, StoreView
+
+ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a real change
+TUPLE, LONG_INT = range(2)  # msgpack extensions in answers
+CLEARED_ITEMS_MIN: Final = 32
+
+
+class MachineExecutor(Executor):
+    """See the base class. `find_part` gives the part that stands for a store now, if any."""
+
+    def __init__(
+        self, work: MachineTransaction, find_part: Callable[[str], StoreView | None]
+    ) -> None:
+        Executor.__init__(self)
+        self._work = work
+        self._find_part = find_part
+        self.writes: dict[str, Callable[[Any], Any]] = {}  # each finds its `CommandRun`
+        self.steps: Any = None  # `Registry`
+        self.idle: set[str] = set()  # the writes whose last call here changed nothing
+        self._rng = SeededRandom(0)
+        self._calls = self._seeded = 0
+
+    @property
+    def random(self) -> SeededRandom:
+        """The random generator of the call that is being computed."""
+        if self._seeded != self._calls:
+            self._seeded = self._calls
+            self._rng.seed((self._work.store.now_ms << 20) + self._calls % (1 << 20))
+        return self._rng
+
+    # Computing
+
+    def begin(self, in_flight: list[Any]) -> None:
+        self._work.overlays, self._work.thread = {}, get_ident()
+        for changes in in_flight:
+            self._add(changes)
+
+    def _add(self, changes: list[Any]) -> None:
+        for title, items, deadlines, removed in changes:
+            self._work.overlay_of(title).add(items, deadlines, removed)
+
+    def end(self) -> tuple[bool, int]:
+        work, is_timed, until_ms = self._work, False, 0
+        overlays, work.overlays = work.overlays or {}, None
+        for title, overlay in overlays.items():
+            is_timed = is_timed or overlay.is_timed
+            until_ms = min(until_ms or overlay.until_ms, overlay.until_ms or until_ms)
+            if overlay.indexed:
+                for view in work.views[title]:
+                    view.update(overlay.indexed)
+        return is_timed, until_ms
+
+    def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
+        work, name = self._work, words[0]
+        work.captured = []
+        self._calls += 1
+        try:
+            find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
+            work.notes.seal(copied)
+            try:
+                if find is None:
+                    answer = self.steps.compute_switch(words)
+                else:
+                    answer = find(words).write(None, words)
+            finally:
+                work.notes.unseal()
+            if type(answer) is Wait:
+                return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
+            changes, deltas, size, kind = work.captured, [], 0, SAME
+            for change in changes:
+                overlay = work.overlay_of(change[0])
+                # A migration may rename tables, so its overlays do not show what it has changed.
+                is_short = find is not None
+                deltas.append(self._delta(overlay, change) if is_short else _in_full(*change))
+                size += len(change[1]) + len(change[2])
+                if kind == SAME and not self._is_same(overlay, change):
+                    kind = ANSWER
+            data = _pack_any([kind, _pack_answer(answer), deltas])
+        except Interrupted:
+            raise
+        except MemoryError:
+            error: Any = CommandError(f"{name} ran out of memory, and has changed nothing")
+        except RaftException as raised:
+            error = raised
+        except BaseException as raised:  # SystemExit too
+            error = failure(unpinned(name.lower()), raised)
+        else:
+            self._add(changes)
+            return data, changes, size, answer
+        finally:
+            work.captured = None
+        return _failed(error)
+
+    def abort(self, error: Any) -> Result:
+        self._work.captured = None
+        self._work.end()  # the interruption may have struck while it cleaned up
+        with contextlib.suppress(RuntimeError):
+            self._work.notes.unseal()
+        return _failed(error)
+
+    def export(self, result: Result) -> bytes:
+        data, changes, size, _ = result
+        overlays = self._work.overlays or {}
+        times = [
+            [title, overlay.until_ms] for title, overlay in overlays.items() if overlay.is_timed
+        ]
+        return _pack_any([data, [_in_full(*change) for change in changes], size, times])
+
+    def adopt(self, exported: bytes) -> Result:
+        data, changes, size, times = unpackb(exported)
+        for change in changes:
+            change[3] = set(change[3])
+        self._calls += 1
+        self._add(changes)
+        for title, until_ms in times:
+            overlay = self._work.overlay_of(title)
+            overlay.is_timed, overlay.until_ms = True, until_ms
+        kind, answer, _ = unpackb(data)
+        if kind == ERROR:
+            return data, changes, size, unpack_error(answer, True)
+        return data, changes, size, Wait(()) if kind == WAIT else None
+
+    def _is_same(self, overlay: Overlay, change: Any) -> bool:
+        for name, stored in change[1].items():
+            if stored != overlay.find(name) or overlay.deadline_of(name) is not None:
+                return False
+        return not (change[2] or change[3])
+
+    def _delta(self, overlay: Overlay, change: Any) -> list[Any]:
+        """One store's changes as they go into the log."""
+        title, items, deadlines, removed = change
+        if len(removed) >= CLEARED_ITEMS_MIN and overlay.count() <= len(removed):
+            overlay.walk()
+            if removed.issuperset(overlay.names(False)):
+                return [title, _without_removals(items), deadlines, None]
+        logged = items
+        for name, stored in items.items():
+            if (type(stored) is bytes or type(stored) is str) and len(stored) >= LENGTH_MIN:
+                old = overlay.find(name)
+                if type(old) is type(stored):
+                    logged = dict(items) if logged is items else logged
+                    logged[name] = make_patch(old, stored)
+        moved = []
+        for name in removed:
+            if items.get(name) is not None:
+                moved.append(name)
+        if overlay.is_timed or overlay.ends:
+            for name in items:  # an item that has expired may still be in the store, in its place
+                if overlay.deadline_of(name) is not None and not overlay.has(name):
+                    moved.append(name)
+        return [title, logged, deadlines, moved]
+
+    # Applying
+
+    def apply(
+        self, words: list[Any], data: bytes, error: Any, is_awaited: bool
+    ) -> tuple[Any, bool]:
+        kind, answer, deltas = unpackb(data)
+        if words[0] == COMPUTED_STEP:
+            values = None if kind == ERROR else _unpack_answer(answer)
+            self.steps.finish_switch(words, values, partial(self.store, deltas))
+            return None, bool(deltas)
+        if deltas:
+            self.store(deltas)
+        if kind == ERROR:
+            return unpack_error(answer, is_awaited) if error is None else error, False
+        if kind == WAIT:
+            return self._unpack_wait(answer, words), False
+        if kind == SAME:
+            self.idle.add(unpinned(words[0].lower()))
+        elif self.idle:
+            self.idle.discard(unpinned(words[0].lower()))
+        return _unpack_answer(answer), bool(deltas)
+
+    def store(self, deltas: list[Any]) -> None:
+        """Store the changes of one call."""
+        databases = self._work.databases
+        for title, items, deadlines, removed in deltas:
+            part = self._find_part(title)
+            if part is None:
+                part = StoreView(title, self._work)
+            try:
+                if removed is None:
+                    part.removed.update(part.data)
+                    part.changes.update(dict.fromkeys(filterfalse(items.__contains__, part.data)))
+                elif removed:
+                    part.removed.update(removed)
+                for name, stored in items.items():
+                    is_patch = type(stored) is list
+                    part.changes[name] = (
+                        apply_patch(get_untracked(part.data, name), stored) if is_patch else stored
+                    )
+                if deadlines:
+                    part.deadlines.update(deadlines)
+                if deadlines or part.ends:
+                    databases.enter(title)  # sets the store's clock to the entry's time
+                if databases.is_digesting:
+                    databases.change(title, "machines", part.take)
+                else:
+                    part.take(part.store)
+            finally:
+                part.forget()
+
+    def _unpack_wait(self, packed: bytes, words: list[Any]) -> Wait:
+        keys, seconds, otherwise, line = _unpack_answer(packed)
+        find = self.writes.get(unpinned(words[0].lower()))
+        room = anything if find is None else partial(self._room, find, words)
+        return Wait(keys, seconds, otherwise, True, room, line or str(words))
+
+    def _room(self, find: Callable[[Any], Any], words: list[Any], key: Any, value: Any) -> int:
+        """1 if a blocked write could finish now, or should get an error."""
+        try:
+            return int(not isinstance(self.dry_run(find(words).dry_run, words), Wait))
+        except Exception:
+            return 1
+
+
+def _failed(error: RaftException) -> Result:
+    return _pack_any([ERROR, pack_error(error), []]), [], 0, error
+
+
+def _in_full(title: str, items: Any, deadlines: Any, removed: Any) -> list[Any]:
+    return [title, items, deadlines, [*removed]]
+
+
+def _without_removals(items: dict[str, Any]) -> dict[str, Any]:
+    return {name: stored for name, stored in items.items() if stored is not None}
+
+
+def _pack_wait(wait: Wait) -> Any:
+    line = wait.share if type(wait.share) is tuple else None
+    seconds = None if wait.seconds is None else float(wait.seconds)
+    return _pack_answer([wait.keys, seconds, wait.otherwise, line])
+
+
+def _pack_any(value: Any) -> bytes:
+    """Like `packb`, without its limit on the size."""
+    try:
+        return packb(value)
+    except CommandError:
+        data: bytes = msgpack.packb(value, unicode_errors="surrogateescape")
+        return data
+
+
+def _pack_answer(answer: Any) -> Any:
+    """An answer in the log's types. It has more: tuples, any keys, and numbers of any size."""
+    if answer is None or (type(answer) is int and answer.bit_length() < 64):
+        return answer
+    if type(answer) is str and answer.isascii():
+        return _pack_any(answer)
+    return msgpack.packb(
+        answer, default=_extension, strict_types=True, unicode_errors="surrogatepass"
+    )
+
+
+def _extension(value: Any) -> Any:
+    kind: Any
+    if isinstance(value, tuple):
+        return msgpack.ExtType(TUPLE, _pack_answer(list(value)))
+    if type(value) is int:
+        return msgpack.ExtType(LONG_INT, hex(value).encode())
+    for kind in (str, int, float, bytes, list, dict):
+        if isinstance(value, kind):
+            return kind(value)
+    raise TypeError(f"a {type(value).__name__} cannot be an answer")
+
+
+def _unpack_answer(packed: Any) -> Any:
+    if type(packed) is not bytes:
+        return packed
+    return msgpack.unpackb(
+        packed, ext_hook=_from_extension, strict_map_key=False, unicode_errors="surrogatepass"
+    )
+
+
+def _from_extension(code: int, data: bytes) -> Any:
+    return tuple(_unpack_answer(data)) if code == TUPLE else int(data, 16)

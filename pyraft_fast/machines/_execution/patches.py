@@ -1,0 +1,49 @@
+"""Describes a long value by how it differs from the one that it replaces.
+
+A patch is a list of pieces. Each is new text, or `[start, end]` for a slice of the old value. When
+1 is appended to the msgpack list [7, 7, ... 7], the patch is a new length, the old items, and 1.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+LENGTH_MIN: Final = 512  # shorter values are logged whole
+ANCHOR_LENGTH: Final = 32  # of the text that is looked up in the old value
+PIECES_MAX: Final = 256
+
+
+def make_patch(old: Any, new: Any) -> list[Any]:
+    """A patch that turns `old` into `new`. Both are bytes, or both are strings."""
+    pieces: list[Any] = []
+    old_at = new_at = 0  # where the last shared slice ended
+    skip = 0  # doubles while nothing matches, so that unrelated values cost few searches
+    while new_at + skip + ANCHOR_LENGTH <= len(new) and len(pieces) < PIECES_MAX:
+        at = new_at + skip
+        anchor = new[at : at + ANCHOR_LENGTH]
+        start = old_at + skip if old.startswith(anchor, old_at + skip) else old.find(anchor, old_at)
+        if start < 0:
+            skip = 2 * skip or 4
+            continue
+        length = _shared_length(old, start, new, at)
+        pieces += [new[new_at:at], [start, start + length]]
+        old_at, new_at, skip = start + length, at + length, 0
+    return [*pieces, new[new_at:]]
+
+
+def _shared_length(old: Any, start: int, new: Any, at: int) -> int:
+    length, step = 0, ANCHOR_LENGTH
+    while step:
+        piece = old[start + length : start + length + step]
+        if len(piece) == step and new.startswith(piece, at + length):
+            length, step = length + step, 2 * step
+        else:
+            step //= 4
+    return length
+
+
+def apply_patch(old: Any, pieces: list[Any]) -> Any:
+    """The new value."""
+    return old[:0].join(
+        [old[piece[0] : piece[1]] if type(piece) is list else piece for piece in pieces]
+    )

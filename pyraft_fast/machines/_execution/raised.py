@@ -1,0 +1,147 @@
+"""Carries a write's exception through the log, from the node that ran it to its caller's node.
+
+There it is rebuilt from names and plain values, as in `protocol._failures`: its class, its
+attributes, and a cause that shows where it was raised.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from pyraft_fast.errors import SURELY_NOT, HandlerError, RaftException, ReplyError, TryAgain
+from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.protocol._failures import (
+    CODE,
+    VALUE_BYTES_MAX,
+    RemoteTraceback,
+    describe,
+    details_of,
+    imported_class,
+    read_details,
+    subclasses_of,
+)
+
+
+class Raised(msgspec.Struct, array_like=True):
+    """An exception in the log. Texts are bytes, since they may hold anything."""
+
+    line: bytes
+    message: bytes
+    is_retryable: bool
+    is_wrapped: bool  # in a HandlerError
+    is_shown: bool  # clients get the details
+    details: bytes
+    objects: dict[str, tuple[str, str, bytes]]  # other attributes: module, class and value
+
+
+def _bytes(text: str) -> bytes:
+    return text.encode("utf-8", "surrogatepass")
+
+
+def _text(data: bytes) -> str:
+    return data.decode("utf-8", "surrogatepass")
+
+
+def pack_error(error: RaftException) -> bytes:
+    """Encode the error that a caller is to get."""
+    raised = error.__cause__ if type(error) is HandlerError and error.__cause__ else error
+    line, message, details, objects = "ERR (no text)", "(no text)", b"", {}
+    with contextlib.suppress(Exception):  # the program's class may do anything
+        line, message = error.wire(), str(error)
+        details = msgspec.json.encode(describe(line.encode(errors="replace").decode(), raised))
+    for name, value in vars(raised).items():
+        kind: Any = type(value)
+        with contextlib.suppress(Exception):
+            data = b"" if kind.__module__ == "builtins" else _form_of(kind).keep(value)
+            if 0 < len(data) <= VALUE_BYTES_MAX:
+                objects[name] = kind.__module__, kind.__qualname__, data
+    flags = isinstance(error, SURELY_NOT), raised is not error, bool(details_of(error))
+    return msgspec.msgpack.encode(Raised(_bytes(line), _bytes(message), *flags, details, objects))
+
+
+def unpack_error(data: bytes, is_awaited: bool) -> RaftException:
+    """The error that `pack_error` got. Unless a caller here awaits it, its reply is enough."""
+    sent = msgspec.msgpack.decode(data, type=Raised)
+    line, message, details = (
+        _text(sent.line),
+        _text(sent.message),
+        f"{CODE} {sent.details.decode()}",
+    )
+    error: Any = TryAgain(message) if sent.is_retryable else ReplyError(line)
+    with contextlib.suppress(Exception):  # a failure on one node only would make the nodes differ
+        raised = _rebuild(details, sent) if is_awaited else None
+        if raised is not None and sent.is_wrapped:
+            error = HandlerError(message)
+            error.__cause__ = raised
+        elif isinstance(raised, RaftException):
+            error = raised if _reads_as(raised, line) else _with_text(raised, line, message)
+    vars(error)["_details"] = details if sent.is_shown else ""
+    return error  # type: ignore[no-any-return]
+
+
+def _rebuild(text: str, sent: Raised) -> BaseException | None:
+    details = read_details(ReplyError(text))[1]
+    if details is None:
+        return None
+    kind = next(filter(None, (_find_exception(*names) for names in details.classes)), Exception)
+    raised = _new(kind, details.args)
+    attributes = details.attributes
+    for name, (module, qualname, data) in sent.objects.items():
+        with contextlib.suppress(Exception):  # this program lacks the class, or has another
+            if (found := imported_class(module, qualname)) is not None:
+                attributes[name] = _form_of(found).fetch(data)
+    for name, value in attributes.items():
+        with contextlib.suppress(AttributeError, TypeError):  # read-only here
+            BaseException.__setattr__(raised, name, value)
+    if details.frames:
+        BaseException.__setattr__(raised, "__cause__", RemoteTraceback.at(details.frames))
+    return raised
+
+
+def _new(kind: type[BaseException], args: Any) -> BaseException:
+    """An instance for which no `__new__` or `__init__` of the program is called."""
+    built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+    try:
+        made: BaseException = built_in.__new__(kind, *args)
+    except (TypeError, ValueError):  # it needs arguments that could not be sent
+        made = Exception()
+    BaseException.__setattr__(made, "args", args)
+    return made
+
+
+def _reads_as(error: RaftException, line: str) -> bool:
+    try:
+        return error.wire() == line
+    except Exception:
+        return False
+
+
+def _with_text(error: RaftException, line: str, message: str) -> Any:
+    """A copy of an error whose text came from a class or an attribute that this node lacks."""
+    members = {"__str__": lambda self: message, "wire": lambda self: line, "code": line.split()[0]}
+    copy = _new(type(type(error).__name__, (type(error),), members), error.args)
+    vars(copy).update(vars(error))
+    BaseException.__setattr__(copy, "__cause__", error.__cause__)
+    return copy
+
+
+@lru_cache(maxsize=256)
+def _form_of(kind: type) -> ValueType:
+    return ValueType(kind, "an attribute")
+
+
+def _find_exception(module: str, qualname: str) -> type[BaseException] | None:
+    """An exception class that this process has already. Nothing is imported."""
+    found = vars(sys.modules[module]).get(qualname) if module in sys.modules else None
+    if isinstance(found, type) and issubclass(found, BaseException):
+        return found
+    known = subclasses_of(BaseException)  # also those in functions, or in a script by another name
+    alike = [cls for cls in known if cls.__qualname__ == qualname and "wire" not in vars(cls)]
+    same = [cls for cls in alike if cls.__module__ == module]
+    scripts = [cls for cls in alike if "__main__" in (module, cls.__module__)]
+    return (same or scripts or [None])[-1]  # type: ignore[list-item]

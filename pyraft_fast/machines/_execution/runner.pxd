@@ -1,0 +1,43 @@
+cimport cython
+
+from pyraft_fast._native._keyspace cimport get_untracked
+from pyraft_fast.machines._values.value_type cimport ValueType
+from pyraft_fast.machines._state.tables cimport MachineTransaction
+
+
+cdef class GapScreen:
+    cdef list forms
+    cdef ValueType more
+
+    @cython.locals(form=ValueType, count=Py_ssize_t, at=Py_ssize_t)
+    cpdef bint finds(self, words) except -1
+
+
+cdef class CommandRun:
+    cdef public MachineTransaction work
+    cdef public object machine
+    cdef public str name
+    cdef public object function
+    cdef public list kinds
+    cdef public list readers
+    cdef public object more
+    cdef public object answer
+    cdef public object wait
+    cdef public bint may_wait
+    cdef public object admit
+    cdef public str title
+    cdef public object catalog
+    cdef public object admitted_entry
+    cdef public object admitted_name
+    cdef public bint is_typed
+    cdef public Py_ssize_t count
+    cdef public GapScreen screen
+
+    cdef bint enter(self, name) except -1
+    cdef value(self, words, Py_ssize_t at)
+    cdef call(self, words)
+    @cython.locals(total=Py_ssize_t, at=Py_ssize_t)
+    cpdef _call(self, words)
+    cpdef write(self, node, words)
+    cpdef dry_run(self, words)
+    cpdef read(self, words)

@@ -1,0 +1,180 @@
+# cython: binding=False
+"""Runs a machine's command.
+
+It parses the arguments, calls the method, encodes the answer, and only then stores the changes. An
+exception at any earlier point leaves the state untouched.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextvars import Context
+from decimal import setcontext
+from typing import Any
+
+from pyraft_fast._commands.state.agreement import MACHINES
+from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._commands.words import arity_error
+from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast.errors import TryAgain
+from pyraft_fast.machines._classes.machine import Machine, NothingYet
+from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+class GapScreen:
+    """Finds arguments that lack a generated default. `more` is the type of variadic ones."""
+
+    def __init__(self, forms: Sequence[ValueType], more: ValueType | None) -> None:
+        self.forms = list(forms)
+        self.more = more
+
+    def finds(self, words: Any) -> bool:
+        """Whether a command has such an argument."""
+        count = len(self.forms)
+        for at in range(1, len(words)):
+            form = self.forms[at - 1] if at <= count else self.more
+            if form is not None and form.lacks_generated(words[at]):
+                return True
+        return False
+
+    def refuse(self, name: str, words: Any) -> None:
+        """Raise TryAgain for such a command, since each node would make up another value."""
+        if self.finds(words):
+            raise TryAgain(f"'{name}' was not executed: it crossed an upgrade; send it again")
+
+    def prepare(self, complete: Callable[[Any], None], words: Any) -> None:
+        """Call `complete` for the few commands that need it."""
+        if self.finds(words):
+            complete(words)
+
+
+class CommandRun:
+    """One command of one node's machine.
+
+    An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
+    and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer.
+
+    `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
+    machine's catalog entry changes. It returns whether it changed the state for this command.
+    """
+
+    def __init__(
+        self,
+        work: MachineTransaction,
+        machine: Machine,
+        name: str,
+        function: Callable[..., Any],
+        kinds: Sequence[Any],
+        readers: Sequence[Callable[..., Any]],
+        more: Callable[..., Any] | None,
+        answer: Callable[[Any, bool], Any],
+        wait: Callable[[Any, NothingYet], Any],
+        may_wait: bool,
+        admit: Callable[[str], bool],
+    ) -> None:
+        self.work = work
+        self.machine = machine
+        self.name = name
+        self.function = function
+        self.kinds = list(kinds)
+        self.readers = list(readers)
+        self.more = more
+        self.answer = answer
+        self.wait = wait
+        self.may_wait = may_wait
+        self.admit = admit
+        self.title = machine.machine_name
+        self.catalog = work.databases.enter(MACHINES).data
+        self.admitted_entry: Any = None
+        self.admitted_name: Any = None
+        self.is_typed = False  # the name is pinned to a version, as Python callers send it
+        self.count = len(self.readers)
+        self.screen: GapScreen | None = None  # for writes prepared before a migration's switch
+
+    def enter(self, name: Any) -> bool:
+        """Call `admit`, unless its last verdict still holds."""
+        entry = get_untracked(self.catalog, self.title)
+        if entry is not None and entry is self.admitted_entry and name == self.admitted_name:
+            return False
+        has_changed = self.admit(name)
+        self.admitted_entry, self.admitted_name, self.is_typed = entry, name, "@" in name
+        return has_changed
+
+    def value(self, words: Any, at: int) -> Any:
+        """Parse the argument at position `at`. Raises CommandError."""
+        word = words[at]
+        if at > self.count:
+            if self.more is None:
+                raise arity_error(self.name)
+            return self.more(word, self.work.is_exact, self.is_typed)
+        if type(word) is self.kinds[at - 1]:
+            return word
+        return self.readers[at - 1](word, self.work.is_exact, self.is_typed)
+
+    def call(self, words: Any) -> Any:
+        """Call the method, in a context that is the same in every thread."""
+        if self.screen is not None and self.work.captured is None and self.work.is_complete:
+            self.screen.refuse(self.name, words)
+        return Context().run(self._call, words)
+
+    def _call(self, words: Any) -> Any:
+        """Up to three arguments are passed without building a list."""
+        setcontext(self.work.decimals.copy())
+        total = len(words)
+        if total == 2:
+            return self.function(self.machine, self.value(words, 1))
+        if total == 3:
+            return self.function(self.machine, self.value(words, 1), self.value(words, 2))
+        if total == 4:
+            return self.function(
+                self.machine, self.value(words, 1), self.value(words, 2), self.value(words, 3)
+            )
+        return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
+
+    def write(self, node: Any, words: Any) -> Any:
+        """Run the command as a write: on the stage, or from a log below level 5."""
+        work = self.work
+        work.begin(self.name, True, self.may_wait)
+        try:
+            self.enter(words[0])
+            value = self.call(words)
+            if not (type(value) is str or value is None):
+                value = self.answer(value, work.is_exact)
+            if work.settle():
+                work.commit()
+            return value
+        except NothingYet as nothing:
+            return self.wait(words, nothing)
+        finally:
+            work.end()
+
+    def dry_run(self, words: Any) -> Any:
+        """The answer of a write that changes nothing, or NotImplemented."""
+        work = self.work
+        work.begin(self.name, True, self.may_wait)
+        try:
+            self.enter(words[0])
+            work.notes.seal(copied)
+            try:
+                value = self.answer(self.call(words), work.is_exact)
+            finally:
+                work.notes.unseal()
+            return value if work.is_noop() else NotImplemented
+        except NothingYet as nothing:
+            return self.wait(words, nothing)
+        finally:
+            work.end()
+
+    def read(self, words: Any) -> Any:
+        """Run the command as a read. What it does to its copies has no effect."""
+        work = self.work
+        work.begin(self.name, True, self.may_wait)
+        try:
+            self.enter(words[0])
+            work.is_write = False
+            return self.answer(self.call(words), work.is_exact)
+        except NothingYet as nothing:
+            return self.wait(words, nothing)
+        finally:
+            work.end()

@@ -1,0 +1,1 @@
+"""The feed of a node's recent changes."""

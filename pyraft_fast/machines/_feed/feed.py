@@ -1,0 +1,296 @@
+"""A node's bounded buffer of recent changes to its machines.
+
+Changes are numbered as they are applied, and the oldest are dropped to make room. Readers fetch
+them at their own pace, so the thread that applies the log never waits for a reader. A reader whose
+next change was dropped gets the whole state instead. Readers that must miss nothing ask for a
+backlog: the changes that they have yet to read are then kept, up to the size that they name.
+
+All nodes apply the same entries, so they see the same changes in the same order. A `Position` names
+a log entry and a change within it, and is valid on every node.
+
+Nothing is buffered until the first reader arrives.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple, Protocol
+from weakref import WeakValueDictionary, ref
+
+from pyraft_fast._limits import FEED_BYTES_MAX, FEED_CHANGES_MAX
+from pyraft_fast.errors import ConfigError
+from pyraft_fast.future import Future
+from pyraft_fast.machines._classes.machine import Machine
+from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._feed.frozen import FrozenItems
+from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict, StoreView
+
+
+class Position(NamedTuple):
+    """The last change that a reader has seen. Its `str` form is accepted in its place."""
+
+    cluster: int
+    entry: int  # log index
+    place: int  # number of the change within the entry, starting at 1
+
+    def __str__(self) -> str:
+        return f"{self.cluster:016x}-{self.entry}-{self.place}"
+
+
+def read_position(position: Position | str) -> Position:
+    """Parse the position that a reader resumes from. Raises ConfigError."""
+    try:
+        if isinstance(position, str):
+            cluster, entry, place = position.split("-")
+            return Position(int(cluster, 16), int(entry), int(place))
+        return Position(*map(int, position))
+    except (TypeError, ValueError):
+        raise ConfigError(
+            f"{position!r:.100} is not a position: pass the `position` of a change, or its text"
+        ) from None
+
+
+class BufferedChange(NamedTuple):
+    """One buffered change. `stored` is None if the item was removed."""
+
+    entry: int
+    place: int
+    part: StoreView
+    name: str
+    stored: Any
+
+
+class StateCopy:
+    """A machine's state after one log entry, and the number of the next change.
+
+    `parts` holds the state as stored. If it had to be migrated from an earlier version just for
+    this read, `values` holds the result by field instead.
+    """
+
+    __slots__ = ("entry", "next", "parts", "values")
+
+    def __init__(self, entry: int, next: int) -> None:
+        self.entry = entry
+        self.next = next
+        self.parts: list[FrozenItems] = []
+        self.values: dict[str, Any] | None = None
+
+
+class FeedListener(Protocol):
+    """Is told what the feed is told, in the thread that applies the log."""
+
+    def changed(self, part: StoreView) -> None: ...
+    def expired(self, part: StoreView, name: str) -> None: ...
+    def replaced(self) -> None: ...
+
+
+class FeedReader(Protocol):
+    """A reader that has asked for a backlog."""
+
+    backlog_bytes: int
+    number: int | None  # of its next change; None while it waits for the whole state
+
+
+NEVER: Final = (-1, 0)
+CHANGE_BYTES: Final = 256  # what a buffered change takes besides its value
+
+
+class Feed:
+    """One node's changes. Only the thread that applies the log adds to it."""
+
+    def __init__(self, work: MachineTransaction) -> None:
+        self._work = work  # reports changes once there is a reader
+        self._store = work.store
+        self.cluster: Callable[[], int] = lambda: 0  # the id of the node's cluster, once known
+        self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
+        self.listener: FeedListener | None = None
+        self.has_ended = False  # the node has stopped
+        self.next = 0  # number of the next change
+        self._first = 0  # number of the oldest buffered change
+        self._records: dict[int, BufferedChange] = {}
+        self._bytes = 0
+        self._missing = NEVER  # entry and place of the newest change that may be missing
+        self._entry = self._place = 0  # position of the newest change
+        self._waiting: dict[Future, None] = {}
+        self._readers: set[ref[FeedReader]] = set()
+        # Copies that readers still use, of parts that have not changed since; by title.
+        self._frozen: WeakValueDictionary[str, FrozenItems] = WeakValueDictionary()
+
+    # From the log
+
+    def changed(self, part: StoreView) -> None:
+        """Record the items that a command changed."""
+        for name, stored in part.changes.items():
+            if name != VERSION or isinstance(part, StoredDict):
+                self._add(part, name, stored)
+        if self.listener is not None:
+            self.listener.changed(part)
+        self._wake()
+
+    def expired(self, part: StoreView, name: str) -> None:
+        """Record that an item expired."""
+        self._add(part, name, None)
+        if self.listener is not None:
+            self.listener.expired(part, name)
+        self._wake()
+
+    def _add(self, part: StoreView, name: str, stored: Any) -> None:
+        if self._frozen:
+            self._frozen.pop(part.title, None)
+        entry = self._store.version
+        if entry != self._entry:
+            self._entry, self._place = entry, 0
+        self._place += 1
+        self._records[self.next] = BufferedChange(entry, self._place, part, name, stored)
+        self._bytes += _size(stored)
+        self.next += 1
+        while len(self._records) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
+            if self._readers and self._is_oldest_needed():
+                break
+            oldest = self._records[self._first]
+            self._missing = oldest.entry, oldest.place  # first: a reader may look at any moment
+            del self._records[self._first]
+            self._first += 1
+            self._bytes -= _size(oldest.stored)
+
+    def _is_oldest_needed(self) -> bool:
+        """Whether a reader has yet to read the oldest change, and has room in its backlog."""
+        size = self._bytes + CHANGE_BYTES * len(self._records)
+        for weak in list(self._readers):  # other threads add to it
+            reader = weak()
+            if reader and (reader.number or 0) <= self._first and size <= reader.backlog_bytes:
+                return True
+        return False
+
+    def _wake(self) -> None:
+        """Wake the readers once the entries at hand are applied.
+
+        A reader that woke at a command's first change would take the GIL from the command, and go
+        back to sleep before its second.
+        """
+        deferred = self._store.changes.deferred
+        if deferred is not None and self._waiting:
+            deferred[self._wake_now] = None
+        else:
+            self._wake_now()
+
+    def _wake_now(self) -> None:
+        for waiting in list(self._waiting):
+            self.leave(waiting)
+            waiting.set(None)
+
+    # From the node
+
+    def replaced(self) -> None:
+        """The data were replaced, so every reader must start over with the whole state."""
+        self._records.clear()
+        self._frozen.clear()
+        self._bytes = 0
+        self.next += 1  # skip a number, so that every reader finds a gap
+        self._first = self.next
+        self._missing = self._store.version + 1, 0
+        self.has_ended = False
+        if self.listener is not None:
+            self.listener.replaced()
+        self._wake()
+
+    def history(self) -> tuple[tuple[int, int], list[BufferedChange]]:
+        """The newest change that may be missing, and those after it. Call it between entries."""
+        self._switch_on()
+        return self._missing, list(self._records.values())
+
+    def restore(self, missing: tuple[int, int], records: list[BufferedChange]) -> None:
+        """Continue from the `history` of another process's feed."""
+        self.keep()
+        self.replaced()
+        for record in records:
+            self._records[self.next] = record
+            self._bytes += _size(record.stored)
+            self.next += 1
+        self._entry, self._place = records[-1][:2] if records else (0, 0)
+        self._missing = missing
+
+    def end(self) -> None:
+        """The node has stopped. Readers get the remaining changes and then finish."""
+        self.has_ended = True
+        self._wake_now()  # the serving thread may hang in a command
+
+    def keep(self) -> None:
+        """Buffer changes as soon as the node starts."""
+        self._work.feed = self
+        self._store.changes.has_feed = True
+
+    def whole(self, machine: Machine) -> StateCopy:
+        """Capture a machine's current state. Run this through `Machines.reading`.
+
+        It takes about 40 ms for a million items. Readers share the copy until an item changes.
+        """
+        self._switch_on()
+        whole = StateCopy(self._store.version, self.next)
+        fields = machine._fields
+        tables = [part for part in vars(machine).values() if isinstance(part, StoredDict)]
+        if VERSION in fields.changes:
+            names = [name for name in fields.forms if name != VERSION and hasattr(machine, name)]
+            whole.values = {name: getattr(machine, name) for name in names}
+            whole.values.update((field_of(part, ""), part.copy()) for part in tables)
+        else:
+            whole.parts = [self._freeze(part) for part in (fields, *tables)]
+        return whole
+
+    def _switch_on(self) -> None:
+        if self._work.feed is None:  # safe, because we are between two entries
+            self.keep()
+            self.replaced()
+
+    def _freeze(self, part: StoreView) -> FrozenItems:
+        frozen = self._frozen.get(part.title)
+        if frozen is None or frozen.part is not part:
+            frozen = self._frozen[part.title] = FrozenItems(part)
+        return frozen
+
+    # From readers, in any thread
+
+    def keep_for(self, reader: FeedReader) -> None:
+        """Keep a reader's backlog for as long as the reader exists."""
+        self._readers.add(ref(reader, self._readers.discard))
+
+    def find(self, since: Position) -> int | None:
+        """The number of the first change after `since`, or None if changes were dropped."""
+        at = since.entry, since.place
+        if self._work.feed is None or since.cluster != self.cluster():
+            return None
+        low, high = self._first, self.next
+        while low < high:
+            middle = (low + high) // 2
+            record = self._records.get(middle)
+            if record is None or (record.entry, record.place) <= at:
+                low = middle + 1
+            else:
+                high = middle
+        return None if at < self._missing else low  # checked last: more may just have been dropped
+
+    def get(self, number: int) -> BufferedChange | None:
+        """The change with this number, if it is buffered."""
+        return self._records.get(number)
+
+    def wait(self, number: int) -> Future:
+        """A future that completes when this change may exist. Cancel it with `leave`."""
+        waiting = self.make_future(("changes", number))
+        self._waiting[waiting] = None
+        if self.next != number or self.has_ended:  # it happened before we were registered
+            self.leave(waiting)
+            waiting.set(None)
+        return waiting
+
+    def leave(self, waiting: Future) -> None:
+        """Stop waiting."""
+        self._waiting.pop(waiting, None)
+
+
+def _size(stored: Any) -> int:
+    return len(stored) if isinstance(stored, (str, bytes)) else 0
+
+
+def field_of(part: StoreView, name: str) -> str:
+    """The field of a machine that an item belongs to."""
+    return part.title.partition(".")[2] if isinstance(part, StoredDict) else name

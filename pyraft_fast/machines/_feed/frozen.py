@@ -1,0 +1,88 @@
+"""A point-in-time copy of one part of a machine's state, shared by the readers of its changes.
+
+Stored values are immutable, so the serving thread only copies references to them. The expensive
+work, building dicts and decoding values, is done later in the readers' threads.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from pyraft_fast._native._entry import Packed, unpacked
+from pyraft_fast.machines._state.tables import StoredDict, StoreView
+from pyraft_fast.machines._values.value_type import ValueType
+
+# One reader decodes at a time. More would be no faster, and would each compete with the serving
+# thread for the interpreter lock.
+_DECODING: Final = threading.RLock()
+
+
+class FrozenItems:
+    """The items of a part as they are now. Create it in the serving thread, use it in any."""
+
+    def __init__(self, part: StoreView) -> None:
+        self.part = part
+        self._names = list(dict.keys(part.data))
+        self._stored = list(dict.values(part.data))
+        self._by_key: dict[Any, Any] | None = None
+        self._shared_values: list[Any] | None = None
+
+    def _keys(self) -> Iterator[Any]:
+        # A generator, because a single call of dict() on lists would hold the interpreter lock.
+        part = self.part
+        is_plain = not isinstance(part, StoredDict) or part.has_texts
+        return (name if is_plain else key_of(part, name) for name in self._names)
+
+    def _values(self) -> Iterator[Any]:
+        # The store packs strings that have wide characters.
+        return (unpacked(item)[1] if type(item) is Packed else item for item in self._stored)
+
+    def by_key(self) -> Mapping[Any, Any]:
+        """The values in their stored form."""
+        with _DECODING:
+            if self._by_key is None:
+                self._by_key = dict(zip(self._keys(), self._values(), strict=True))
+            return self._by_key
+
+    def decode(self, form: ValueType) -> dict[Any, Any]:
+        """A dict that the caller may change. Immutable values are decoded once for all callers."""
+        with _DECODING:
+            values = self._shared_values
+            if values is None:
+                values = [form.fetch(stored) for stored in self._values()]
+            if form.is_fixed:
+                self._shared_values = values
+            return dict(zip(self._keys(), values, strict=True))
+
+
+class LazyItems(Mapping[Any, Any]):
+    """A read-only view of frozen items. Every access decodes a fresh copy of the value."""
+
+    def __init__(self, part: StoredDict, frozen: FrozenItems) -> None:
+        self._frozen = frozen  # keeps it available to other readers
+        self._stored = frozen.by_key()
+        self._fetch = part.form.fetch
+
+    def __getitem__(self, key: Any) -> Any:
+        return self._fetch(self._stored[key])
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._stored
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._stored)
+
+    def __len__(self) -> int:
+        return len(self._stored)
+
+    def __repr__(self) -> str:
+        return f"<{len(self)} items of {self._frozen.part.title}>"
+
+
+def key_of(part: StoreView, name: str) -> Any:
+    """The key of an item in its dict, or None for a field that is not a dict."""
+    if not isinstance(part, StoredDict):
+        return None
+    return part.key_of(name)

@@ -1,0 +1,1 @@
+"""Ordered indexes over a machine's dicts."""

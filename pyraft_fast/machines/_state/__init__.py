@@ -1,0 +1,1 @@
+"""A machine's fields and dicts, and the transaction through which a command sees them."""

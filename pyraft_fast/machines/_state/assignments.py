@@ -1,0 +1,183 @@
+"""Assignments to a machine's dicts, as in `batch, self.pending = self.pending, {}`.
+
+In Python an assignment binds the name and leaves the old dict alone, so `batch` keeps its items.
+Here too, the attribute names the new dict for the rest of the command. The stored table gets the
+new items only when the command has returned.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from copy import deepcopy
+from typing import Any
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._state.containers import CounterTable, DefaultTable
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._values.table import Table
+
+
+@Table.register
+class AssignedDict:
+    """An ordinary dict that was assigned to a field, with the methods of a `Table` added."""
+
+    def __init__(self, table: StoredDict, items: dict[Any, Any]) -> None:
+        self.table = table
+        self.plain = items
+        self.ttls: dict[Any, float | None] = {}  # in seconds
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.plain, name)
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        if self.ttls and self.plain.get(key) is not value:
+            self.ttls.pop(key, None)
+        self.plain[key] = value
+
+    def __copy__(self) -> dict[Any, Any]:
+        return self.plain.copy()
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> dict[Any, Any]:
+        return deepcopy(self.plain, memo)
+
+    def expire(self, key: Any, seconds: float | None) -> None:
+        """Like `Table.expire`."""
+        self.seconds_left(key)
+        self.ttls[key] = seconds
+
+    def seconds_left(self, key: Any) -> float | None:
+        """Like `Table.seconds_left`."""
+        if key not in self.plain:
+            raise KeyError(key)
+        return self.ttls.get(key)
+
+
+def _forward(name: str) -> Callable[..., Any]:
+    def method(self: AssignedDict, *args: Any) -> Any:
+        found = getattr(self.plain, name, lambda *_: NotImplemented)(*map(_unwrapped, args))
+        return self if found is self.plain else found
+
+    return method
+
+
+# Python looks up operators in the class, without asking `__getattr__`.
+for _name in (
+    "getitem", "delitem", "contains", "iter", "reversed", "len", "eq", "repr", "or", "ror", "add",
+    "sub", "and", "pos", "ior", "iadd", "isub", "iand",
+):  # fmt: skip
+    setattr(AssignedDict, f"__{_name}__", _forward(f"__{_name}__"))
+
+
+def _unwrapped(value: Any) -> Any:
+    return value.plain if type(value) is AssignedDict else value
+
+
+class Assignments:
+    """The dicts that the running command has assigned."""
+
+    def __init__(self) -> None:
+        # By title: the table, the attributes of its machine, and its name among them.
+        self._places: dict[str, tuple[StoredDict, dict[str, Any], str]] = {}
+
+    def assign(self, title: str, attributes: dict[str, Any], name: str, value: Any) -> None:
+        """Let a machine's attribute name another dict."""
+        table = self._places.get(title, [attributes[name]])[0]
+        table.walk()
+        if not table.work.is_write:
+            raise table.work.refuse(title)
+        attributes[name] = _adopt(table, value)
+        self._places[title] = table, attributes, name
+
+    def value_of(self, table: StoredDict) -> Any:
+        """The current value of a table's attribute."""
+        place = self._places.get(table.title)
+        return table if place is None else place[1][place[2]]
+
+    def settle(self) -> None:
+        """Replace the items of the tables. Call it when all other values are encoded.
+
+        After `self.months["may"] = self.pending`, that item still needs the table's old contents.
+        """
+        contents, owners = [], dict[int, StoredDict]()
+        for table, attributes, name in self._places.values():
+            value = attributes[name]
+            is_taken = isinstance(value, StoredDict) and self.value_of(value) is value
+            owner = value if is_taken else owners.setdefault(id(_unwrapped(value)), table)
+            if owner is not table:
+                raise CommandError(
+                    f"{table.work.command} makes {table.title} and {owner.title} the same dict, "
+                    "but they are stored apart: assign a .copy()"
+                )
+            if value is not table:
+                contents.append((table, _encode(table, value)))
+        self.undo()
+        for table, rows in contents:
+            table.clear()
+            for name, stored, seconds in rows:
+                table.check_write(name)
+                table.changes.pop(name, None)  # it gets a new position
+                table.changes[name] = stored
+                if seconds is not None:
+                    table.expire(table.key_of(name), seconds)
+
+    def checkpoint(self, keep: Callable[[Any], None]) -> Callable[[], None]:
+        """Return a function that brings back today's assignments after `undo`.
+
+        `keep` is called with each assigned dict, to restore its contents.
+        """
+        places = {title: (*place, place[1][place[2]]) for title, place in self._places.items()}
+        for *_, value in places.values():
+            keep(value)
+
+        def restore() -> None:
+            for title, (table, attributes, name, value) in places.items():
+                attributes[name], self._places[title] = value, (table, attributes, name)
+
+        return restore
+
+    def undo(self) -> None:
+        """Let the attributes name their tables again."""
+        for table, attributes, name in self._places.values():
+            attributes[name] = table
+        self._places.clear()
+
+
+def assign_table(machine: Any, name: str, value: Any) -> None:
+    """Run `machine.name = value` for a field that is a dict."""
+    work, attributes = machine._work, vars(machine)
+    if work.store.level < rules.PYTHON_DICTS:  # other names of the old dict lose its items
+        items = dict(value)
+        attributes[name].clear()
+        attributes[name].update(items)
+    elif value is not attributes[name]:
+        work.assignments = work.assignments or Assignments()
+        work.assignments.assign(f"{machine.machine_name}.{name}", attributes, name, value)
+
+
+def _adopt(table: StoredDict, value: Any) -> Any:
+    """An attribute's value once `value` is assigned to it. It keeps the declared kind of dict."""
+    if isinstance(value, StoredDict | AssignedDict):
+        source = value if isinstance(value, StoredDict) else value.table
+        if _kind(source) is _kind(table):
+            return value
+    elif isinstance(value, _kind(table)):
+        return AssignedDict(table, value)
+    if isinstance(table, DefaultTable):
+        return AssignedDict(table, defaultdict(table.default_factory, value))
+    return AssignedDict(table, _kind(table)(dict(value)))
+
+
+def _kind(table: StoredDict) -> type[dict[Any, Any]]:
+    if isinstance(table, DefaultTable):
+        return defaultdict
+    return Counter if isinstance(table, CounterTable) else dict
+
+
+def _encode(table: StoredDict, value: Any) -> list[tuple[str, Any, float | None]]:
+    names = map(table.name_of, value)
+    return [
+        (name, table.kept(table.form, name, item), value.seconds_left(key))
+        for name, (key, item) in zip(names, value.items(), strict=True)
+    ]

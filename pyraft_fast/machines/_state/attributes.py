@@ -1,0 +1,124 @@
+"""Keeps commands from holding state in a machine's ordinary attributes, which are not replicated.
+
+From agreement level 4 on:
+
+- A class attribute without an annotation that a method assigns, like `issued = 0`, is a field.
+- Any other attribute that a command sets lasts for that command, as do the caches of its methods.
+"""
+
+from __future__ import annotations
+
+import dis
+import functools
+import inspect
+import logging
+from collections.abc import Iterator
+from types import CodeType
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._state.tables import GONE
+from pyraft_fast.machines._values.value_type import ValueType
+
+logger = logging.getLogger(__name__)
+
+PLAIN_TYPES: Final = (int, float, str, bool, type(None))  # for a field that begins as None
+MISSING: Final = object()
+
+
+class ImplicitField:
+    """The descriptor for a field without an annotation. A value in the instance hides it."""
+
+    def __init__(self, name: str, default: Any, form: ValueType) -> None:
+        self.name = name
+        self.default = default
+        self.form = form
+
+    def __get__(self, machine: Any, kind: Any) -> Any:
+        work = getattr(machine, "_work", None)
+        if work is None or not (work.is_open and work.is_complete):
+            return self.default
+        value = machine._fields.fetch(self.name)
+        return self.default if value is GONE else value
+
+    def fits(self, value: Any) -> bool:
+        """Whether a value would come back as it is."""
+        if self.default is None:
+            return type(value) in PLAIN_TYPES
+        return type(value) is self.form.kind or (type(value), self.form.kind) == (int, float)
+
+
+def implicit_fields(kind: type, annotated: set[str]) -> dict[str, ImplicitField]:
+    """The class attributes without an annotation that methods assign, if they can be stored."""
+    found = {}
+    for name in sorted({*_assigned_names(kind)} - annotated):
+        default = inspect.getattr_static(kind, name, MISSING)
+        default = default.default if isinstance(default, ImplicitField) else default
+        if default is MISSING or hasattr(default, "__get__"):
+            continue
+        hint = int | float | str | bool | None if default is None else type(default)
+        try:
+            form = ValueType(hint, name)
+        except ConfigError:
+            continue
+        if form.is_fixed:
+            found[name] = ImplicitField(name, default, form)
+    return found
+
+
+def _assigned_names(kind: type) -> Iterator[str]:
+    for cls in kind.__mro__:
+        for name, value in vars(cls).items():
+            function = getattr(value, "method", None) or getattr(value, "fset", None) or value
+            if name != "__init__" and inspect.isfunction(function):
+                yield from _assigned_in(getattr(inspect.unwrap(function), "__code__", None))
+
+
+def _assigned_in(code: object) -> Iterator[str]:
+    if isinstance(code, CodeType):
+        yield from (op.argval for op in dis.get_instructions(code) if op.opname == "STORE_ATTR")
+        for inner in code.co_consts:
+            yield from _assigned_in(inner)
+
+
+def assign_attribute(machine: Any, name: str, value: Any) -> None:
+    """Set an attribute that the class has, but does not annotate. Raises CommandError."""
+    own, declared = vars(machine), inspect.getattr_static(type(machine), name, None)
+    work = own.get("_work")
+    if work is None or not work.is_open or hasattr(declared, "__set__"):
+        object.__setattr__(machine, name, value)
+        return
+    is_write = work.is_write and not isinstance(declared, functools.cached_property)
+    is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
+    if is_write and work.is_complete and is_field:
+        machine._fields.assign(name, value)
+        return
+    remedy = f"annotate it in the class, as in {name}: {type(value).__name__}"
+    where = f"{type(machine).__name__}.{name}"
+    if is_write and work.is_complete and not name.startswith("_"):
+        raise CommandError(f"{work.command} sets {where}, which is not replicated: {remedy}")
+    key = id(machine), name
+    if key not in work.resets:
+        work.resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
+        logger.warning("%s sets %s, which is not replicated; if it is state, %s",
+                       work.command, where, remedy)  # fmt: skip
+    own[name] = value
+
+
+def _restore(own: dict[str, Any], name: str, value: Any) -> None:
+    if value is MISSING:
+        own.pop(name, None)
+    else:
+        own[name] = value
+
+
+def reset_caches(machine: Any) -> None:
+    """Have the caches of a machine's properties and methods emptied before each command."""
+    own, resets = vars(machine), machine._work.resets
+    for cls in type(machine).__mro__:
+        for name, value in vars(cls).items():
+            function = getattr(value, "fget", None) or getattr(value, "method", None) or value
+            if isinstance(value, functools.cached_property):
+                resets[id(machine), name] = functools.partial(own.pop, name, None)
+            elif isinstance(function, functools._lru_cache_wrapper):
+                resets[function] = function.cache_clear

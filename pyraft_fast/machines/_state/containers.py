@@ -1,0 +1,127 @@
+"""A machine's `defaultdict`, `Counter` and `Leases` fields. They store each item by itself."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from functools import partialmethod
+from typing import Any
+
+from pyraft_fast._commands.state import rules, ttl_pause
+from pyraft_fast._commands.state.store import Store
+from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+class DefaultTable(StoredDict):
+    """A defaultdict. A read gets the default for a missing key too, but does not add it."""
+
+    def __init__(
+        self,
+        title: str,
+        work: MachineTransaction,
+        names: ValueType,
+        form: ValueType,
+        factory: Callable[[], Any],
+    ) -> None:
+        super().__init__(title, work, names, form)
+        self.default_factory = factory
+
+    def __getitem__(self, key: Any) -> Any:
+        if key in self:
+            return super().__getitem__(key)
+        value = self.default_factory()
+        if self.work.is_write:
+            self[key] = value
+        return value
+
+    def copy(self) -> dict[Any, Any]:
+        """A defaultdict with the same items."""
+        items = super().copy()
+        return defaultdict(self.default_factory, items) if self.acts_like_dict() else items
+
+
+class CounterTable(StoredDict):
+    """A Counter. Its operators return ordinary counters."""
+
+    def __getitem__(self, key: Any) -> Any:
+        return super().__getitem__(key) if key in self else 0
+
+    def __delitem__(self, key: Any) -> None:
+        self.pop(key, None)
+
+    def update(self, other: Any = (), **more: Any) -> None:
+        """Add counts, or count the elements of an iterable."""
+        for key, count in _counts(other, more).items():
+            self[key] += count
+
+    def subtract(self, other: Any = (), **more: Any) -> None:
+        """The opposite of `update`."""
+        for key, count in _counts(other, more).items():
+            self[key] -= count
+
+    def copy(self) -> Counter[Any]:
+        """A Counter with the same items."""
+        return Counter(dict(self.items()))
+
+    def most_common(self, n: int | None = None) -> list[tuple[Any, int]]:
+        """Like `Counter.most_common`."""
+        return self.copy().most_common(n)
+
+    def total(self) -> int:
+        """The sum of all counts."""
+        return sum(self.values())
+
+    def elements(self) -> Iterator[Any]:
+        """Like `Counter.elements`."""
+        return self.copy().elements()
+
+    def __add__(self, other: Any) -> Counter[Any]:
+        return self.copy() + _counts(other, {})
+
+    def __sub__(self, other: Any) -> Counter[Any]:
+        return self.copy() - _counts(other, {})
+
+    def __and__(self, other: Any) -> Counter[Any]:
+        return self.copy() & _counts(other, {})
+
+    def __or__(self, other: Any) -> Counter[Any]:
+        return self.copy() | _counts(other, {})
+
+    def __pos__(self) -> Counter[Any]:
+        return +self.copy()
+
+    def _in_place(self, operator: Callable[[Any, Any], Any], other: Any) -> Any:
+        return operator(self, other) if self.acts_like_dict() else NotImplemented
+
+    __iadd__ = partialmethod(_in_place, Counter.__iadd__)
+    __isub__ = partialmethod(_in_place, Counter.__isub__)
+    __iand__ = partialmethod(_in_place, Counter.__iand__)
+    __ior__ = partialmethod(_in_place, Counter.__ior__)
+    _keep_positive = vars(Counter)["_keep_positive"]  # which those operators call
+
+
+class PausedTtlTable(StoredDict):
+    """A table whose deadlines move after an outage; see `_commands.state.ttl_pause`."""
+
+    def enter(self) -> None:
+        """A read sees an item until the log removes it, since an outage may yet extend it."""
+        super().enter()
+        if not self.work.is_write:
+            self.store.now_ms = self.work.store.entry_ms
+
+    def capture(self, captured: list[Any]) -> None:
+        """Also record that this table has TTLs to pause."""
+        if self.deadlines and self.title not in self.work.databases.enter(ttl_pause.TABLES).data:
+            captured.append((ttl_pause.TABLES, {self.title: True}, {}, ()))
+        super().capture(captured)
+
+    def put(self, store: Store) -> None:
+        """The same for a write that has run on every node."""
+        if self.deadlines and self.work.store.level >= rules.LEASES:
+            ttl_pause.register(self.work.databases, self.title)
+        super().put(store)
+
+
+def _counts(other: Any, more: dict[str, Any]) -> Counter[Any]:
+    return Counter(other.copy() if isinstance(other, StoredDict) else other, **more)

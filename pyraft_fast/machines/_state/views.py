@@ -1,0 +1,154 @@
+"""Lookup structures that each node derives from a table for itself.
+
+A view is not replicated and not in snapshots. After a start or a migration the node builds it
+between commands, and a write that needs it sooner builds the rest. So the result of a command
+never depends on how far a node has come.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+from pyraft_fast.errors import NeedsServingThread, TryAgain
+
+END: Final = 1 << 32  # of a cursor, which runs through the hashes of the names
+READ_NAMES: Final = 1 << 14  # hashed at a time
+STEP_ITEMS: Final = 4096  # a few milliseconds
+READ_ITEMS_MAX: Final = 10_000  # in a table whose views a read builds rather than give up
+
+
+class View:
+    """Base of views. `table` is the StoredDict that it follows."""
+
+    def __init__(self, table: Any) -> None:
+        self.table = table
+        self._is_started = False
+        self._steps: Iterator[None] | None = None  # while it is being built
+        self._missed: set[str] | None = None  # items that have changed meanwhile
+        table.views.append(self)
+
+    def _clear(self) -> None:
+        """Forget all items."""
+        raise NotImplementedError
+
+    def _build(self, names: list[str]) -> Iterator[None]:
+        """Add these items to an empty view, and yield between steps."""
+        for start in range(0, len(names), STEP_ITEMS):
+            self._refresh(names[start : start + STEP_ITEMS])
+            yield
+
+    def _refresh(self, names: Iterable[str]) -> None:
+        """Bring some distinct items up to date, which may be new, changed or gone."""
+        raise NotImplementedError
+
+    def check(self) -> None:
+        """Raise CommandError if the table must not get the running write's changes."""
+
+    def stop(self) -> None:
+        """Follow the table no longer, since its contents were replaced."""
+        if self._is_started:
+            self._is_started = False
+            self._end_steps()
+            self._clear()
+
+    def start(self) -> None:
+        """Build the view in the node's spare time. The node is not ready until then."""
+        if not self._is_started:
+            self._is_started = True
+            if self.table.data:
+                self._missed = set()
+                self._steps = self._all_steps(self._missed)
+                jobs = self.table.store.background_jobs
+                jobs.indexing[self] = self.table.title
+                jobs.add(self._step)
+
+    def _all_steps(self, missed: set[str]) -> Iterator[None]:
+        yield from self._build([*dict.keys(self.table.data)])
+        self._missed = None
+        while missed:
+            self._refresh([missed.pop() for _ in range(min(len(missed), STEP_ITEMS // 4))])
+            yield
+
+    def _end_steps(self) -> None:
+        self._steps = self._missed = None
+        self.table.store.background_jobs.indexing.pop(self, None)
+
+    def _step(self) -> bool:
+        collects = gc.isenabled()
+        gc.disable()  # or full collections would take a third of the time
+        try:
+            if self._steps is not None and next(self._steps, True):
+                self._end_steps()
+        except BaseException:  # the generator has ended, and the next command starts over
+            self.stop()
+            raise
+        finally:
+            if collects:
+                gc.enable()
+        return self._steps is not None
+
+    def update(self, names: Iterable[str]) -> None:
+        """These items have changed in the store."""
+        if self._missed is not None:
+            self._missed.update(names)
+        elif self._is_started:
+            self._refresh(dict.fromkeys(names))
+
+    def _complete(self) -> None:
+        """Build what is missing. A read gets TryAgain if that would stall the node."""
+        table, overlay = self.table, self.table.overlay
+        table.check_size()
+        if not self._is_started or self._steps is not None:
+            if table.work.in_direct_read():  # where a signal handler could interrupt a step
+                raise NeedsServingThread
+            self.start()
+            is_large = len(table.data) > READ_ITEMS_MAX
+            if is_large and not table.work.is_write and table.store.background_jobs.wake:
+                raise TryAgain(f"this node is still indexing {table.title}")
+            while self._step():
+                continue
+            self.update(() if overlay is None else overlay.indexed)
+        if overlay is not None and overlay.unindexed:  # the stage takes these changes back
+            names, overlay.unindexed = overlay.unindexed, []
+            overlay.indexed += names
+            for view in table.views:
+                view.update(names)
+
+
+class Spellings(View):
+    """Finds an item by an equal key that is written differently, such as 10.5 and 10.50."""
+
+    def __init__(self, table: Any) -> None:
+        super().__init__(table)
+        self._names: dict[str, tuple[str, ...]] = {}  # by canonical name, where they differ from it
+        self.asked: dict[str, set[str]] = {}  # the same for keys that the running command used
+
+    def _clear(self) -> None:
+        self._names = {}
+
+    def _refresh(self, names: Iterable[str]) -> None:
+        table = self.table
+        for name in names:
+            try:
+                canonical = table.names.canonical(table.key_of(name))
+            except Exception:  # a key that no other key equals, such as a NaN of an earlier release
+                continue
+            known = {*self._names.pop(canonical, ()), name} - {canonical}
+            stored = tuple(
+                name for name in known if name in table.data or table.raw(name) is not None
+            )
+            if stored:
+                self._names[canonical] = stored
+
+    def find(self, key: Any, name: str) -> str:
+        """The name of the item whose key equals `key`, or `name` if there is none."""
+        table = self.table
+        canonical = table.names.canonical(key)
+        self._complete()
+        if table.work.looks is not None:  # the item may arrive in any spelling
+            table.work.looks.append(table.key)
+        asked = self.asked.setdefault(canonical, {canonical})
+        asked.add(name)
+        return min(filter(table.has, asked.union(self._names.get(canonical, ()))), default=name)

@@ -1,0 +1,1 @@
+"""Checks, encodes and decodes the values of a type."""

@@ -1,0 +1,97 @@
+"""The answer to a command that a program has called."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Generator
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from pyraft_fast.errors import HandlerError, NoAnswer
+from pyraft_fast.future import AwaitableCall, Future
+from pyraft_fast.machines._values.value_type import ValueType, explained
+
+logger = logging.getLogger(__name__)
+
+R_co = TypeVar("R_co", covariant=True)
+ANSWER_SECONDS: Final = 10.0  # a node answers much sooner, unless the command blocks
+
+
+class Answer(AwaitableCall[R_co]):
+    """The answer to a command, which comes later: await it, make it a task, or call `get`.
+
+    Errors are raised. The command runs even if nobody waits for it; an error is then logged.
+    """
+
+    __slots__ = ("_form", "_is_awaited", "future")
+
+    def __init__(self, future: Future, form: ValueType) -> None:
+        self.future = future
+        self._form = form
+        self._is_awaited = False
+
+    def __del__(self) -> None:
+        if not self._is_awaited:
+            self.future.add_done_callback(_report)
+        elif self.future.is_paused:  # `get` timed out, and nobody can ask again
+            self.future.abandon()
+
+    def done(self) -> bool:
+        """Whether the answer has arrived."""
+        return self.future.done()
+
+    def get(self, timeout: float | None = ANSWER_SECONDS) -> R_co:
+        """Return the answer. Raises NoAnswer after `timeout` seconds; None waits forever."""
+        self._is_awaited = True
+        try:
+            answer = self.future.get(timeout)
+        except NoAnswer:  # the caller may ask again
+            raise
+        except BaseException:  # Ctrl-C, or a time limit that raises in a signal handler
+            self.cancel()
+            raise
+        return self._take(answer)
+
+    def cancel(self) -> None:
+        """Stop waiting. A blocked command gives up its place, but one that is running goes on.
+
+        Cancelling a coroutine that awaits the answer does the same.
+        """
+        self._is_awaited = True
+        if not self.future.is_abandoned:
+            self.future.abandon()
+
+    def _give_up(self) -> None:
+        self.cancel()
+
+    def __await__(self) -> Generator[Any, None, R_co]:
+        self._is_awaited = True
+        try:
+            answer = yield from self.future.__await__()
+        except BaseException:
+            self.cancel()
+            raise
+        return self._take(answer)
+
+    def _take(self, answer: Any) -> R_co:
+        try:
+            return self._form.take(answer)  # type: ignore[no-any-return]
+        except msgspec.ValidationError as error:
+            raise WrongAnswer(
+                f"{_name(self.future)} ran, but it returned {answer!r:.100} and is declared to "
+                f"return {self._form.title} ({explained(error)}); correct its annotation"
+            ) from None
+
+
+class WrongAnswer(HandlerError, msgspec.ValidationError):
+    """A command returned something that its annotation does not allow."""
+
+
+def _name(future: Future) -> str:
+    return str(future.cmd[0]).partition("@")[0] if future.cmd else "a command"
+
+
+def _report(future: Future) -> None:
+    if isinstance(future.value, BaseException):
+        logger.error("%s failed, and nobody awaited its answer: %s", _name(future), future.value)

@@ -1,0 +1,200 @@
+"""Support for pydantic, which is imported only if a program uses it."""
+
+from __future__ import annotations
+
+import sys
+from copy import deepcopy
+from datetime import date, datetime
+from enum import Enum
+from functools import lru_cache, partial
+from typing import Any, Final
+
+import msgspec
+
+BY_NAME_VERSION: Final = (2, 11)  # the first that can validate by field names in place of aliases
+# These classes only validate: their values have a standard type.
+STANDARD_TYPES: Final = {
+    "AwareDatetime": datetime, "NaiveDatetime": datetime, "PastDatetime": datetime,
+    "FutureDatetime": datetime, "PastDate": date, "FutureDate": date, "EmailStr": str,
+}  # fmt: skip
+OUTPUT_KEYS: Final = (  # of a core schema
+    "serialization", "serialization_exclude", "serialization_exclude_if", "computed_fields",
+)  # fmt: skip
+_assign: Final = object.__setattr__
+
+
+def is_validated(cls: Any) -> bool:
+    """Whether `cls` is a pydantic model or a pydantic dataclass."""
+    return isinstance(cls, type) and hasattr(cls, "__pydantic_validator__")
+
+
+def is_model(cls: Any) -> bool:
+    """Whether `cls` is a subclass of `BaseModel`."""
+    return is_validated(cls) and hasattr(cls, "model_construct")
+
+
+def is_custom(cls: Any) -> bool:
+    """Whether `cls` is a type without fields that pydantic knows, such as `HttpUrl`."""
+    has_schema = isinstance(cls, type) and hasattr(cls, "__get_pydantic_core_schema__")
+    return has_schema and not is_validated(cls) and not issubclass(cls, Enum)
+
+
+def is_pydantic(thing: Any) -> bool:
+    """Whether pydantic defines a class, or the class of an object."""
+    cls = thing if isinstance(thing, type) else type(thing)
+    return cls.__module__.partition(".")[0] in ("pydantic", "pydantic_core")
+
+
+def standard_type(cls: Any) -> Any:
+    """The type of the values of `AwareDatetime` and its like, or None."""
+    return STANDARD_TYPES.get(cls.__name__) if is_custom(cls) and is_pydantic(cls) else None
+
+
+def adapter(hint: Any) -> Any:
+    """pydantic's validator and serializer for any type. Raises TypeError."""
+    try:
+        import pydantic
+    except ImportError:
+        raise TypeError("pydantic is not installed") from None
+    try:
+        return pydantic.TypeAdapter(hint)
+    except pydantic.PydanticUserError as error:
+        raise TypeError(str(error).partition("\n")[0]) from None
+
+
+def fields_of(cls: Any) -> dict[str, Any]:
+    """pydantic's `FieldInfo` by field; empty for other classes. Raises NameError."""
+    if not is_model(cls):
+        return getattr(cls, "__pydantic_fields__", {})
+    cls.model_rebuild()  # it may refer to a class that was defined after it
+    return dict(cls.model_fields)
+
+
+def default_of(info: Any, fields: dict[str, Any]) -> Any:
+    """A new default value for a field, which may depend on the `fields` before it."""
+    if getattr(info, "default_factory_takes_validated_data", False):
+        return info.default_factory(fields)
+    return info.get_default(call_default_factory=True)
+
+
+def rebuild(cls: Any, infos: dict[str, Any], fields: dict[str, Any]) -> Any:
+    """A model with exactly these fields and the defaults of the others. No validator runs."""
+    for name, info in infos.items() if len(fields) < len(infos) else ():
+        if name not in fields:
+            fields[name] = default_of(info, fields)
+    fields = {name: fields[name] for name in infos}
+    if cls.model_config.get("use_enum_values"):
+        fields = {
+            name: field.value if isinstance(field, Enum) else field
+            for name, field in fields.items()
+        }
+    return assemble(cls, fields, {} if cls.model_config.get("extra") == "allow" else None)
+
+
+def assemble(cls: Any, fields: dict[str, Any], extra: dict[str, Any] | None = None) -> Any:
+    """A model that takes over a dict of all its fields."""
+    made = object.__new__(cls)
+    _assign(made, "__dict__", fields)
+    _assign(made, "__pydantic_fields_set__", set(fields))
+    _assign(made, "__pydantic_extra__", extra)
+    _assign(made, "__pydantic_private__", None)
+    return made
+
+
+def has_only_fields(cls: Any) -> bool:
+    """Whether `assemble` makes a complete model from values of its fields' types."""
+    config = cls.model_config
+    is_special = config.get("extra") == "allow" or config.get("use_enum_values")
+    return not (is_special or cls.__pydantic_post_init__)
+
+
+def has_serializers(cls: Any) -> bool:
+    """Whether a model has methods that write it or its fields."""
+    decorators = cls.__pydantic_decorators__
+    return bool(decorators.field_serializers or decorators.model_serializers)
+
+
+def has_own_output(cls: Any) -> bool:
+    """Whether pydantic writes something other than the plain fields for a class."""
+    return _has_own_output(cls)
+
+
+@lru_cache(maxsize=1024)
+def _has_own_output(cls: Any) -> bool:
+    pending = [cls.__pydantic_core_schema__] if is_validated(cls) else []
+    for part in pending:
+        if isinstance(part, dict) and any(map(part.get, OUTPUT_KEYS)):
+            return True
+        if isinstance(part, dict | list | tuple):
+            pending += part.values() if isinstance(part, dict) else part
+    return False
+
+
+def output_of(value: Any) -> Any:
+    """A model as pydantic writes it: with computed fields, without excluded ones and secrets."""
+    write = partial(value.__pydantic_serializer__.to_python, value, by_alias=False, warnings=False)
+    try:
+        return write(mode="json")
+    except ValueError:  # JSON has no binary data
+        return write(fallback=str)
+
+
+def validated(validator: Any, data: Any) -> Any:
+    """The value that pydantic makes of a client's JSON. Raises msgspec's ValidationError."""
+    import pydantic_core
+
+    return called(validator.validate_json, pydantic_core.to_json(data))
+
+
+def check(value: Any, fields: dict[str, Any]) -> None:
+    """Run the validators of a model on a copy of its fields. Raises msgspec's ValidationError.
+
+    A validator need not accept its own result: `Base64Bytes` turns b"YWI=" into b"ab". Such a field
+    passes if pydantic can read what it writes for it.
+    """
+    try:
+        _validate(type(value), deepcopy(fields))
+    except Exception as error:
+        try:
+            written = value.__pydantic_serializer__.to_python(
+                value, by_alias=False, round_trip=True, warnings=False
+            )
+            written = {"root": written} if _is_root(type(value)) else written
+            found: Any = getattr(error.__context__, "errors", list)()
+            names = {
+                problem["loc"][0] for problem in found if problem["loc"]
+            } & written.keys() or written
+            _validate(type(value), deepcopy(fields | {name: written[name] for name in names}))
+        except Exception:
+            raise error from None
+
+
+def _is_root(cls: Any) -> bool:
+    return getattr(cls, "__pydantic_root_model__", False)
+
+
+def _validate(cls: Any, fields: dict[str, Any]) -> None:
+    infos = fields_of(cls)  # pydantic does not validate a default, so neither do we
+    fields = {name: field for name, field in fields.items()
+              if name not in infos or field != infos[name].default or name == "root"}  # fmt: skip
+    version = tuple(map(int, sys.modules["pydantic"].VERSION.split(".")[:2]))
+    options = {"by_name": True, "by_alias": False} if version >= BY_NAME_VERSION else {}
+    if not options:
+        aliases = {name: info.alias for name, info in infos.items()}
+        fields = {aliases.get(name) or name: field for name, field in fields.items()}
+    data = fields["root"] if _is_root(cls) else fields
+    called(partial(cls.__pydantic_validator__.validate_python, strict=False, **options), data)
+
+
+def called(validate: Any, data: Any) -> Any:
+    """Call a validator, and raise its error as one line, in msgspec's ValidationError."""
+    import pydantic_core
+
+    try:
+        return validate(data)
+    except pydantic_core.ValidationError as error:
+        found = [
+            ": ".join(filter(None, [".".join(map(str, problem["loc"])), problem["msg"]]))
+            for problem in error.errors()[:3]
+        ]
+        raise msgspec.ValidationError("; ".join(found)) from None

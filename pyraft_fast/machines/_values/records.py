@@ -1,0 +1,243 @@
+"""Classes with named fields: dataclasses, attrs, pydantic, structs, named tuples, typed dicts."""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+import copy
+import dataclasses
+import dis
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable, Iterator
+from decimal import Decimal
+from functools import partial
+from typing import (
+    Any,
+    Final,
+    NamedTuple,
+    TypeVar,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
+
+import msgspec
+
+from pyraft_fast.machines._values import models
+
+# Factories that give the same value each time.
+CONSTANT_FACTORIES: Final = (
+    list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
+    Counter, defaultdict,
+)  # fmt: skip
+
+
+class RecordField(NamedTuple):
+    """One field of a class."""
+
+    name: str
+    stored_name: str
+    is_required: bool
+    default: Callable[[], Any] | None = None  # None if the class fills it in by itself
+    has_default: bool = False  # a value stands in for the field if the data lack it
+    is_generated: bool = False  # that value may differ each time, as with `uuid4`
+
+
+def is_record(cls: Any) -> bool:
+    """Whether `cls` is one of these classes."""
+    return isinstance(cls, type) and (
+        dataclasses.is_dataclass(cls)
+        or issubclass(cls, msgspec.Struct)
+        or hasattr(cls, "__attrs_attrs__")
+        or (issubclass(cls, tuple) and hasattr(cls, "_fields"))
+        or is_typeddict(cls)
+        or models.is_model(cls)
+    )
+
+
+def is_frozen(cls: Any) -> bool:
+    """Whether fields cannot be assigned."""
+    if issubclass(cls, msgspec.Struct):
+        return bool(cls.__struct_config__.frozen)
+    if models.is_model(cls):
+        return bool(cls.model_config.get("frozen"))
+    params = getattr(cls, "__dataclass_params__", None)
+    return issubclass(cls, tuple) or bool(params and params.frozen)
+
+
+def slots_of(cls: Any) -> Iterator[RecordField]:
+    """The fields in the order of their declaration."""
+    declared: Any
+    if issubclass(cls, msgspec.Struct):
+        for declared in msgspec.structs.fields(cls):
+            factory = (
+                None if declared.default_factory is msgspec.NODEFAULT else declared.default_factory
+            )
+            has_default = not declared.required and declared.default is not msgspec.UNSET
+            yield RecordField(
+                declared.name,
+                declared.encode_name,
+                declared.required,
+                None,
+                has_default,
+                varies(factory),
+            )
+    elif issubclass(cls, tuple):
+        defaults = getattr(cls, "_field_defaults", ())
+        for name in getattr(cls, "_fields", ()):
+            yield RecordField(name, name, name not in defaults, None, name in defaults)
+    elif is_typeddict(cls):
+        for name in cls.__annotations__:
+            yield RecordField(name, name, name in cls.__required_keys__)
+    elif hasattr(cls, "__attrs_attrs__"):
+        for declared in cls.__attrs_attrs__:
+            is_required = repr(declared.default) == "NOTHING"
+            yield _field(
+                declared.name,
+                is_required,
+                declared.default,
+                getattr(declared.default, "factory", None),
+            )
+    elif models.is_model(cls):
+        for name, declared in models.fields_of(cls).items():
+            is_required = declared.is_required()
+            yield RecordField(
+                name, name, is_required, None, not is_required, varies(declared.default_factory)
+            )
+    else:
+        yield from map(_dataclass_slot, dataclasses.fields(cls))
+
+
+def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
+    default: Any = field.default
+    if models.is_pydantic(default) and hasattr(default, "is_required"):  # its `Field(...)`
+        record_field = _field(
+            field.name, default.is_required(), default.default, default.default_factory
+        )
+        return record_field._replace(is_required=False)  # as schemas have it since level 3
+    factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
+    return _field(field.name, not factory and default is dataclasses.MISSING, default, factory)
+
+
+def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordField:
+    if is_required:
+        return RecordField(name, name, True)
+    make = factory or partial(copy.copy, default)
+    return RecordField(name, name, False, make, default is not msgspec.UNSET, varies(factory))
+
+
+def varies(factory: Any) -> bool:
+    """Whether a default factory may give another value each time. None stands for no factory."""
+    factory = get_origin(factory) or factory  # as in `default_factory=list[int]`
+    if factory is None or factory in CONSTANT_FACTORIES:
+        return False
+    if is_record(factory):
+        return bool(post_init_of(factory)) or any(slot.is_generated for slot in slots_of(factory))
+    code = getattr(factory, "__code__", None)
+    if code is None or code.co_freevars or code.co_argcount:
+        return True
+    if any(isinstance(const, type(code)) for const in code.co_consts):  # a function inside it
+        return True
+    known = {**vars(builtins), **factory.__globals__}
+    return not all(any(known.get(name) is factory for factory in CONSTANT_FACTORIES)
+                   for name in code.co_names)  # fmt: skip
+
+
+def hints_of(hint: Any) -> dict[str, Any]:
+    """The types of the fields of a class, or of a generic class with its parameters."""
+    cls = get_origin(hint) or hint
+    if models.is_model(cls):
+        return {name: field.annotation for name, field in models.fields_of(cls).items()}
+    hints = get_type_hints(cls, include_extras=True)
+    return {slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in slots_of(cls)}
+
+
+def replaced(value: Any, name: str, item: Any) -> Any:
+    """A copy of a record with another value in one field. No hook runs."""
+    if isinstance(value, dict):
+        return {**value, name: item}
+    if isinstance(value, tuple):
+        return value._replace(**{name: item})  # type: ignore[attr-defined]
+    made = copy.copy(value)
+    is_struct = isinstance(value, msgspec.Struct)
+    (msgspec.structs.force_setattr if is_struct else object.__setattr__)(made, name, item)
+    return made
+
+
+def post_init_of(cls: Any) -> Any:
+    """The hook that runs after `__init__`, or None."""
+    return getattr(cls, "__post_init__", None) or getattr(cls, "__attrs_post_init__", None)
+
+
+def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any]:
+    """A function that makes an instance with exactly the given fields, as `copy` would."""
+    if models.is_model(cls):
+        return partial(models.rebuild, cls, models.fields_of(cls))
+    hook = post_init_of(cls)
+    if issubclass(cls, msgspec.Struct) and hook:
+        return partial(_rebuild_struct, cls)
+    if issubclass(cls, msgspec.Struct | tuple | dict):
+        return lambda fields: cls(**fields)
+    names = {record_field.name for record_field in slots_of(cls)}
+    return partial(_rebuild, cls, hook if hook and may_assign(cls, hook, names) else None)
+
+
+def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
+    """Whether a hook may set attributes other than `fields`, by itself or through a method."""
+    return not hasattr(hook, "__code__") or any(
+        step.opname == "STORE_ATTR" or step.argval in ("setattr", "vars", *dir(cls))
+        for step in dis.get_instructions(hook)
+        if step.opcode in dis.hasname and step.argval not in fields
+    )
+
+
+def _rebuild(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
+    made = object.__new__(cls)
+    if derive is not None:
+        # Attributes that are not fields are not stored. The hook derives them from a copy.
+        for name, value in copy.deepcopy(fields).items():
+            object.__setattr__(made, name, value)
+        with contextlib.suppress(Exception):  # it checks new values, not stored ones
+            derive(made)
+    for name, value in fields.items():
+        object.__setattr__(made, name, value)
+    return made
+
+
+def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
+    made = cls(**copy.deepcopy(fields))  # a struct cannot be made without its hook
+    assign = msgspec.structs.force_setattr if is_frozen(cls) else setattr
+    for name, value in fields.items():
+        assign(made, name, value)
+    return made
+
+
+def bind(hint: Any, owner: Any, name: str) -> Any:
+    """The type of attribute `name` in `owner`, with the type variables that `owner` fills in.
+
+    With `class Prices(Store[Decimal])`, the `dict[str, T]` of Store becomes `dict[str, Decimal]`.
+    """
+    scopes = dict(_scopes(owner))
+    for cls in (get_origin(owner) or owner).__mro__:
+        if name in vars(cls).keys() | getattr(cls, "__annotations__", {}).keys():
+            hint = _substitute(hint, scopes.get(cls, {}))
+    return hint
+
+
+def _scopes(owner: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
+    cls = get_origin(owner) or owner
+    scope = dict(zip(getattr(cls, "__parameters__", ()), get_args(owner), strict=False))
+    yield cls, scope
+    for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
+        if getattr(base, "__module__", "") != "typing":
+            yield from _scopes(_substitute(base, scope))
+
+
+def _substitute(hint: Any, scope: dict[Any, Any]) -> Any:
+    if isinstance(hint, TypeVar):
+        return scope.get(hint, hint)
+    variables = getattr(hint, "__parameters__", ()) if scope and get_origin(hint) else ()
+    return (
+        hint[tuple(scope.get(variable, variable) for variable in variables)] if variables else hint
+    )

@@ -1,0 +1,143 @@
+"""Ordinary Python in a machine's class: attributes, caches, collections, keywords and `except`."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections import Counter, defaultdict, deque
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from pyraft_fast import Machine, write
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast.errors import CommandError, ConfigError
+from pyraft_fast.machines._classes.shape import shape_of
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.library import Library, Stats
+from tests.unit.machines.tickets import Tickets
+
+
+def test_an_attribute_without_an_annotation_is_replicated() -> None:
+    run = Bench(Tickets)
+    assert run.command("tickets.next", "a") == [1, None]
+    with pytest.raises(ValueError):
+        run.command("tickets.fail")
+    assert Bench(Tickets, before=run).command("tickets.next", "b") == [2, "a"]
+    assert (Tickets.issued, Tickets.last) == (0, None)
+
+
+def test_an_attribute_that_cannot_be_replicated_is_refused_unless_it_is_private() -> None:
+    run = Bench(Tickets)
+    with pytest.raises(CommandError, match="annotate it in the class, as in last: datetime"):
+        run.command("tickets.stamp")
+    assert [run.command("tickets.matches", text) for text in "ab"] == [1, 0]
+    assert run(lambda m: m._pattern) is None
+
+
+def test_a_cache_lasts_for_one_command() -> None:
+    run = Bench(Tickets)
+    assert run.command("tickets.sums") == [0, 0]
+    run.command("tickets.next", "a")
+    assert run.command("tickets.sums") == [3, 1]
+
+
+@pytest.mark.parametrize("kind", [list[int], set[int], frozenset[int], tuple[int, ...], deque[int]])
+def test_a_collection_begins_empty(kind: Any) -> None:
+    made = machine({"items": kind})
+    assert Bench(made)(lambda m: m.items) == kind()
+    assert not Bench(made, level=3).migrate()(lambda m: hasattr(m, "items"))
+
+
+def test_a_counter_behaves_like_one() -> None:
+    def count(counter: Any) -> Any:
+        counter["x"] += 2
+        counter.update("abca")
+        counter.update({"c": 5}, d=1)
+        counter.subtract("b")
+        del counter["missing"], counter["d"]
+        return (
+            counter["missing"], "missing" in counter, counter.most_common(2), counter.total(),
+            sorted(counter.elements()), counter - Counter("c"), +counter,
+        )  # fmt: skip
+
+    run, model = Bench(machine({"hits": Counter[str]})), Counter[str]()
+    for _ in range(2):
+        assert run(lambda m: count(m.hits)) == count(model)
+    run(lambda m: setattr(m, "hits", m.hits + Counter("z")))
+    assert run(lambda m: dict(m.hits.data)) == model + Counter("z")
+
+
+def test_defaultdicts_counters_and_deques_are_state() -> None:
+    with Cluster(Library) as cluster:
+        library = cluster[Library]
+        assert [library.add("b", word, line=at) for at, word in enumerate("xyx")] == [9, 8, 7]
+        stats = library.stats("b")
+        assert stats == Stats(Counter("xyx"), {"x": [0, 2], "y": [1]}, deque([1, 2]))
+        assert (stats.words["z"], stats.lines["z"]) == (0, [])
+        assert library.stats("other") == Stats()
+        for _ in range(20):  # looking up a missing key is no change
+            assert library.lines("b", "z", limit=1) == []
+        assert cluster.command("library.summary") == (["b"], ["y", "x"])
+
+
+def test_a_default_that_would_not_come_back_is_refused() -> None:
+    run = Bench(machine({"t": dict[str, defaultdict[str, int]]}))
+    with pytest.raises(CommandError, match="would come back with 0 for missing keys"):
+        run(lambda m: m.t.update(a=defaultdict(lambda: 5)))
+    with pytest.raises(ConfigError, match=r"M.t: say what a missing key has"):
+        Bench(machine({"t": defaultdict[str, int | None]}))
+
+
+def test_keyword_only_parameters_follow_the_others_in_a_command() -> None:
+    cluster = Cluster(Library, nodes=1)
+    assert cluster[Library].add("b", "the", cost=3, line=7) == 7
+    assert cluster.command("library.add", "b", "the", "8") == 6
+    assert cluster[Library].lines("b", limit=1) == [7]
+    assert cluster.command("library.lines", "b", "the", "2") == [7, 8]
+    with pytest.raises(CommandError, match="wrong number of arguments"):
+        cluster.command("library.lines", "b", "the")
+    with pytest.raises(TypeError, match="too many positional arguments"):
+        cluster[Library].add("b", "the", 9)
+
+
+class Careful(Machine):
+    jobs: dict[str, int]
+
+    @write(waits=True)
+    def take(self) -> int | None:
+        try:
+            return self.jobs.pop("a") if self.jobs else self.wait()
+        except Exception:
+            return -1
+
+
+def test_except_exception_does_not_swallow_a_wait() -> None:
+    assert isinstance(Bench(Careful).command("careful.take"), Wait)
+    assert Bench(Careful, level=3).command("careful.take") == -1
+
+
+def test_threads_may_use_a_class_for_the_first_time_together() -> None:
+    class Tickets(Machine):
+        issued = 0
+        sold: int = 0
+
+        @write
+        def next(self) -> None:
+            self.issued += 1
+
+    start = threading.Barrier(4)
+
+    def inspect(_: int) -> int:
+        start.wait()
+        return id(shape_of(Tickets))
+
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        with ThreadPoolExecutor(4) as pool:
+            assert len(set(pool.map(inspect, range(4)))) == 1
+    finally:
+        sys.setswitchinterval(interval)

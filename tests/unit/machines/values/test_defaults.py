@@ -1,0 +1,245 @@
+"""A stored value reads the same for ever, however defaults, enums and names change."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, make_dataclass
+from enum import Enum
+from typing import Annotated, Any
+from uuid import UUID, uuid4
+
+import msgspec
+import pytest
+from msgspec import Meta
+
+from pyraft_fast import Index, Machine, Table, converts, read, write
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._values.records import varies
+from pyraft_fast.machines._versions.completion import fills
+from pyraft_fast.machines._versions.migration import Migration
+from pyraft_fast.machines._versions.steps import step_words
+from pyraft_fast.testing import Cluster
+from tests.unit.machines.bench import Bench, machine
+from tests.unit.machines.releases import account, release
+
+GENERATED = ("id", UUID, field(default_factory=uuid4))
+
+
+SHAPES = {
+    "flat": (lambda one: one, lambda one: one, lambda value: value),
+    "optional": (lambda one: one | None, lambda one: one, lambda value: value),
+    "list": (lambda one: list[one], lambda one: [one], lambda value: value[0]),
+    "dict": (lambda one: dict[int, one], lambda one: {1: one}, lambda value: value[1]),
+    "tuple": (lambda one: tuple[int, one], lambda one: (1, one), lambda value: value[1]),
+    "union": (lambda one: one | make_dataclass("Other", []), lambda one: one, lambda value: value),
+}
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_field_keeps_the_default_that_it_came_with(shape: str) -> None:
+    hint, wrap, unwrap = SHAPES[shape]
+    first = account()
+    run = Bench(machine({"t": Table[str, hint(first)], "one": list[hint(first)]})).migrate()
+    run(lambda m: (m.t.update(a=wrap(first(5))), m.t.expire("a", 9), m.one.append(m.t["a"])))
+    for default in ("EUR", "USD"):
+        kind = hint(account(("currency", str, default)))
+        run = release(run, {"t": Table[str, kind], "one": list[kind]}).migrate()
+        assert run(lambda m: [unwrap(one).currency for one in (m.t["a"], *m.one)]) == ["EUR"] * 2
+    assert run(lambda m: m.t.seconds_left("a")) == 9
+
+
+class Sparse(msgspec.Struct, omit_defaults=True):
+    cents: int
+    currency: str = "EUR"
+
+
+@pytest.mark.parametrize(
+    "kind", [Sparse, account(("currency", str, field(default="EUR", init=False)))]
+)
+def test_a_write_stores_the_defaults_that_msgspec_leaves_out(kind: Any) -> None:
+    run = Bench(machine({"t": dict[str, kind], "many": list[kind]}))
+    run(lambda m: (m.t.update(a=kind(5)), m.many.append(kind(5))))
+    stored = run(lambda m: [m.t.data["a"], m._fields.data["many"]])
+    whole = {"cents": 5, "currency": "EUR"}
+    assert [*map(msgspec.msgpack.decode, stored)] == [whole, [whole]]
+
+
+def test_a_generated_default_is_made_once_and_awaited_until_then() -> None:
+    first = account()
+    old = Bench(machine({"t": dict[str, first]})).migrate()
+    old(lambda m: m.t.update(a=first(1), b=first(2)))
+    second = account(GENERATED)
+    run = Bench(machine({"t": dict[str, second]}, {"by_id": Index("t", "id")}), before=old)
+    with pytest.raises(TryAgain, match=r"an item of m.t is still waiting for the default"):
+        run.directly(lambda m: m.by_id.keys())
+    with pytest.raises(TryAgain, match=r"m.t\['a'\] is still waiting for the default"):
+        run.directly(lambda m: m.t["a"])
+    ((title, items),) = fills(run.lineage.newest, "t")
+    written = second(7)
+    run(lambda m: m.t.update(b=written))  # between the leader's look and its log entry
+    run.versions.apply(run.node, step_words(run.lineage, "migrate", "fill", title, items))
+    values = run(lambda m: [*m.t.values()])
+    assert values[1] == written
+    assert run(lambda m: m.by_id.keys(values[0].id, values[0].id)) == ["a"]
+    assert run.migrate()(lambda m: ([*m.t.values()], m.t.is_incomplete)) == (values, False)
+
+
+def test_migrate_sees_the_generated_defaults_that_are_stored() -> None:
+    def migrate(self: Any, version: int) -> None:
+        self.ids = [one.id for one in self.t.values()]
+
+    first = account(frozen=True)
+    old = Bench(machine({"t": dict[str, first]})).migrate()
+    old(lambda m: m.t.update(a=first(1)))
+    fields = {"t": dict[str, account(GENERATED, frozen=True)], "ids": list[UUID]}
+    run = release(old, fields, {"migrate": migrate})
+    assert not Migration(run.lineage, run.lineage.newest).rehearse()  # the leader must rebuild
+    assert run.migrate()(lambda m: m.ids == [m.t["a"].id])
+
+
+@pytest.mark.parametrize(
+    ("factory", "is_generated"),
+    [(list[int], False), (lambda: ["a"], False), (lambda: set("ab"), False), (uuid4, True),
+     (lambda: uuid4().hex, True), (account(GENERATED), True), (Sparse, False)],
+)  # fmt: skip
+def test_a_factory_counts_as_constant_only_if_it_surely_is(
+    factory: Any, is_generated: bool
+) -> None:
+    assert varies(factory) is is_generated
+
+
+@dataclass
+class Order:
+    item: str
+    id: UUID = field(default_factory=uuid4)
+
+
+@dataclass
+class Parcel:
+    cents: int
+    label: str = ""
+
+    def __post_init__(self) -> None:
+        self.cents *= 100
+        self.label = self.label or uuid4().hex
+
+
+class Shop(Machine):
+    orders: list[Order]
+    parcels: list[Parcel]
+
+    @write
+    def add(self, parcel: Parcel, *orders: Order) -> None:
+        self.orders += orders
+        self.parcels.append(parcel)
+
+    @read
+    def all(self) -> tuple[list[Order], list[Parcel]]:
+        return self.orders, self.parcels
+
+
+def test_an_argument_is_completed_before_the_log() -> None:
+    with Cluster(Shop) as cluster:  # it compares the nodes, and a replay in another process
+        words = ["shop.add", '{"cents": 2}', '{"item": "pen"}', {"item": "ink"}]
+        cluster.command(*words)
+        cluster.command(*words)
+        orders, parcels = cluster[Shop].all()
+        assert len({one.id for one in orders}) == 4
+        assert [one.cents for one in parcels] == [200, 200]
+        cluster.restart()
+        assert cluster[Shop].all() == (orders, parcels)
+
+
+def test_a_logged_argument_that_lacks_a_generated_default_is_refused() -> None:
+    words = ["shop.add", '{"cents": 2}', '{"item": "pen"}']
+    second = type("Second", (Shop,), {}, name="shop", version=2)
+    with pytest.raises(TryAgain, match="crossed an upgrade"):
+        Bench(second).command(*words)
+
+
+def test_a_single_value_that_was_never_set_keeps_its_first_default() -> None:
+    fields = {"currency": str, "limit": int, "unused": int}
+    old = Bench(machine(fields, {"currency": "EUR", "limit": 1, "unused": 1})).migrate()
+    old(lambda m: setattr(m, "limit", 2))
+    run = release(old, {"currency": str, "limit": int}, {"currency": "USD", "limit": 3}).migrate()
+    assert run(lambda m: (m.currency, m.limit)) == ("EUR", 2)
+    (warning,) = run.versions.warnings()
+    assert warning.startswith("m.currency keeps the default that it has had so far")
+    run(lambda m: setattr(m, "currency", "USD"))
+    assert not run.versions.warnings()
+
+
+def test_a_single_value_that_was_never_set_may_change_its_type() -> None:
+    old = Bench(machine({"limit": int, "n": int}, {"limit": 1})).migrate()
+    old(lambda m: setattr(m, "n", 2))
+    run = release(old, {"limit": str, "n": int}, {"limit": "none"}).migrate()
+    assert run(lambda m: m.limit) == "none"
+
+
+Before = Enum("Before", "NEW PAID")
+Inserted = Enum("Inserted", "NEW CANCELLED PAID")
+
+
+def paid(level: int = 4) -> Bench:
+    run = Bench(machine({"t": dict[str, list[Before]]}), level=level).migrate()
+    run(lambda m: m.t.update(a=[Before.PAID]))
+    return run
+
+
+@pytest.mark.parametrize("level", [3, 4])
+def test_an_enum_that_is_renumbered_is_refused(level: int) -> None:
+    run = release(paid(level), {"t": dict[str, list[Inserted]]})
+    run.store.agree(run.store.agreement._replace(level=level))
+    with pytest.raises(CommandError, match=r"t\[\]\[\] has PAID stored as 2, but declared as 3; k"):
+        run.migrate()
+
+
+def test_an_enum_that_is_renumbered_without_a_version_is_refused() -> None:
+    run = Bench(machine({"t": dict[str, list[Inserted]]}), before=paid())
+    run.versions.examine()
+    assert "has PAID stored as 2" in run.versions.conflicts()[0]
+
+
+def test_members_of_an_enum_may_be_renamed_and_appended() -> None:
+    run = release(paid(), {"t": dict[str, list[Enum("State", "NEW SETTLED CANCELLED")]]})
+    assert run.migrate()(lambda m: m.t["a"][0].name) == "SETTLED"
+
+
+def by_name(old: list[Before]) -> list[Inserted]:
+    return [Inserted[one.name] for one in old]
+
+
+def as_new(old: list[Inserted]) -> list[Inserted]:
+    return old
+
+
+def test_a_converter_must_read_an_enum_as_it_was_stored() -> None:
+    fields = {"t": dict[str, list[Inserted]]}
+    with pytest.raises(CommandError, match=r"as_new does not fit the data: .* has PAID stored as"):
+        release(paid(), fields, {"step": converts("t")(as_new)}).migrate()
+    run = release(paid(), fields, {"step": converts("t")(by_name)}).migrate()
+    assert run(lambda m: m.t["a"]) == [Inserted.PAID]
+
+
+def test_a_stricter_limit_must_fit_the_stored_values() -> None:
+    first = account()
+    fields = {"t": dict[str, make_dataclass("Account", [("cents", Annotated[int, Meta(gt=0)])])]}
+    old = Bench(machine({"t": dict[str, first]})).migrate()
+    old(lambda m: m.t.update(a=first(0)))
+    with pytest.raises(CommandError, match=r"m.t\['a'\] does not fit Account: .* with @converts"):
+        release(old, fields).migrate()
+    old(lambda m: m.t.update(a=first(1)))
+    assert release(old, fields).migrate()(lambda m: m.t["a"].cents) == 1
+
+
+def test_a_key_cannot_gain_a_field() -> None:
+    first = account(frozen=True)
+    old = Bench(machine({"t": dict[first, int]})).migrate()
+    old(lambda m: m.t.update({first(1): 1}))
+    with pytest.raises(CommandError, match=r"stored as \(cents\), but declared as \(cents, more\)"):
+        release(old, {"t": dict[account(("more", int, 0), frozen=True), int]}).migrate()
+
+
+def test_state_that_no_machine_claims_is_reported() -> None:
+    assert not Bench(Shop, before=Bench(machine({"n": int})).migrate()).versions.warnings()
+    (warning,) = Bench(Shop, before=paid()).versions.warnings()
+    assert "state of a machine 'm', which this program does not have" in warning

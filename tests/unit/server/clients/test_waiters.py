@@ -1,0 +1,105 @@
+"""Blocked callers miss nothing that arrives for them, and lose nothing that was popped."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast._server.digests.held_replies import HeldReplies
+from pyraft_fast.errors import ClusterDown
+from tests.unit.server.fake import Client, FakeNode, eventually, running, service
+
+
+def begin_to_take(node: FakeNode, waiter: Client, command: str = "BLPOP queue 0") -> None:
+    """Block a client in database 3, and stop just before the command that pops `x` is committed."""
+    assert waiter.ask("SELECT 3") == "OK"
+    waiter.send(command)
+    eventually(lambda: any(service(node).waits._queues.values()))
+    with node.client() as client:
+        node.log.commit = False
+        client.ask("SELECT 3")
+        client.send("RPUSH queue x")
+        eventually(lambda: len(node.log.kept) == 1)
+        kept, node.log.kept = node.log.kept, []
+        node.in_loop(lambda: node.log.append(kept[0][3], kept[0][2], *kept[0][:2]))
+        node.in_loop(node.consensus().pump)
+        assert client.reply() == 1
+    eventually(lambda: len(node.log.kept) == 1)
+
+
+def take(node: FakeNode) -> None:
+    node.log.commit_kept()
+    node.consensus().pump()
+
+
+def queue_of(node: FakeNode) -> list[str]:
+    return list(node.store.databases.enter(3).data.get("queue", ()))
+
+
+@pytest.mark.parametrize(
+    "command, reply", [("BLPOP queue 0", ["queue", "x"]), ("BLMOVE queue other LEFT LEFT 0", "x")]
+)
+def test_a_write_under_way_is_answered_while_the_node_stops(
+    tmp_path: Path, command: str, reply: object
+) -> None:
+    with running(tmp_path) as node, node.client() as waiter:
+        begin_to_take(node, waiter, command)
+        stop = threading.Thread(target=node.engine.stop)
+        stop.start()
+        eventually(lambda: service(node).shard.lifecycle.is_stopping)
+        node.in_loop(lambda: take(node))
+        assert waiter.reply() == reply
+        stop.join()
+
+
+def test_an_element_is_put_back_when_there_is_a_leader_again(tmp_path: Path) -> None:
+    with running(tmp_path) as node:
+        with node.client() as waiter:
+            begin_to_take(node, waiter)
+        proposer = service(node).shard.proposer
+        eventually(lambda: not service(node).waits.waiters)
+        leader = node.log.role
+
+        def lose() -> None:
+            node.consensus().events.role(leader._replace(role="candidate", serving=False))
+            take(node)
+
+        node.in_loop(lose)
+        eventually(lambda: proposer.open.ops or proposer._unsent)
+        assert queue_of(node) == []
+        node.in_loop(lambda: proposer.refuse_unsent(ClusterDown("nobody leads")))
+        node.in_loop(lambda: node.consensus().events.role(leader))
+        eventually(lambda: queue_of(node) == ["x"])
+
+
+def test_an_element_that_arrives_while_a_reply_is_held_is_not_missed(tmp_path: Path) -> None:
+    agreed = 0
+    with running(tmp_path) as node, node.client() as waiter, node.client() as client:
+        front = service(node).front
+        holder = HeldReplies(service(node).loop, lambda: 1, lambda: agreed, lambda: None)
+        front.reader.holder = holder
+        waiter.send("BLPOP queue 0")
+        eventually(lambda: not holder.idle)
+        client.send("RPUSH queue x")
+        eventually(lambda: "queue" in node.data)
+        agreed = 1
+        node.in_loop(holder.release)
+        assert client.reply() == 1
+        waiter.socket.settimeout(10)
+        assert waiter.reply() == ["queue", "x"]
+
+
+def test_a_caller_that_gives_up_takes_nothing(tmp_path: Path) -> None:
+    with running(tmp_path) as node:
+        asked = node.request_async("BLPOP", "queue", 0)
+        eventually(lambda: node.in_loop(service(node).waits.count_parked))
+        asked.abandon()
+        assert asked.get(60) is None
+        early = node.request_async("BLPOP", "queue", 0)
+        early.abandon()  # at once
+        assert early.get(60) is None
+        assert not service(node).waits.waiters
+        node.request_async("RPUSH", "queue", "x").get(60)
+        assert list(node.data["queue"]) == ["x"]

@@ -1,0 +1,256 @@
+"""Repairs in a node with fake peers: what it declares, and what the entry does."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast._commands.data.scripts import sha_of
+from pyraft_fast._commands.state import repairs, rules
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast._commands.state.repairs import REPAIR, Declaration
+from pyraft_fast._native import _entry
+from pyraft_fast._server.digests.guard import EXIT_DIVERGED
+from pyraft_fast._server.digests.judge import DigestReply, DigestReport, decode
+from pyraft_fast._server.digests.peers import Stuck
+from pyraft_fast._server.digests.running_digest import Sum
+from pyraft_fast._server.repair import repair
+from pyraft_fast._server.upgrades import agreement
+from pyraft_fast._storage.snapshot import read_items
+from tests.unit.server.fake import FakeLog, FakeNode, eventually, service
+from tests.unit.server.fake_peers import of_three, receive
+
+OURS = "return redis.call('set', 'ours', 1)"
+THEIRS = "return redis.call('set', 'theirs', 1)"
+NEVER_MS = 2**60
+
+
+def do_stamp(node: Any, words: Any) -> int:
+    node.data["stamp"] = 1
+    return 1
+
+
+def do_stamp_anew(node: Any, words: Any) -> int:
+    node.data["stamp"] = 2
+    return 2
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(repair, "POLL_SECONDS", 0.005)
+    monkeypatch.setattr(repair, "LEADER_SECONDS", 0.0)
+
+
+@contextlib.contextmanager
+def started(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterator[FakeNode]:
+    node = FakeNode(folder, log, **settings)
+    node.worker.handler["stamp"] = [do_stamp, "we", 0, 0]
+    node.engine.start()
+    try:
+        if log is None:
+            with node.client() as client:
+                assert client.ask("RAFT.UPGRADE") == LEVEL
+        yield node
+    finally:
+        node.engine.stop()
+
+
+def apply(node: FakeNode, *commands: list[Any], offset: int = 0) -> None:
+    batch = _entry.Batch()
+    for words in commands:
+        batch.add(words, offset)
+    node.in_loop(lambda: node.log.append(batch.take(), len(commands)))
+    node.in_loop(node.consensus().pump)
+    node.in_loop(service(node).shard.turn.drain)
+
+
+def declare(node: FakeNode, number: int, **changed: Any) -> None:
+    track = service(node).shard.guard.track
+    declaration = Declaration(number, NEVER_MS, "2", track.index, [*track.saved()], True, "", "why")
+    apply(node, [REPAIR, *declaration._replace(**changed)], offset=SYSTEM_OFFSET)
+
+
+def suspend(node: FakeNode, name: str) -> None:
+    for _ in range(2):
+        declare(node, node.in_loop(lambda: node.store.databases.repairs.count) + 1, culprit=name)
+
+
+def join_others(node: FakeNode) -> None:
+    node.in_loop(lambda: of_three(node.log))
+    apply(node, ["set", "key", "value"])
+    for nid in "23":
+        note = agreement.encode(service(node).shard.versions.mine)
+        node.in_loop(lambda nid=nid, note=note: node.consensus().events.digests(nid, note))
+
+
+def all_differ(node: FakeNode, *odd: str) -> None:
+    """Nodes 2 and 3 have other results for these commands of the last entry, and are stuck."""
+    track = service(node).shard.guard.track
+    index, every = track.index, track.all and Sum(0, 1)
+    same = [one for name, one in zip(*track.details(index), strict=True) if name not in odd]
+    for nid in "23":
+        receive(node, nid, DigestReport(track.mode, index, Sum(0, 1), every, []))
+        receive(node, nid, DigestReply(index, index, [(index, 1)], [*same, 1]))
+    node.in_loop(lambda: node.consensus().events.digests("2", Stuck().encode()))
+
+
+def info(node: FakeNode) -> dict[str, Any]:
+    return node.in_loop(node.store.databases.repairs.info)
+
+
+def script(text: str) -> str:
+    return f"script {sha_of(text)}"
+
+
+@pytest.mark.parametrize(
+    ("mode", "odd", "suspended"),
+    [
+        ("sampled", [script(THEIRS), script(OURS), "stamp"], [script(THEIRS)]),
+        ("all", ["eval", script(THEIRS), script(OURS), "stamp"], [script(THEIRS)]),
+        ("sampled", ["stamp"], ["stamp"]),
+        ("all", ["set", "stamp"], []),
+    ],
+)
+def test_only_the_first_handler_or_script_that_differs_is_suspended(
+    tmp_path: Path, mode: str, odd: list[str], suspended: list[str]
+) -> None:
+    with started(tmp_path, digests=mode) as node:
+        join_others(node)
+        apply(node, ["set", "a", "1"], ["eval", THEIRS, "0"], ["eval", OURS, "0"], ["stamp"])
+        all_differ(node, *odd)
+        eventually(lambda: info(node)["repairs_uncleared"])
+        assert info(node)["commands_suspended"] == suspended
+        assert service(node).front.gate.loading, "no majority has the declared data yet"
+
+
+def test_a_repair_raises_the_level_that_it_needs(tmp_path: Path) -> None:
+    log, batch = FakeLog(), _entry.Batch()
+    batch.add([AGREE, 0, Agreement(level=4).encode()], SYSTEM_OFFSET)
+    log.append(batch.take(), 1)
+    with started(tmp_path, log) as node:
+        join_others(node)
+        apply(node, ["eval", OURS, "0"])
+        assert node.store.level == 4
+        all_differ(node, script(OURS))
+        eventually(lambda: info(node)["repairs_uncleared"])
+        assert node.store.level == rules.REPAIRS and not node.failures
+
+
+def test_the_setting_makes_a_node_stop_instead(tmp_path: Path) -> None:
+    with started(tmp_path, on_divergence="stop") as node:
+        join_others(node)
+        apply(node, ["stamp"])
+        all_differ(node, "stamp")
+        eventually(lambda: node.failures)
+        assert node.failures[0][1] == EXIT_DIVERGED and not info(node)["repairs_uncleared"]
+
+
+def test_a_second_or_late_declaration_has_no_effect(tmp_path: Path) -> None:
+    with started(tmp_path) as node:
+        declare(node, 1, text="first")
+        declare(node, 1, text="second", sums=[0, 1])
+        declare(node, 2, text="late", sums=[0, 1], deadline_ms=1)
+        assert (info(node)["repairs_uncleared"], info(node)["last_repair"]) == (1, "first")
+        assert not service(node).shard.stall
+
+
+def test_a_suspension_ends_with_other_code_or_on_request(tmp_path: Path) -> None:
+    with started(tmp_path) as node, node.client() as client:
+        assert client.ask("stamp") == 1
+        suspend(node, "stamp")
+        suspend(node, script(THEIRS))
+        wrapped = "RAFT.ONCE s 1 2000000 stamp"
+        for command in ("stamp", wrapped, f'EVAL "{THEIRS}" 0', f"EVALSHA {sha_of(THEIRS)} 0"):
+            assert "is suspended" in str(client.ask(command))
+        assert client.ask(f'EVAL "{OURS}" 0') == "OK"
+        node.worker.handler["stamp"] = [do_stamp_anew, "we", 0, 0]
+        assert client.ask("stamp") == 2
+        assert info(node)["commands_suspended"] == [script(THEIRS)]
+        suspend(node, "stamp")
+        assert client.ask("RAFT.REPAIR RESUME", "stamp", f'EVAL "{THEIRS}" 0') == ["OK", 2, "OK"]
+
+
+def test_a_difference_long_ago_is_forgotten(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repairs, "RECURS_MS", 0)
+    with started(tmp_path) as node:
+        suspend(node, "stamp")
+        suspend(node, script(OURS))
+        assert info(node)["commands_suspended"] == []
+        keys = node.in_loop(lambda: [*node.store.databases.enter(repairs.RECORD).data])
+        assert keys == ["count", "last", repairs.SUSPECT + script(OURS)]
+
+
+def test_the_oldest_suspensions_make_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(repairs, "SUSPENDED_MAX", 2)
+    with started(tmp_path) as node:
+        for name in "abc":
+            suspend(node, f"script {name}")
+        assert info(node)["commands_suspended"] == ["script b", "script c"]
+
+
+def test_a_repair_is_shown_until_it_is_cleared(tmp_path: Path) -> None:
+    with started(tmp_path) as node, node.client() as client:
+        declare(node, 1)
+        log = node.log
+        eventually(lambda: log.snapshots)
+    with started(tmp_path, log) as node, node.client() as client:
+        assert "raft_repairs_uncleared:1\r\nraft_last_repair:why\r\n" in client.ask("INFO raft")
+        eventually(lambda: any("data were repaired: why" in line for line in node.lines))
+        assert "syntax" in str(client.ask("RAFT.REPAIR CLAER"))
+        assert "no new results" in str(client.ask("RAFT.ACCEPT"))
+        assert client.ask("RAFT.REPAIR CLEAR") == "OK"
+        assert "raft_repairs_uncleared:0\r\n" in client.ask("INFO raft")
+
+
+def test_an_outvoted_node_keeps_its_data_aside_and_stops_the_second_time(tmp_path: Path) -> None:
+    kept = tmp_path / "raft_1.discarded.dat"
+    with started(tmp_path) as node, node.client() as client:
+        join_others(node)
+        apply(node, ["stamp"])
+        node.in_loop(service(node).shard.guard.tick)
+        declare(node, 1, sums=[0, 1])
+        assert client.ended()
+        eventually(kept.exists)
+        assert {"key", "stamp"} <= {item.key for item in read_items(str(kept))}
+        shard = service(node).shard
+        assert shard.stall and not node.log.snapshots and not node.failures
+        reports = [decode(note) for _, note in node.log.notes if note[1:3] == b"\0\1"]
+        assert max(one.index for one in reports) < shard.guard.track.index, "it is no source"
+        node.in_loop(
+            lambda: (shard.stall.end(), setattr(shard.applier, "index", shard.guard.track.index))
+        )
+        declare(node, 2, sums=[0, 1])
+        eventually(lambda: node.failures)
+        assert "differ from the majority's again: why" in node.failures[0][0]
+
+
+def one_differs(node: FakeNode, odd: str) -> None:
+    """Node 3 has another result for this command of the last entry, and node 2 has ours."""
+    track, count = service(node).shard.guard.track, info(node)["repairs_uncleared"]
+    index = track.index
+    same = [one for name, one in zip(*track.details(index), strict=True) if name != odd]
+    receive(node, "3", DigestReport(track.mode, index, Sum(0, 1), None, []))
+    receive(node, "3", DigestReply(index, index, [(index, 1)], [*same, 1]))
+    receive(node, "2", node.in_loop(service(node).shard.guard.judge.report))
+    eventually(lambda: info(node)["repairs_uncleared"] > count)
+
+
+def test_a_script_that_differs_on_a_minority_raises_the_level_and_is_suspended_later(
+    tmp_path: Path,
+) -> None:
+    log, batch = FakeLog(), _entry.Batch()
+    batch.add([AGREE, 0, Agreement(level=5).encode()], SYSTEM_OFFSET)
+    log.append(batch.take(), 1)
+    with started(tmp_path, log) as node:
+        join_others(node)
+        for suspended in ([], [], [script(OURS)]):
+            apply(node, ["eval", OURS, "0"])
+            one_differs(node, script(OURS))
+            assert info(node)["commands_suspended"] == suspended
+            eventually(lambda: node.store.level == rules.RECURRING_DIFFERENCES)

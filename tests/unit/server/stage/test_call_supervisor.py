@@ -1,0 +1,141 @@
+"""Bad writes with real threads, children and files. The scenarios cover whole clusters."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import faulthandler
+import os
+import re
+import resource
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from pyraft_fast import Machine, Table, read, write
+from pyraft_fast._commands.state import rules
+from pyraft_fast._ipc.call_mark import RunningCall, map_mark, read_mark
+from pyraft_fast._server.stage import suspects, watchdog
+from pyraft_fast.machines._machines import Machines
+from tests.unit.server.fake import FakeNode, eventually, service
+
+ANSWER = threading.Event()
+POOL = ThreadPoolExecutor(1)
+
+
+class Photos(Machine):
+    sizes: Table[str, list[int]]
+
+    @write
+    def add(self, name: str, how: str = "") -> int:
+        self.sizes.setdefault(name, []).append(1)
+        if how == "loop":
+            while True:
+                with contextlib.suppress(Exception):
+                    self.sizes.get(name)
+        elif how == "block":
+            ANSWER.wait()
+        elif how == "regex":
+            re.match(r"(a+)+$", "a" * 60 + "b")
+        elif how == "crash":
+            faulthandler.disable()
+            resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+            ctypes.string_at(0)
+        elif how == "pool":
+            POOL.submit(int).result()
+        elif how == "raise":
+            raise KeyError(name)
+        elif how == "expire":
+            self.sizes.expire(name, 100)
+        return os.getpid()
+
+    @read
+    def show(self) -> list[tuple[str, int, bool]]:
+        left = self.sizes.seconds_left
+        return [(name, len(one), left(name) is not None) for name, one in self.sizes.items()]
+
+
+@pytest.fixture
+def node(tmp_path, monkeypatch):
+    monkeypatch.setattr(watchdog, "BUSY_SECONDS", 0.02)
+    monkeypatch.setattr(watchdog, "SLOW_SECONDS", 0.1)
+    monkeypatch.setattr(watchdog, "GRACE_SECONDS", 0.1)
+    monkeypatch.setattr(suspects, "QUICK_LIMIT_SECONDS", 0.2)
+    made = FakeNode(tmp_path, write_seconds_max=1)
+    made.machines = Machines(made)
+    made.machines.add(Photos)
+    made.engine.start()
+    eventually(lambda: made.store.level >= rules.COMPUTED_WRITES)
+    yield made
+    ANSWER.set()
+    made.engine.stop()
+    ANSWER.clear()
+
+
+def suspect(node, ran_ms=0):
+    call = RunningCall("photos.add", 0, ran_ms, 1000, has_crashed=True)
+    node.in_loop(lambda: service(node).shard.supervisor.receive("2", call.encode()))
+
+
+def test_python_code_is_interrupted_at_the_limit_and_undone(node):
+    with node.client() as client:
+        first, error, last = client.ask("photos.add a", "photos.add b loop", "photos.add c")
+        assert re.match(rf"-ERR photos.add was interrupted after 1 s, at {__file__}:3\d", error)
+        assert first == os.getpid() != last, "later calls of the command are isolated"
+        assert client.ask("photos.show") == [["a", 1, 0], ["c", 1, 0]]
+    assert any(re.match(rf"photos.add has run for 0 s, at {__file__}", one) for one in node.lines)
+
+
+def test_a_node_that_cannot_interrupt_a_write_says_that_it_hangs(node):
+    with node.client() as client:
+        client.send("photos.add a block")
+        eventually(lambda: node.engine.hung)
+        assert re.match(rf"photos.add .* interrupted, at {__file__}:\d+; restart", node.engine.hung)
+        assert read_mark(map_mark(f"{node.settings.folder}/raft_1.call", False))[1].command
+        ANSWER.set()
+        assert "was interrupted" in client.reply() and not node.engine.hung
+        assert client.ask("photos.show") == []
+
+
+def test_calls_in_a_child_build_on_each_other_and_survive_one_that_crashes(node):
+    suspect(node)
+    with node.client() as client:
+        words = "a", "a expire", "b raise", "c crash", "a"
+        one, two, raised, crashed, last = client.ask(*(f"photos.add {one}" for one in words))
+        assert len({os.getpid(), two, last}) == 3 and one != os.getpid()
+        assert "KeyError: 'b'" in raised
+        assert crashed == "-ERR photos.add crashed its process (signal SIGSEGV); nothing changed"
+        assert client.ask("photos.show") == [["a", 3, 1]]
+
+
+def test_a_child_that_keeps_the_gil_is_ended_at_the_limit(node):
+    suspect(node, ran_ms=900)
+    with node.client() as client:
+        assert "did not finish within 1 s" in client.ask("photos.add a regex")
+        assert client.ask("photos.show") == []
+
+
+def test_a_quick_suspect_that_needs_its_threads_runs_in_the_node_after_all(node):
+    with node.client() as client:
+        assert client.ask("photos.add a pool") == os.getpid()
+        suspect(node)
+        assert client.ask("photos.add a pool") == os.getpid()
+        assert client.ask("photos.show") == [["a", 2, 0]]
+
+
+def test_a_fatal_signal_is_marked_before_it_ends_the_process(tmp_path):
+    program = """if True:
+        import ctypes, resource, sys
+        from pyraft_fast._ipc.call_mark import map_mark
+        from pyraft_fast._native._system import report_crashes
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        report_crashes(mark := map_mark(sys.argv[1], True))
+        ctypes.string_at(0)
+    """
+    done = subprocess.run([sys.executable, "-c", program, tmp_path / "mark"], check=False)
+    assert done.returncode == -signal.SIGSEGV
+    assert read_mark(map_mark(str(tmp_path / "mark"), False))[1].has_crashed

@@ -1,0 +1,109 @@
+"""The parser, the machine and the mirror, without sockets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from random import Random
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pyraft_fast._server.zookeeper import wire
+from pyraft_fast._server.zookeeper.mirror import TreeMirror
+from pyraft_fast._server.zookeeper.tree import Copy, NoSession, Session, Tree
+from pyraft_fast._server.zookeeper.znodes import BUILT_IN, Znode, check_path
+from pyraft_fast.errors import CommandError
+from pyraft_fast.machines._changes import Change
+from tests.e2e.zookeeper import protocol as zk
+from tests.fuzz.fuzz_zookeeper import difference
+
+NUMBERS = st.integers(-(2**31), 2**31 - 1)
+DATA = st.none() | st.binary(max_size=20)
+ACLS = st.lists(st.tuples(NUMBERS, st.text(max_size=5), st.text(max_size=5)), max_size=3)
+SESSION = Session(b"", 4000, 0)
+
+
+@given(st.text(max_size=20), DATA, ACLS, NUMBERS)
+def test_a_multi_is_parsed_whole_or_not_at_all(
+    path: str, data: bytes | None, acl: list[zk.Entry], version: int
+) -> None:
+    body = zk.encode(zk.multi(zk.create(path, data, 3, acl), zk.put(path, data, version)))
+    parts = [(1, path, data, tuple(acl), 3, 0), (5, path, data, (), version, 0)]
+    assert wire.parse_write(body) == (14, parts)
+    for length in range(len(body)):
+        with pytest.raises(wire.Malformed):
+            wire.parse_write(body[:length])
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_damaged_requests_do_no_harm(seed: int) -> None:
+    rng = Random(seed)
+    assert not any(difference(rng) for _ in range(20))
+
+
+@pytest.mark.parametrize(
+    "path", ["", "a", "//", "/a/", "/a//b", "/.", "/a/../b", "/a\n", "/\0", "/" + "a" * 4096]
+)
+def test_an_invalid_path_is_refused(path: str) -> None:
+    check_path("/.../..a/é")
+    with pytest.raises(wire.Refused):
+        check_path(path)
+
+
+def test_a_late_write_from_the_previous_connection_is_fenced(cluster: Any) -> None:
+    tree = cluster[Tree]
+    tree.open(7, SESSION)
+    tree.resume(7, 1)
+    create = zk.encode(zk.create("/a"))
+    for late in (lambda: tree.execute(7, 1, [], create), lambda: tree.close(7, 1)):
+        with pytest.raises(NoSession):
+            late()
+    assert tree.execute(7, 2, [], create)[1] == [(0, zk.blob("/a"))]
+
+
+def test_the_mirror_shows_whole_commands(cluster: Any) -> None:
+    tree = cluster[Tree]
+    feed = cluster.node.changes(Tree)
+    whole = next(feed)
+    tree.open(7, SESSION)
+    both = zk.multi(zk.create("/a", b"1", zk.EPHEMERAL), zk.create("/b", b"2"))
+    tree.execute(7, 1, [], zk.encode(both))
+    last = tree.close(7, 1)
+    mirror = TreeMirror(lambda _: None)
+    states: list[tuple[Any, ...]] = []
+
+    async def changes() -> AsyncIterator[Change]:
+        yield whole
+        while mirror.zxid < last:
+            yield next(feed)
+            states.append((sorted(mirror.children.get("/", ())), {**mirror.data}))
+
+    asyncio.run(mirror.follow(changes()))
+    assert [one for at, one in enumerate(states) if one not in states[:at]] == [
+        ([], {}),
+        (["zookeeper"], {}),
+        (["a", "b", "zookeeper"], {"/a": b"1", "/b": b"2"}),
+        (["b", "zookeeper"], {"/b": b"2"}),
+    ]
+
+
+def test_an_import_replaces_an_interrupted_one_but_nothing_of_a_client(cluster: Any) -> None:
+    tree, root = cluster[Tree], Copy("/", Znode(), b"")
+
+    def paths() -> set[str]:
+        return next(cluster.node.changes(Tree)).value["znodes"].keys() - {*BUILT_IN}
+
+    tree.load(2**60, [root, Copy("/old", Znode(), None), Copy("/old/a", Znode(), None)], False)
+    for path in ("/old", "/no/parent", "bad"):
+        with pytest.raises(CommandError, match="cannot import"):
+            tree.load(0, [Copy(path, Znode(), None)], False)
+    tree.load(0, [root, Copy("/new", Znode(), None)], False)
+    assert tree.open(7, SESSION) > 2**60
+    tree.execute(7, 1, [], zk.encode(zk.create("/mine")))
+    for copies in ([root], [Copy("/late", Znode(), None)]):
+        with pytest.raises(CommandError, match="clients have written"):
+            tree.load(0, copies, True)
+    assert paths() == {"/new", "/mine"}
