@@ -291,13 +291,12 @@ shared_node(sys.argv[1], int(sys.argv[2])).start()
 """
 
 
-def test_a_worker_of_the_last_release_is_asked_to_stop_its_node(tmp_path: Path) -> None:
+def test_an_owner_with_another_protocol_is_refused(tmp_path: Path) -> None:
     with rendezvous.listen(str(tmp_path), "1") as listener, ThreadPoolExecutor(1) as pool:
         connecting = pool.submit(rendezvous.connect, str(tmp_path), "1", 7)
         with listener.accept()[0] as old:
             old.sendall(rendezvous.GREETING.pack(b"relay 1\n", 7))
-            assert old.recv(100)[8:] == b"\x91\xa6resign"
-        assert isinstance(connecting.exception(), TimeoutError), "it is worth waiting for the lock"
+        assert "reload all workers" in str(connecting.exception())
 
 
 def test_an_unrelated_program_is_refused(server: Server) -> None:

@@ -22,7 +22,6 @@ from pyraft_fast.errors import StartError
 
 GREETING: Final = struct.Struct("!8sI")  # from the owner: the protocol, and `family.server_pid`
 PROTOCOL: Final = b"relay 2\n"
-OLD_PROTOCOL: Final = b"relay 1\n"  # up to release 0.4; it has the same `resign`
 GREETING_SECONDS: Final = 1.0
 
 
@@ -55,8 +54,8 @@ def dismiss(connection: socket.socket) -> None:
 def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
     """Connect to the owner. Returns None unless it is another process of this server.
 
-    Raises TimeoutError if the owner is too busy to say, and StartError if it is another user, or
-    in another container.
+    Raises TimeoutError if the owner is too busy to say, and StartError if it is another user, is
+    in another container, or speaks another protocol.
     """
     with contextlib.ExitStack() as undo:
         connection = undo.enter_context(socket.socket(socket.AF_UNIX))
@@ -72,9 +71,6 @@ def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
                     f"folder {folder} is in use by node {nid} in another container; {ELSEWHERE}"
                 )
             greeting = connection.recv(GREETING.size)
-            if greeting == GREETING.pack(OLD_PROTOCOL, server_pid):  # a reload has upgraded us
-                dismiss(connection)
-                raise TimeoutError
         except PermissionError:
             raise StartError(
                 f"folder {folder} is in use by node {nid} of another user; processes that share a "
@@ -84,7 +80,14 @@ def connect(folder: str, nid: str, server_pid: int) -> socket.socket | None:
             raise
         except OSError:  # it has no socket, or has just ended
             return None
-        if greeting != GREETING.pack(PROTOCOL, server_pid) or pid == os.getpid():
+        expected = GREETING.pack(PROTOCOL, server_pid)
+        is_our_server = greeting[len(PROTOCOL) :] == expected[len(PROTOCOL) :]
+        if is_our_server and greeting != expected:
+            raise StartError(
+                f"node {nid} runs in a worker with an incompatible release of pyraft-fast; "
+                "reload all workers, and stop the old ones first"
+            )
+        if not is_our_server or pid == os.getpid():
             return None
         undo.pop_all()
     return connection
