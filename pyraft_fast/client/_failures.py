@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 import sys
 from collections.abc import Iterable, Mapping
@@ -22,9 +21,8 @@ from pyraft_fast.protocol._failures import Details, imported_class, read_details
 from pyraft_fast.protocol._failures import RemoteTraceback as RemoteTraceback
 
 Failures = Mapping[str, Any]  # classes by code, or by "class NAME" if they are not RaftExceptions
-FAILED: Final = re.compile(
-    r"handler '[^']*' failed: (\w+): (.*)"
-)  # as `BoundCommand.failure` puts it
+# As `BoundCommand.failure` puts it.
+FAILED: Final = re.compile(r"handler '[^']*' failed: (\w+): (.*)")
 
 
 class HandlerFailed(HandlerError, CommandError):
@@ -98,16 +96,16 @@ def failure_of(
 
 
 def _restore(error: RaftException, details: Details) -> None:
-    """Give an error the attributes and the traceback that it had on the node."""
-    for name, value in details.attributes.items():
-        if not name.startswith(("__", "_blend")) and not callable(getattr(type(error), name, None)):
-            with contextlib.suppress(AttributeError, TypeError):  # read-only here
-                BaseException.__setattr__(error, name, value)
+    """Restore an error's details, but let no reply replace its methods or Python's own fields."""
     notes = details.attributes.get("__notes__")
+    details.attributes = {
+        name: value
+        for name, value in details.attributes.items()
+        if not name.startswith(("__", "_blend")) and not callable(getattr(type(error), name, None))
+    }
+    details.restore(error)
     if isinstance(notes, list):
         vars(error)["__notes__"] = [*map(str, notes)]
-    if details.frames:
-        error.__cause__ = RemoteTraceback.at(details.frames)
 
 
 def _classes(names: Iterable[tuple[str, str]], known: Failures, module: str) -> list[type]:

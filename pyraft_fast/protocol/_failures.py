@@ -46,6 +46,14 @@ class Details(msgspec.Struct):
     frames: list[tuple[str, int, str]]  # file, line and function
     text: str | None = None  # what `str` gave; release 0.4 sends none
 
+    def restore(self, error: BaseException) -> None:
+        """Give an exception these attributes, and a cause that shows where it was raised."""
+        for name, value in self.attributes.items():
+            with contextlib.suppress(AttributeError, TypeError):  # read-only here
+                BaseException.__setattr__(error, name, value)
+        if self.frames:
+            BaseException.__setattr__(error, "__cause__", RemoteTraceback.at(self.frames))
+
 
 class RemoteTraceback(Exception):
     """The cause of an error from another process. Its message says where that was raised."""

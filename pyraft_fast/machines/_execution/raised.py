@@ -18,7 +18,6 @@ from pyraft_fast.machines._values.value_type import ValueType
 from pyraft_fast.protocol._failures import (
     CODE,
     VALUE_BYTES_MAX,
-    RemoteTraceback,
     describe,
     details_of,
     imported_class,
@@ -90,16 +89,11 @@ def _rebuild(text: str, sent: Raised) -> BaseException | None:
         return None
     kind = next(filter(None, (_find_exception(*names) for names in details.classes)), Exception)
     raised = _new(kind, details.args)
-    attributes = details.attributes
     for name, (module, qualname, data) in sent.objects.items():
         with contextlib.suppress(Exception):  # this program lacks the class, or has another
             if (found := imported_class(module, qualname)) is not None:
-                attributes[name] = _form_of(found).fetch(data)
-    for name, value in attributes.items():
-        with contextlib.suppress(AttributeError, TypeError):  # read-only here
-            BaseException.__setattr__(raised, name, value)
-    if details.frames:
-        BaseException.__setattr__(raised, "__cause__", RemoteTraceback.at(details.frames))
+                details.attributes[name] = _form_of(found).fetch(data)
+    details.restore(raised)
     return raised
 
 
