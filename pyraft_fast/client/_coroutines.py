@@ -10,17 +10,16 @@ import contextlib
 import ssl
 import time
 from collections import defaultdict, deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._config.address import Address
 from pyraft_fast._native._resp import ReplyParser
+from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._rules import (
     CONNECT_SECONDS,
     READ,
-    SILENCE_SECONDS,
-    TIMEOUT_SECONDS,
     UNDER_WAY_MAX,
     ClusterState,
     CommandKind,
@@ -171,35 +170,10 @@ class SentCall(Future):
             self.task.get_loop().call_soon_threadsafe(self.task.cancel)
 
 
-class AsyncClient:
+class AsyncClient(BaseClient):
     """Like `Client`, for the coroutines of one event loop."""
 
-    def __init__(
-        self,
-        members: str | Iterable[str],
-        *,
-        timeout: float = TIMEOUT_SECONDS,
-        silence: float = SILENCE_SECONDS,
-        user: str = "default",
-        password: str | None = None,
-        database: int = 0,
-        reads: str | None = None,
-        errors: Iterable[type[Exception]] = (),
-        tls: ssl.SSLContext | str | None = None,
-        group: int | None = None,
-    ) -> None:
-        self.timeout = timeout
-        self.silence = silence
-        self._cluster = ClusterState(
-            members,
-            user=user,
-            password=password,
-            database=database,
-            reads=reads,
-            errors=errors,
-            tls=tls,
-            group=group,
-        )
+    def _set_up(self) -> None:
         self._lines: set[AsyncLine] = set()  # every connection that may still be open
         self._shared: dict[ClusterState, AsyncLine] = {}  # by group
         self._connecting: defaultdict[ClusterState, asyncio.Lock] = defaultdict(asyncio.Lock)

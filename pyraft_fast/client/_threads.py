@@ -5,21 +5,19 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import ssl
 import time
 import traceback
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._config.address import Address
+from pyraft_fast.client._base import BaseClient
 from pyraft_fast.client._rules import (
     CONNECT_SECONDS,
     GROUPS,
     READ,
-    SILENCE_SECONDS,
-    TIMEOUT_SECONDS,
     ClusterState,
     CommandKind,
     Operation,
@@ -44,7 +42,7 @@ def _raise_if_signalled(error: BaseException) -> None:
         raise error
 
 
-class Client:
+class Client(BaseClient):
     """Sends commands to a cluster, and fails over when a node goes down.
 
     - `members`: some members, as "host:port,host:port" or a list; the others are discovered. URLs
@@ -57,36 +55,10 @@ class Client:
     - `group`: in a cluster of several groups, the one that gets commands without keys.
     """
 
-    def __init__(
-        self,
-        members: str | Iterable[str],
-        *,
-        timeout: float = TIMEOUT_SECONDS,
-        silence: float = SILENCE_SECONDS,
-        user: str = "default",
-        password: str | None = None,
-        database: int = 0,
-        reads: str | None = None,
-        errors: Iterable[type[Exception]] = (),
-        tls: ssl.SSLContext | str | None = None,
-        group: int | None = None,
-    ) -> None:
-        self.timeout = timeout
-        self.silence = silence
-        self._cluster = ClusterState(
-            members,
-            user=user,
-            password=password,
-            database=database,
-            reads=reads,
-            errors=errors,
-            tls=tls,
-            group=group,
-        )
+    def _set_up(self) -> None:
         self._lines: set[ServerConnection] = set()  # all connections
-        self._free: defaultdict[ClusterState, list[ServerConnection]] = defaultdict(
-            list
-        )  # idle ones, by group
+        # The idle ones, by group.
+        self._free: defaultdict[ClusterState, list[ServerConnection]] = defaultdict(list)
         self._calls: dict[type[Machine], Any] = {}
         self._only: Address | None = None  # set by `stay`
         self._is_closed = False

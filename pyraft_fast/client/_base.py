@@ -1,0 +1,44 @@
+"""The constructor that the blocking and the asyncio client share."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterable
+
+from pyraft_fast.client._rules import SILENCE_SECONDS, TIMEOUT_SECONDS, ClusterState
+
+
+class BaseClient:
+    """Takes a client's options, which `Client` describes."""
+
+    def __init__(
+        self,
+        members: str | Iterable[str],
+        *,
+        timeout: float = TIMEOUT_SECONDS,
+        silence: float = SILENCE_SECONDS,
+        user: str = "default",
+        password: str | None = None,
+        database: int = 0,
+        reads: str | None = None,
+        errors: Iterable[type[Exception]] = (),
+        tls: ssl.SSLContext | str | None = None,
+        group: int | None = None,
+    ) -> None:
+        self.timeout = timeout
+        self.silence = silence
+        self._cluster = ClusterState(
+            members,
+            user=user,
+            password=password,
+            database=database,
+            reads=reads,
+            errors=errors,
+            tls=tls,
+            group=group,
+        )
+        self._set_up()
+
+    def _set_up(self) -> None:
+        """Create the fields that depend on the kind of client."""
+        raise NotImplementedError
