@@ -22,6 +22,12 @@ EPILOG: Final = """\
 exit status: 0 all members are ready and take writes; 1 no node answers, or a group has no leader
 or takes no writes; 2 invalid flags; 3 the cluster works, but not all its members or commands do.
 """
+PROBLEMS: Final = {  # by the field of INFO that names the commands
+    "raft_leader_busy_with": "all writes wait for a slow call on the leader",
+    "raft_commands_refused": "these commands are refused until all nodes run the same code",
+    "raft_commands_suspended": "these commands are suspended, because nodes' results differed",
+    "raft_commands_isolated": "these commands have crashed or hung, and run in isolation",
+}
 ASKED_AT_ONCE: Final = 32
 Info = dict[str, str]
 
@@ -79,18 +85,7 @@ def add_problems(status: dict[str, Any], infos: dict[str, Info]) -> None:
     refusing = {at: why for at, info in infos.items() if (why := info.get("raft_writes_refused"))}
     problems = [f"{address} refuses writes: {why}" for address, why in refusing.items()]
     for member in infos.values():
-        if name := member.get("raft_leader_busy_with"):
-            problems.append(f"all writes wait for a slow call on the leader: {name}")
-        if names := member.get("raft_commands_refused"):
-            problems.append(
-                f"these commands are refused until all nodes run the same code: {names}"
-            )
-        if names := member.get("raft_commands_suspended"):
-            problems.append(
-                f"these commands are suspended, because nodes' results differed: {names}"
-            )
-        if names := member.get("raft_commands_isolated"):
-            problems.append(f"these commands have crashed or hung, and run in isolation: {names}")
+        problems += [f"{text}: {member[key]}" for key, text in PROBLEMS.items() if member.get(key)]
         if int(member.get("raft_repairs_uncleared") or 0):
             problems.append(f"data were repaired: {member.get('raft_last_repair', '')}")
     # Members count at different moments, and some may lack the machine. One per field is enough.
@@ -138,18 +133,18 @@ def _groups(named: ParsedAddresses, member: Address) -> list[dict[str, Any]]:
         return []
     rows = map(str.split, nodes.splitlines())
     failed = {row[1].partition("@")[0] for row in rows if "fail" in row[2].split(",")}
-    return [
-        {
-            "group": group["group"],
-            "leader": group["addresses"][0] if group["is_up"] else None,
-            "slots": sum(last - first + 1 for first, last in group["slots"]),
-            "members": group["addresses"],
-            "down": [
-                address for address in group["addresses"] if address.translate(_BARE) in failed
-            ],
-        }
-        for group in (dict(zip(flat[::2], flat[1::2], strict=True)) for flat in groups)
-    ]
+    return [_group(dict(zip(flat[::2], flat[1::2], strict=True)), failed) for flat in groups]
+
+
+def _group(group: dict[str, Any], failed: set[str]) -> dict[str, Any]:
+    addresses = group["addresses"]
+    return {
+        "group": group["group"],
+        "leader": addresses[0] if group["is_up"] else None,
+        "slots": sum(last - first + 1 for first, last in group["slots"]),
+        "members": addresses,
+        "down": [address for address in addresses if address.translate(_BARE) in failed],
+    }
 
 
 _BARE: Final = str.maketrans("", "", "[]")  # CLUSTER NODES writes IPv6 addresses without brackets
@@ -166,7 +161,7 @@ def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[st
         "lag": 0 if info["raft_role"] == "leader" else None,
     }
     members = [me, *(_member(peer, leader) for peer in _listed(info, "raft_peer"))]
-    members.sort(key=lambda one: (len(str(one["id"])), one["id"]))
+    members.sort(key=lambda member: (len(str(member["id"])), member["id"]))
     voters = info["raft_voters"].split(",")
     up = [member for member in members if member["id"] in voters and member["state"] != "down"]
     has_leader = any(member["id"] == leader for member in up) and 2 * len(up) > len(voters)
@@ -184,15 +179,12 @@ def summarize(info: Info, address: str, groups: list[dict[str, Any]]) -> dict[st
         "keys": sum(int(db["keys"]) for db in _listed(info, "db")),
         "members": members,
         "groups": groups,
-        "machines": [
-            {
-                "name": machine["name"],
-                "version": int(machine["version"]),
-                "items": int(machine["items"]),
-            }
-            for machine in _listed(info, "raft_machine")
-        ],
+        "machines": [_machine(machine) for machine in _listed(info, "raft_machine")],
     }
+
+
+def _machine(info: Info) -> dict[str, Any]:
+    return {"name": info["name"], "version": int(info["version"]), "items": int(info["items"])}
 
 
 def _member(peer: Info, leader: str) -> dict[str, Any]:
@@ -225,20 +217,11 @@ def lines(status: dict[str, Any]) -> Iterator[str]:
     ]  # fmt: skip
     yield from _table("NODE ADDRESS ROLE STATE LAG", members)
     groups = [
-        [
-            group["group"],
-            group["leader"],
-            group["slots"],
-            len(group["members"]),
-            ",".join(group["down"]),
-        ]
-        for group in status["groups"]
+        [row["group"], row["leader"], row["slots"], len(row["members"]), ",".join(row["down"])]
+        for row in status["groups"]
     ]
     yield from _table("GROUP LEADER SLOTS MEMBERS DOWN", groups)
-    machines = [
-        [machine["name"], machine["version"] or None, machine["items"]]
-        for machine in status["machines"]
-    ]
+    machines = [[row["name"], row["version"] or None, row["items"]] for row in status["machines"]]
     yield from _table("MACHINE VERSION ITEMS", machines)
 
 
