@@ -588,11 +588,6 @@ class ConsensusNode:
         return self.raft.role == Role.LEADER
 
     @property
-    def is_agreed(self) -> bool:
-        """Whether the log has entries that release 0.1 cannot apply."""
-        return self._driver is not None and not self._driver.clock.follows_wall
-
-    @property
     def leader_nid(self) -> str:
         """The leader's id, or "" if unknown."""
         return self.raft.leader

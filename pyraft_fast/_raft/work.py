@@ -100,7 +100,7 @@ class ConfigFields:
 
 
 class PeerSettings:
-    """What another node has said about its settings. The defaults stand for releases before 0.5.0.
+    """What another node has said about its settings.
 
     `lease_ms` is the longest lease that may rest on its answers to heartbeats. `commits_alone`
     means that it can commit entries before the leader does; see `replication._delegate`.

@@ -129,7 +129,7 @@ def arrows(path: Path) -> Iterator[tuple[str, int]]:
 
 
 def layer_of(module: str) -> str:
-    module = module.replace("_legacy.machines", "machines")
+    module = module.replace("_legacy.machines", "machines").replace("_legacy.server", "_server")
     matches = [name for name in LAYERS if f"{module or '__init__'}.".startswith(f"{name}.")]
     assert matches, f"{module} belongs to no layer"
     return max(matches, key=len)
@@ -174,7 +174,7 @@ def test_a_shard_knows_neither_its_front_nor_sockets() -> None:
         if layer_of(name_of(path)) != "_server" or path.parent.name == "process":
             continue
         found = {target for target, _ in arrows(path) if target.startswith("_server.process")}
-        if path.parent.name != "clients":
+        if path.parent.name != "clients" and path.name != "child.py":  # its pipe is a socket
             found |= {target for target, _ in arrows(path) if target.startswith("_server.clients")}
             found |= {target for target, _ in imports(path)} & SOCKETS
         assert not found, f"{name_of(path)} imports {found}: is it in the right folder?"

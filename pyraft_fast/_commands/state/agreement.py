@@ -21,11 +21,11 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import ProtocolError
 
 LEVEL: Final = 6  # the highest level that this release supports
+LEVEL_MIN: Final = 5  # of the release before; lower levels are replayed, but take no new writes
 # Entries that change the agreement carry this worker offset. Clients cannot send them: port + 1 is
 # reserved for traffic between nodes, so no worker has this offset.
 SYSTEM_OFFSET: Final = 1
@@ -59,10 +59,6 @@ class Meaning(NamedTuple):
         if self.reach and other.reach:
             return self.reach == other.reach
         return self.code == other.code or not self.code * other.code
-
-    def at(self, level: int) -> Meaning:
-        """This version as the agreements of a level know it."""
-        return self if level >= rules.OUTCOMES else self._replace(reach=0)
 
 
 Lacking: TypeAlias = tuple[str, ...]  # the nodes that cause a command to be refused

@@ -127,7 +127,7 @@ async def _notify_leader(driver: Driver, control: Control, node: Announcer) -> N
         "addr": node.identity.addr,
         "incarnation": node.identity.incarnation,
         "overwrite": False,
-        "agrees": True,
+        "agrees": True,  # release 0.5 demands it
     }
     op = OBSERVE if node.settings.observer else JOIN
     if driver.raft.leader:

@@ -37,8 +37,7 @@ FORWARD_SECONDS_MAX: Final = 2.0
 READY_SECONDS_MAX: Final = 1.0  # the part of a transfer's time that may go to an unready target
 READY_POLL_SECONDS: Final = 0.05
 TRANSFER_SECONDS_MAX: Final = 1.8
-# Requests to join. OBSERVE is separate so that release 0.1, which does not know it, cannot make
-# an observer a voter by mistake.
+# Requests to join.
 JOIN: Final = "JOIN"
 OBSERVE: Final = "OBSERVE"
 
@@ -52,11 +51,6 @@ class ControlHost(Protocol):
     def nid(self) -> str: ...
     @property
     def is_leader(self) -> bool: ...
-    @property
-    def is_agreed(self) -> bool:
-        """Whether the log has entries that release 0.1 cannot apply."""
-        ...
-
     @property
     def auth(self) -> Authenticator | None: ...
     @property
@@ -140,11 +134,6 @@ class Control:
     async def _join(self, args: JoinArgs, observes: bool) -> dict[str, object]:
         nid, addr, incarnation = check_nid(args.nid), args.addr, args.incarnation
         parse_address(addr)
-        if self._member.is_agreed and not args.agrees:
-            raise MembershipError(
-                f"this cluster uses features that the release of node {nid} lacks: install the "
-                f"release that the other nodes run, and start node {nid} again"
-            )
         observes = observes or incarnation in self._observers
         known = self._member.membership.get(nid)
         if known is None:

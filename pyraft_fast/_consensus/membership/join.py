@@ -344,7 +344,7 @@ class Joiner:
             "addr": self._me.addr,
             "incarnation": self._me.incarnation,
             "overwrite": self._overwrite_peer,
-            "agrees": True,
+            "agrees": True,  # release 0.5 demands it
         }
         reason = "nobody answered the request to join"
         for address in verdict.addresses:
@@ -352,11 +352,7 @@ class Joiner:
                 op = "OBSERVE" if self._me.observes else "JOIN"
                 await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._auth)
                 return ""
-            except Unanswered as error:
-                reason = f"not joined yet: {error}"
-                if self._me.observes:
-                    reason += "; a leader of an older release does not support observers"
-            except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
+            except (Unanswered, Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
                 reason = f"not joined yet: {error}"
             except RaftException as error:
                 raise StartError(f"the cluster refuses this node: {error}") from error

@@ -40,7 +40,7 @@ class FrameType(IntEnum):
     REQUEST = 10
     RESPONSE = 11
     DIGESTS = 12
-    SNAPSHOT_WANTED = 13  # never sent to release 0.1, which does not know it
+    SNAPSHOT_WANTED = 13
     PROVE = 14  # these three are used only for authentication; see `handshake`
     CHALLENGE = 15
     PROOF = 16
@@ -116,7 +116,6 @@ class JoinArgs(ControlArgs):
     addr: Name
     incarnation: Incarnation
     overwrite: bool = False
-    agrees: bool = False  # release 0.1 does not send it
 
 
 class ChangeArgs(ControlArgs):

@@ -29,6 +29,7 @@ REFUSED_CLUSTER: Final = "cluster"
 REFUSED_NODE: Final = "node"
 REFUSED_REMOVED: Final = "removed"
 REFUSED_JOINING: Final = "joining"
+REFUSED_RELEASE: Final = "release"
 REFUSED_OLD: Final = "old"  # it has forgotten what it promised; see `rollback_detector`
 REFUSED_TWICE: Final = "twice"  # it runs elsewhere, too
 
@@ -50,7 +51,7 @@ class Identity(NamedTuple):
 class StartInfo(NamedTuple):
     """One run of a node: its start number, the previous one, its last log index, and settings.
 
-    Start numbers increase and are never reused. Release 0.1 sends none of this (`start` is 0).
+    Start numbers increase and are never reused.
     `last` is ENDLESS in sync modes that may lose acknowledged entries, which disables that check.
     The remaining fields are those of `PeerSettings`.
     """
@@ -70,6 +71,7 @@ class Hello(NamedTuple):
     to_nid: str
     to_incarnation: int
     start_info: StartInfo = StartInfo()
+    is_outdated: bool = False  # the caller's release is too old to run beside this one
 
     def header(self) -> dict[str, object]:
         """The fields as they are sent."""
@@ -93,7 +95,7 @@ class _Greeting(Struct):
     last: Unsigned = ENDLESS
     lease_ms: Annotated[int, Meta(ge=0, le=ELECTION_TIMEOUT_MS_MAX)] = 0
     priority: Annotated[int, Meta(ge=0, lt=2**31)] = DEFAULT_PRIORITY
-    commits_alone: bool = False
+    commits_alone: bool | None = None  # every release since 0.5 sends it
 
 
 def read_hello(header: object) -> Hello:
@@ -105,7 +107,7 @@ def read_hello(header: object) -> Hello:
         raise ProtocolError(f"a peer speaks version {got.version}, this node {VERSION}")
     caller = Identity(got.cluster, got.nid, got.addr, got.incarnation)
     start_info = StartInfo(*(getattr(got, name) for name in StartInfo._fields))
-    return Hello(caller, got.to_nid, got.to_incarnation, start_info)
+    return Hello(caller, got.to_nid, got.to_incarnation, start_info, got.commits_alone is None)
 
 
 def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal | None:
@@ -122,6 +124,12 @@ def judge_hello(me: Identity, hello: Hello, removed: tuple[int, ...]) -> Refusal
             f"node {me.nid} at {me.addr} belongs to a different cluster ({me.cluster:016x}) than "
             f"node {caller.nid} ({caller.cluster:016x}); node {caller.nid} can join it after its "
             "folder is emptied",
+        )
+    if hello.is_outdated:
+        return Refusal(
+            REFUSED_RELEASE,
+            f"node {caller.nid} runs a release before 0.5, so node {me.nid} cannot work with it: "
+            "upgrade all nodes to 0.5 first, or stop them all and start them with this release",
         )
     if hello.to_nid != me.nid:
         return Refusal(REFUSED_NODE, f"at {me.addr} there is node {me.nid}")

@@ -18,6 +18,7 @@ from pyraft_fast._consensus.transport.frames import FrameType, Request
 from pyraft_fast._consensus.transport.handshake import REFUSED_UNPROVEN, ServerHandshake, Unproven
 from pyraft_fast._consensus.transport.identity import (
     REFUSED_OLD,
+    REFUSED_RELEASE,
     REFUSED_TWICE,
     Identity,
     PeerHost,
@@ -119,7 +120,7 @@ class PeerServer:
             del self._links[caller.nid]
 
     def turned_away(self, text: str) -> None:
-        """Log a failed authentication, with one rate limit for all callers."""
+        """Log why a caller was not let in, with one rate limit for all callers."""
         self._strangers.log(logging.WARNING, text, "strangers")
 
     def complain(self, text: str) -> None:
@@ -239,6 +240,8 @@ class _Accepted(asyncio.BufferedProtocol):
         if refusal is not None:
             if refusal.code in (REFUSED_OLD, REFUSED_TWICE):
                 self._server.complain(f"link from {self.address} refused: {refusal.reason}")
+            elif refusal.code == REFUSED_RELEASE:
+                self._server.turned_away(refusal.reason)
             self._refuse(refusal)
             return
         self.caller = hello.caller

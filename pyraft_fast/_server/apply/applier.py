@@ -79,7 +79,7 @@ class Applier:
         membership_changed: Callable[[], None],
         track: Track | None = None,
         foreign: dict[str, Meaning] | None = None,
-        has_new_others: Callable[[], bool] | None = None,
+        has_others: Callable[[], bool] | None = None,
         system: System = OS,
     ) -> None:
         self._system = system
@@ -98,7 +98,7 @@ class Applier:
         self._recorded_index = 0
         self._are_ttls_paused = False
         self._foreign = {} if foreign is None else foreign  # commands that only others have
-        self._has_new_others = has_new_others  # whether another node could send a snapshot
+        self._has_others = has_others  # whether another node could send a snapshot
         self.founded_ms = 0  # when the cluster was founded, if this node applied that entry
         self.sessions = Sessions()
         self.results = Results(host.store, rows.executor)
@@ -449,7 +449,7 @@ class Applier:
         """Find the handler of a command. Raises CannotApply or NodeFailure if it is missing."""
         version = self._rows.version
         row: BoundCommand | None = self._rows.find_logged(offset, words[0])
-        if row is None and self._has_new_others and self._has_new_others():  # only at level 1
+        if row is None and self._has_others and self._has_others():  # only at level 1
             raise lacking(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
         if row is None:
             where = f" of the worker at offset {offset}" if offset else ""

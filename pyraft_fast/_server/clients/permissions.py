@@ -28,7 +28,6 @@ from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT as ONCE_WRAPPED_AT
 from pyraft_fast._commands.gate import LOADING_WAIT_SECONDS, Caller, Signature
 from pyraft_fast._commands.notifications.channels import PATTERN
-from pyraft_fast._commands.state import rules
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.connection import Connection
@@ -70,14 +69,12 @@ class Permissions:
     def __init__(
         self, front: Front, startup_access: StartupAccess, applier: Applier,
         refuse_stranger: Callable[[bool, str, str], RaftException | None],
-        need_level: Callable[[int, str], RaftException | None],
     ) -> None:  # fmt: skip
         self.users = users = front.host.store.databases.users
         self._front = front
         self._startup_access = startup_access
         self._applier = applier
         self._refuse_stranger = refuse_stranger  # in protected mode
-        self._need_level = need_level
         front.translate = partial(translate, users.renames) if users.renames else None
         self._catalogue = Catalogue(front.host.worker_map[0].table)
         users.on_change, users.on_denied = self._changed, self._denied_to_script
@@ -97,7 +94,7 @@ class Permissions:
         except WrongPass:
             if front.gate.startup is not None:  # the password may be newer than our copy
                 raise self._startup_access.refusal()[0] from None
-            if front.gate.unavailable() is not None or front.host.store.level < rules.USERS:
+            if front.gate.unavailable() is not None:
                 self._deny_password(connection, words)
                 raise
 
@@ -140,8 +137,6 @@ class Permissions:
 
     def review(self) -> None:
         """The users are current now: undo what was granted under rules that have changed."""
-        if self.users.configured or self.users.renames:  # so that the first script need not wait
-            self._front.loop.call_soon(self._need_level, rules.CARRIED_RULES, AS)
         for connection in list(self._front.clients.values()):
             caller = connection.caller
             granted, caller.provisional = caller.provisional, None
@@ -217,9 +212,6 @@ class Permissions:
             return row, words
         user = connection.caller.user
         signature = signature_of(self.users, user)
-        error = None if signature == user.name else self._need_level(rules.CARRIED_RULES, row.name)
-        if error is not None:
-            return row.failing(error), words
         words = [*words[:at], wrapper, signature, *words[at:]]
         found = connection.rows.find(words[0], row.offset)
         return found or row.failing(refused(Denial(COMMAND, 0, row.name), user.name)), words

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.state.databases import database_at
 from pyraft_fast._commands.state.store import Context
@@ -53,11 +52,8 @@ class ClientWatches:
 
     def watch(self, client: Connection, keys: list[str]) -> None:
         """Propose a watch; the client is answered when it is applied. Raises RaftException."""
-        error = self._shard.versions.need(rules.WATCHES, WATCH)
         if client.offset == NOWHERE:
-            error = nowhere()
-        if error is not None:
-            raise error
+            raise nowhere()
         known = self.by_client.get(client)
         nbytes = cost_of(keys) + (0 if known is None else known.nbytes)
         if nbytes > WATCH_BYTES_MAX:

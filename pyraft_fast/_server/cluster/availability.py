@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.digests.guard import Guard
@@ -108,7 +109,11 @@ class Availability:
                 self._barrier = Barrier(self._read_queue.linearizable)
                 self._barrier.future.add_done_callback(self._barrier_passed)
         may_answer = self.is_current or not self._versions.mine.offers
-        self._proposer.set_serving(serving and may_answer and not self._is_blocked())
+        is_too_old = self._versions.host.store.level < LEVEL_MIN
+        self._proposer.why_held = self._versions.why_too_old if serving else str
+        self._proposer.set_serving(
+            serving and may_answer and not (is_too_old or self._is_blocked())
+        )
         self.on_update()
 
     def _barrier_passed(self, done: Future) -> None:
@@ -119,5 +124,6 @@ class Availability:
 
     def _set_current(self, is_current: bool) -> None:
         if is_current != self.is_current:
-            self.is_current = is_current
+            self.is_current = self._versions.is_current = is_current
+            self._loop.call_soon(self._versions.consider)
             self._owner.currency_changed()

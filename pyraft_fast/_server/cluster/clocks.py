@@ -19,7 +19,8 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.upgrades.versions import SHIFT_SECONDS, Versions
+from pyraft_fast._server.upgrades.peers import REPORT_SECONDS
+from pyraft_fast._server.upgrades.versions import Versions
 
 TOGETHER_MS: Final = 1000  # clocks this close count as agreeing
 MOVED_MS: Final = 250  # a shift that is further off is corrected
@@ -89,7 +90,7 @@ class Clocks:
         """Tell consensus which clock to use under a new agreement level."""
         if self.is_settled:
             self._link.set_clock(self._host.store.level < rules.STEADY_CLOCK, 0)
-            if self._leads and self._host.store.level >= rules.COMPUTED_WRITES:
+            if self._leads:
                 self._link.ask_status(self.update_status)  # the stage reads that clock
 
     def _settle(self, advance_ms: int) -> None:
@@ -123,7 +124,7 @@ class Clocks:
             self._settle(0)
         elif ahead > MOVED_MS:
             self._settle(ahead)  # it stood still meanwhile
-            self._stale_until = self._loop.time() + SHIFT_SECONDS
+            self._stale_until = self._loop.time() + REPORT_SECONDS
             return
         elif majority is not None or self._loop.time() - self._since > WAIT_SECONDS:
             self._settle(0)
@@ -139,7 +140,7 @@ class Clocks:
         Example: in a new cluster, node 1 leads and sets the log's clock. Nodes 2 and 3 have just
         reported that their wall clocks are 57 years ahead of it.
         """
-        others = self._versions.shifts()
+        others = self._versions.peers.shifts()
         if not self._is_sure:
             return others
         latest = self._host.store.shift_ms + UNSET_MS

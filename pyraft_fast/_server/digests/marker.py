@@ -40,6 +40,5 @@ def way_on(folder: str, nid: str) -> str:
     return (
         "Keep this node's files: if all nodes have stopped, they may be the best copy. When the "
         f"cause is fixed, remove only {os.path.join(folder, diverged_name(nid))} and start the "
-        "node. The cluster then repairs the difference, unless it has --on-divergence stop or "
-        "nodes of an older release"
+        "node. The cluster then repairs the difference, unless it has --on-divergence stop"
     )

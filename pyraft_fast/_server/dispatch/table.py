@@ -20,7 +20,7 @@ from pyraft_fast._commands.state.databases import database_at, name_in, within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._commands.words import Handler, Words, int32
+from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -82,12 +82,7 @@ class DispatchTable:
 
     def select(self, word: str) -> int:
         """Return the offset of database `word`. Raises RaftException if it is unavailable."""
-        databases, number = self._host.store.databases, int32(word)
-        if 0 < number < max(databases.count, self._versions.databases):  # not agreed on yet
-            error = self._versions.need(rules.DATABASES, f"select {number}")
-            if error is not None:
-                raise error
-        return -databases.find(word)
+        return -self._host.store.databases.find(word)
 
     def known_at(self, offset: int) -> dict[str, BoundCommand]:
         """The `known` cache of a database. Callers may keep it; it is never replaced."""

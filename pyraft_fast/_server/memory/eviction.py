@@ -6,18 +6,17 @@ are evicted than necessary. `memory` decides how much to evict.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from itertools import accumulate
 from typing import Final
 
-from pyraft_fast._commands.data.eviction import ALL, EVICT, Policy
-from pyraft_fast._commands.spec import level_of
+from pyraft_fast._commands.data.eviction import EVICT, Policy
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._memory import Rng, Uses
 from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.writes.propose import Proposer
-from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.errors import CommandError
 
 KEYS_MAX: Final = 2000  # per command; choosing them takes a few milliseconds
 KEYS_BYTES_MAX: Final = MIB  # of key names per command
@@ -38,16 +37,9 @@ class Removal(Origin):
 class Evictor:
     """Chooses keys and proposes their eviction. Loop thread only."""
 
-    def __init__(
-        self,
-        store: Store,
-        proposer: Proposer,
-        need: Callable[[int, str], RaftException | None],
-        seed: int,
-    ) -> None:
+    def __init__(self, store: Store, proposer: Proposer, seed: int) -> None:
         self._store = store
         self._proposer = proposer
-        self._need = need  # raises the agreement level, or returns why it cannot
         self._rng = Rng(seed)
         self.under_way = 0  # keys in commands that have not been answered yet
         self.finds_none = False  # the policy has no candidates
@@ -76,8 +68,8 @@ class Evictor:
             part = -(-count * len(policy.keys(store)) // total)
             keys = _bounded(policy.choose(store, part, samples, uses, self._rng))
             try:
-                for words in self._commands(policy, store, keys):
-                    self._proposer.write(removal, words, offset_of(store))
+                if keys:
+                    self._proposer.write(removal, [EVICT, policy.which, *keys], offset_of(store))
                 named += len(keys)
             except CommandError:  # a key that cannot be logged; the next round picks others
                 continue
@@ -87,17 +79,6 @@ class Evictor:
     def _ended(self, named: int, then: Callable[[], None]) -> None:
         self.under_way -= named
         then()
-
-    def _commands(self, policy: Policy, store: Store, keys: list[str]) -> Iterator[list[str]]:
-        """The commands that evict these keys, in a form that every member can apply."""
-        if not keys:
-            return
-        if self._need(level_of(EVICT.lower()), EVICT.lower()) is None:
-            yield [EVICT, policy.which, *keys]
-        elif policy.which == ALL:
-            yield ["DEL", *keys]
-        else:
-            yield from (["PEXPIRE", key, "0", "XX"] for key in keys)
 
 
 def offset_of(store: Store) -> int:

@@ -130,7 +130,7 @@ class Memory:
         self.fill = MemoryStatus(is_full, round(1000 * share) if evicts else 0)
         if is_full != was_full:
             self._versions.announce()
-        others = {} if self._leads else self._versions.fills()
+        others = {} if self._leads else self._versions.peers.fills()
         leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
         self._host.store.databases.gate.is_full = is_full or leader.is_full
         if is_full:
@@ -194,7 +194,7 @@ class Memory:
 
     def _ahead(self, share: float) -> float:
         """How much fuller than this node the fullest other node is, capped at AHEAD_MAX."""
-        fills = self._versions.fills()
+        fills = self._versions.peers.fills()
         for nid, (fill, at) in fills.items():
             if self._received.get(nid, (0.0, 0.0))[1] != at:
                 self._received[nid] = fill.permille / 1000 - share, at

@@ -590,10 +590,9 @@ class Engine:
         future = Future(("catch up",))
 
         def has_read(service: NodeService, reading: Future) -> None:
-            is_young = service.shard.applier.founded_ms >= service.shard.started_ms
             indexing = self._host.store.background_jobs.why_not_ready()
             age = service.system.monotonic() - service.born
-            if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling(is_young):
+            if age < SETTLE_SECONDS_MAX and service.shard.versions.is_settling():
                 future.set(TryAgain("the nodes have yet to agree on the commands of the program"))
             elif indexing and self._indexed is not service:  # only a starting node waits for that
                 future.set(TryAgain(indexing))

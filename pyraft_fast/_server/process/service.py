@@ -89,9 +89,7 @@ class NodeService:
         shard.memory.evict_clients = front.memory.enforce
         front.watching = ClientWatches(front, shard)
         stranger = partial(refuse_stranger, settings)
-        front.permissions = Permissions(
-            front, self.startup_access, shard.applier, stranger, shard.versions.need
-        )
+        front.permissions = Permissions(front, self.startup_access, shard.applier, stranger)
         self.grouping = GroupReplica(self)
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes

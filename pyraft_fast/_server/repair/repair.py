@@ -18,6 +18,7 @@ from functools import partial
 from typing import Final
 
 from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.repairs import RECURS_MS, REPAIR, SCRIPTS, Declaration
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.digests.guard import CURE
@@ -85,10 +86,7 @@ class Repair:
 
     @property
     def _is_possible(self) -> bool:
-        """Whether the settings and the releases of all nodes allow a repair."""
-        known = min(self._versions.overview()["nodes"].values())
-        is_known = max(known, self._host.store.level) >= rules.REPAIRS
-        return is_known and self._settings.on_divergence == "repair"
+        return self._settings.on_divergence == "repair"
 
     def _differs(self) -> None:
         """Another node differs. If no majority can agree with this one, act before any answer."""
@@ -148,9 +146,8 @@ class Repair:
 
     def _declare(self, is_majority: bool) -> None:
         track, nid = self._guard.track, self._host.nid
-        if self._host.store.level < rules.REPAIRS:
+        if self._host.store.level < LEVEL_MIN:
             self._due_at = None
-            self._versions.need(rules.REPAIRS, REPAIR)
             return
         self._due_at = self._loop.time() + AGAIN_SECONDS
         differing = self._judge.differing()
@@ -176,8 +173,8 @@ class Repair:
     def _culprit(self) -> str:
         """The handler or script that differed first. Built-in commands are never suspended.
 
-        Neither are the writes of machines, which the leader computes from this level on. An entry
-        that is digested in full lists a script twice: as "eval", and after all others by its SHA-1.
+        Neither are the writes of machines, which the leader computes. An entry that is digested in
+        full lists a script twice: as "eval", and after all others by its SHA-1.
         """
         found, versions = self._guard.search.names, self._versions
         first = found[0] if found else ""

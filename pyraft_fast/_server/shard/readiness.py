@@ -55,6 +55,8 @@ class Readiness:
             return "the node has not joined its cluster yet"
         if not self._roles.current.serving:
             return "no leader is known or reachable"
+        if self._availability.is_current and (too_old := self._versions.why_too_old()):
+            return too_old
         if not (self._availability.is_current and self._is_confirmed and self._proposer.serving):
             return "the node is checking that it is up to date"
         if indexing := self._host.store.background_jobs.why_not_ready():

@@ -18,8 +18,7 @@ from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
+from pyraft_fast._commands.state.agreement import AGREE, LEVEL_MIN, SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
@@ -81,7 +80,7 @@ class Shard:
         spawn: Spawn, about_connections: Commands, owner: ShardOwner, system: System,
         make_snapshot_writer: Callable[..., SnapshotWriter],
     ) -> None:  # fmt: skip
-        self._host, self._owner, store = host, owner, host.store
+        self._host, self._loop, self._owner, store = host, loop, owner, host.store
         self.started_ms = system.wall_ms()
         store.databases.gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
@@ -100,11 +99,11 @@ class Shard:
         self.read_queue = ReadQueue(loop, self.turn, dirty, settings.reads, arm, system)
         self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
         self.guard = Guard(host, loop, settings, system.disk, link, lifecycle, is_partial, arm)
-        self.stall = apply_stall.ApplyStall(host, loop, versions, lifecycle.fail)
+        self.stall = apply_stall.ApplyStall(loop, versions, lifecycle.fail)
         self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, dirty, self._membership,
-            self.guard.track, versions.foreign, lambda: versions.has_new_others, system,
+            self.guard.track, versions.foreign, lambda: versions.has_others, system,
         )  # fmt: skip
         self.roles = Roles(self.applier, self._role_changed)
         self.clocks = clocks.Clocks(host, loop, link, versions, system)
@@ -113,7 +112,7 @@ class Shard:
             self.reader, arm, owner,
         )  # fmt: skip
         takeover = self._takeover = Takeover(
-            host, loop, self.proposer, link, self.roles, self.availability, versions, self.events
+            host, loop, self.proposer, link, self.roles, self.availability, self.events
         )
         self.watchdog = Watchdog(host, settings, link, system, self.proposer.restart_timeouts)
         self.supervisor = CallSupervisor(
@@ -125,7 +124,7 @@ class Shard:
         )
         self.stage = Stage(host, loop, self.applier, self.reader, self.rows.failures, stage_link)
         self.expiry = Expiry(loop, store, self.proposer, self.clocks.now_ms)
-        evictor = Evictor(store, self.proposer, versions.need, system.wall_ms())
+        evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system)
         self.saving = SnapshotScheduler(
             loop, settings, store, self.rows, self.applier, link, lifecycle, is_partial, system,
@@ -155,18 +154,28 @@ class Shard:
             send_note=self.link.send_note,
             update_loading=self.availability.update_loading,
             update_serving=self.availability.update_serving,
-            agreement_changed=self.clocks.agreed,
+            agreement_changed=self._agreed,
             peer_memory_changed=self.memory.check,
             save_copy=self.saving.save_copy,
             describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
         )
 
     def _write_ahead(self, words: list[object]) -> None:
-        """Propose a system command. A repair may need a new level while the stage stands still."""
-        if words[0] == AGREE and self.guard.is_undecided:
+        """Propose a system command. Clients' writes must not hold up the one that they wait for."""
+        is_held = self._host.store.level < LEVEL_MIN or self.guard.is_undecided
+        if (is_held and words[0] == AGREE) or self.versions.why_too_old():
             self.link.propose_control(words)
         else:
             self.proposer.write_ahead(words, SYSTEM_OFFSET)
+
+    def _agreed(self) -> None:
+        self.clocks.agreed()
+        if not self.proposer.serving:  # writes may be waiting for this level
+            self._loop.call_soon(self._level_rose)
+
+    def _level_rose(self) -> None:
+        self.availability.update_serving()
+        self._owner.role_changed()
 
     @property
     def role(self) -> RoleStatus:
@@ -256,9 +265,7 @@ class Shard:
 
     def _receive(self, nid: str, note: bytes) -> None:
         """Route a note from another node's serving process."""
-        if note.startswith(REPORT_PREFIX):
-            self.versions.on_digest(nid)
-        else:
+        if not note.startswith(REPORT_PREFIX):
             census = self._host.store.channels.census
             for part in (self._takeover, self.supervisor, self.versions, census):
                 if part is not None and part.receive(nid, note):
@@ -297,7 +304,7 @@ class Shard:
     def _census_peers(self) -> list[str]:
         """None inside a transaction or a handler, which cannot wait for answers."""
         is_nested = self.applier.applying or self.reader.reading
-        return [] if is_nested else self.versions.reachable(rules.CENSUS)
+        return [] if is_nested else [*self.versions.peers.recent()]
 
     def _membership(self) -> None:
         members = self.applier.members

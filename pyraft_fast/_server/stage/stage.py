@@ -27,7 +27,8 @@ from typing import Any, Final, Protocol, TypeAlias
 from msgspec.msgpack import encode
 
 from pyraft_fast._commands.blocking import Wait
-from pyraft_fast._commands.state import rules, ttl_pause
+from pyraft_fast._commands.state import ttl_pause
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import (
     PART,
     Result,
@@ -318,7 +319,7 @@ class Stage:
             return False
         staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
         is_own = batch.incarnation == self._applier.incarnation
-        if self._host.store.level < rules.COMPUTED_WRITES:
+        if self._host.store.level < LEVEL_MIN:  # from a node of the release before
             self._seal(staged, None, 0)
         elif not is_own and batch.code != (staged.code or 1):
             self._return(staged)

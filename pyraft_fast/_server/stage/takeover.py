@@ -15,7 +15,6 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.cluster.availability import Availability
@@ -23,7 +22,6 @@ from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._server.writes.propose import Proposer
 
 # Sweeps are counted instead of seconds, so that this node's own pauses blame nobody else.
@@ -39,11 +37,11 @@ class Takeover:
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, proposer: Proposer, link: Link,
-        roles: Roles, availability: Availability, versions: Versions, events: Events,
+        roles: Roles, availability: Availability, events: Events,
     ) -> None:  # fmt: skip
         self._host, self._loop = host, loop
         self._proposer, self._link, self._roles = proposer, link, roles
-        self._availability, self._versions, self._events = availability, versions, events
+        self._availability, self._events = availability, events
         self.on_busy: Callable[[], None] = lambda: None  # another node is computing
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent = self._stuck = 0  # sweeps
@@ -62,10 +60,6 @@ class Takeover:
         if self._stuck == self._resend_at:
             self._resend_at *= 2
             self._proposer.resend()
-        # A leader that hung before this node started has never reported its level.
-        level = max(self._versions.level_of(role.leader_nid), self._host.store.level)
-        if level < rules.COMPUTED_WRITES:
-            return
         self._silent += 1
         if self._silent % PROBE_SWEEPS == 0:
             self._link.send_note(role.leader_nid, PROBE)

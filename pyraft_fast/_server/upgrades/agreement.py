@@ -12,21 +12,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Annotated, Final, NamedTuple, TypeAlias
+from typing import Annotated, Final, NamedTuple, TypeAlias, TypeVar
 
-from msgspec import Meta, Struct, field
+from msgspec import Meta, Struct
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import Lacking, Meaning
+from pyraft_fast._commands.state.agreement import Agreement, Lacking, Meaning
 from pyraft_fast._commands.upgrades import MachineOffer, NodeOffers
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._serialization import convert
 from pyraft_fast._server.link.memory_status import MemoryStatus
 
-# These notes share a channel with those of `digests`. Release 0.1 ignores version 2.
+# These notes share a channel with those of `digests`.
 PROGRAM_NOTE: Final = 3
 NOTE_VERSION: Final = 2
 
+T = TypeVar("T")
 Offers: TypeAlias = Mapping[str, tuple[Meaning, ...]]
 Commands: TypeAlias = Mapping[str, Meaning | Lacking]
 
@@ -45,9 +45,6 @@ class Program(NamedTuple):
     machines: NodeOffers = MappingProxyType({})
 
 
-LEGACY: Final = Program(1, {})  # a node whose release does not announce its program
-
-
 class _Class(Struct, array_like=True):
     """One class of a machine in a note."""
 
@@ -57,15 +54,15 @@ class _Class(Struct, array_like=True):
 
 
 class _Body(Struct, array_like=True):
-    """A note after its kind and version. Older releases send fewer fields, and newer ones more."""
+    """A note after its kind and version. Newer releases may send more fields."""
 
     level: int
     shift_ms: int | None
     offers: dict[str, Annotated[list[tuple[int, int, bool]], Meta(min_length=1)]]
-    is_full: bool = False
-    permille: int = 0
-    machines: dict[str, tuple[_Class, ...]] = field(default_factory=dict)
-    reaches: tuple[int, ...] = ()
+    is_full: bool
+    permille: int
+    machines: dict[str, tuple[_Class, ...]]
+    reaches: tuple[int, ...]
 
 
 def encode(program: Program) -> bytes:
@@ -122,36 +119,32 @@ def common(offers: Mapping[str, tuple[Meaning, ...]], first: str) -> Meaning | L
     return tuple(sorted(nid for nid, offer in offers.items() if not can(offer, most)))
 
 
-def fitting(program: Program, stored: Mapping[str, int], level: int) -> Program:
-    """A program as a level knows it, without the versions that must not touch a machine's state.
+def next_agreement(
+    current: Agreement, level: int, programs: Mapping[str, Program], silent: Lacking, me: str
+) -> Agreement | None:
+    """The agreement at `level` for the active nodes' programs, or None if that is `current`.
 
-    `stored` has the version of the state for each command of a machine, or 0 if there is no state.
-    Below level 3 a newer version fits too, since its first write migrates.
+    It leaves out the writes of machines, because only one node runs them.
     """
+    machines = {name for program in programs.values() for name in program.machines}
 
-    def fits(name: str, version: int) -> bool:
-        if name not in stored or level < rules.MACHINE_CATALOG:
-            return version >= stored.get(name, 0)
-        if level >= rules.COMPUTED_WRITES:
-            return False  # one node runs it, so there is nothing to agree on
-        offer = program.machines.get(name.partition(".")[0], {}).get(version)
-        return offer is not None and offer.is_usable and stored[name] in (0, version)
+    def handlers(commands: Mapping[str, T]) -> dict[str, T]:
+        return {key: commands[key] for key in commands if key.rpartition(".")[0] not in machines}
 
-    offers = {
-        name: tuple(meaning.at(level) for meaning in offer if fits(name, meaning.version))
-        for name, offer in program.offers.items()
-    }
-    return program._replace(offers={name: offer for name, offer in offers.items() if offer})
+    offers = {nid: handlers(program.offers) for nid, program in programs.items()}
+    commands = agree(handlers(current.commands), offers, silent, me)
+    changed = current._replace(level=level, commands=commands)
+    return None if changed == current else changed
 
 
 def agree(
-    now: Commands, programs: Mapping[str, Program], silent: Lacking, me: str
+    now: Commands, programs: Mapping[str, Offers], silent: Lacking, me: str
 ) -> dict[str, Meaning | Lacking]:
     """The next agreement's commands, given the current ones and the active nodes' programs.
 
     No new command or version is allowed until the `silent` nodes have reported.
     """
-    names = {name for program in programs.values() for name in program.offers}
+    names = {name for program in programs.values() for name in program}
     found: dict[str, Meaning | Lacking] = {}
     for name in sorted(names | now.keys()):
         meaning = now.get(name)
@@ -159,7 +152,7 @@ def agree(
             if silent and meaning is not None:
                 found[name] = meaning
             continue  # no program has it any more
-        offers = {nid: program.offers.get(name, ()) for nid, program in programs.items()}
+        offers = {nid: program.get(name, ()) for nid, program in programs.items()}
         best = common(offers, me)
         is_kept = isinstance(meaning, Meaning) and all(
             can(offer, meaning) for offer in offers.values()

@@ -21,18 +21,15 @@ from typing import Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._native import _entry
-from pyraft_fast._server.host import Host
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
 from pyraft_fast._server.upgrades.versions import Versions
 
 POLL_SECONDS: Final = 0.05  # between checks for the handler
 OTHERS_SECONDS: Final = 0.5  # before other nodes are asked for a snapshot
 ALONE_SECONDS: Final = 5.0  # before a node without others gives up
-LEGACY_SECONDS: Final = 4.0  # before assuming that the other nodes' release has no versions
 ACCEPT: Final = (
     "Or accept the new results in place of the acknowledged ones: start with --accept-changes"
 )
@@ -60,12 +57,10 @@ class ApplyStall:
 
     def __init__(
         self,
-        host: Host,
         loop: asyncio.AbstractEventLoop,
         versions: Versions,
         fail: Callable[[str, int], None],
     ) -> None:
-        self._host = host
         self._loop = loop
         self._versions = versions
         self._fail = fail
@@ -114,12 +109,5 @@ class ApplyStall:
             if waited > ALONE_SECONDS or error.is_begun:
                 self.end()
                 self._fail(f"{error}. {error.cure}. {ACCEPT}", 1)
-        elif self._host.store.level < rules.AGREEMENTS and not self._versions.has_new_others:
-            if waited > LEGACY_SECONDS:
-                self._host.log_warn(
-                    f"{error}; the other nodes' release cannot send their data instead, so it runs "
-                    "with this program's code"
-                )
-                self._versions.forget_before()
         elif waited > OTHERS_SECONDS or error.is_begun:
             self.find_data(error)

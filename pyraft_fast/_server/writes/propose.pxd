@@ -24,6 +24,7 @@ cdef class Proposer:
     cdef public Py_ssize_t unsent_max
     cdef public unsigned long long start
     cdef public bint serving
+    cdef public object why_held
     cdef public bint full
     cdef public OpenBatch open
     cdef public long long serial

@@ -106,6 +106,7 @@ class Proposer:
         self.unsent_max = UNSENT_BATCHES_MAX
         self.start = 0  # number of this serving session; 0: consensus is not there
         self.serving = False  # whether a leader is known, so that sending makes sense
+        self.why_held: Callable[[], str] = str  # if it is not for lack of a leader
         self.full = False  # back-pressure: connections must not add writes
         self.open = OpenBatch(0.0)
         self.serial = 0  # of the open batch
@@ -638,7 +639,9 @@ class Proposer:
             if not unsent:
                 sent = up_to_last(batch.deadline <= now for batch in self._sent)
         self._give_up_sent(sent)
-        error = ClusterDown("no leader is known or reachable; the command was not executed")
+        why = self.why_held() if unsent else ""
+        kind, why = (TryAgain, why) if why else (ClusterDown, "no leader is known or reachable")
+        error = kind(f"{why}; the command was not executed")
         for _ in range(unsent):
             self._refuse(self._next_unsent().ops, error)
         if is_open_late:

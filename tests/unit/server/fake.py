@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._commands.state.computed import SIGNATURE
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
@@ -46,6 +47,7 @@ class FakeLog:
 
     def __init__(self) -> None:
         self.records: list[bytes] = []
+        self.level = LEVEL_MIN  # before the first entry; a real log begins at level 1
         self.term = 1  # for new entries
         self.time_ms = 1_000_000
         self.starts = 0
@@ -325,7 +327,12 @@ class FakeNode:
         self.engine = Engine(self, self.settings, self._spawn)
 
     def _spawn(self, settings: Settings, listener: socket.socket, lock_fd: int) -> Any:
-        return lambda loop, events: FakeConsensus(self.log, loop, events)
+        def spawn(loop: asyncio.AbstractEventLoop, events: ConsensusEvents) -> FakeConsensus:
+            if self.store.level < self.log.level:
+                self.store.agree(Agreement(self.log.level))
+            return FakeConsensus(self.log, loop, events)
+
+        return spawn
 
     @property
     def random(self) -> Any:

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call
@@ -60,7 +61,7 @@ class Scene:
         self.callbacks = Callbacks(self.node)
         self.service = NodeService(
             self.node, self.node.engine.settings, self.callbacks, self.loop,
-            lambda loop, events: LateConsensus(self.log, loop, events), system,
+            self._spawn, system,
         )  # fmt: skip
         self.node.engine._service = self.service
         if rng.random() < 0.6:  # usually, expect these writes to change nothing
@@ -249,6 +250,11 @@ class Scene:
             (1, self.want_snapshot),
         ]  # fmt: skip
         return {action: weight * rng.choice([0.3, 1, 1, 2]) for weight, action in usual}
+
+    def _spawn(self, loop: Any, events: Any) -> LateConsensus:
+        if self.node.store.level < LEVEL:
+            self.node.store.agree(Agreement(LEVEL))
+        return LateConsensus(self.log, loop, events)
 
     def step(self) -> None:
         """Run one random event."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Any, NamedTuple
 
+from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.types import RedisList
 from pyraft_fast._native import _entry
@@ -148,7 +149,7 @@ class LogModel:
         state = self.states[index]
         meta = Meta(
             CLUSTER, index, state.term, state.time_ms, state.membership, state.sessions,
-            len(state.data),
+            len(state.data), agreement=Agreement(LEVEL).encode(),
         )  # fmt: skip
         plain = [
             (key, freeze(RedisList(v) if isinstance(v, list) else v), state.deadlines.get(key))

@@ -11,7 +11,6 @@ import pytest
 
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._server.clients.watches import ClientWatches
-from pyraft_fast._server.upgrades.agreement import LEGACY
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.comparable_clients import talkers
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service
@@ -168,22 +167,6 @@ def test_handlers_of_a_program_work_in_database_0(tmp_path: Path) -> None:
             assert client.ask("GET j") == "0"
     finally:
         node.engine.stop()
-
-
-def test_nodes_of_an_older_release_are_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with running(tmp_path) as node, node.client() as client:
-        monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
-        monkeypatch.setitem(service(node).shard.versions._received, "2", (LEGACY, 0.0))
-        client.ask("SET k v")
-        answers = client.ask("SELECT 1", "FLUSHDB", "SELECT 0", "COPY k k DB 1", "GET k")
-        refused = "-TRYAGAIN 'select 1' was not executed: some nodes run an older release (2)"
-        assert answers[0].startswith(refused)
-        assert answers[1].startswith("-ERR the last SELECT was refused")
-        assert answers[3].startswith("-ERR database 1 is not in use yet")
-        assert answers[4] == "v"
-        assert len([*node.store.databases.selectable()]) == 1
 
 
 def test_writes_that_change_nothing_need_no_log_in_any_database(tmp_path: Path) -> None:

@@ -20,7 +20,6 @@ from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.watches import ClientWatches
-from pyraft_fast._server.upgrades.agreement import LEGACY
 from pyraft_fast._server.upgrades.apply_stall import check_known
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast.errors import TryAgain
@@ -274,19 +273,6 @@ def test_watched_keys_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         two.ask("WATCH b")
         three.ask(f"WATCH {half}")
         assert [ended(client, "x") for client in (one, two, three)] == [True, False, False]
-
-
-def test_nodes_of_an_older_release_are_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with running(tmp_path) as node, talkers(node.engine.port, 1) as (client,):
-        monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
-        monkeypatch.setitem(service(node).shard.versions._received, "2", (LEGACY, 0.0))
-        node.in_loop(lambda: node.store.agree(Agreement()))
-        refused = "-'watch' was not executed: some nodes run an older release (2)"
-        assert client.ask("WATCH k").startswith(refused)
-        assert not ended(client, "done")
-        assert node.store.watches.dump() == []
 
 
 def test_a_write_inside_exec_may_ask_for_what_only_others_can_run() -> None:

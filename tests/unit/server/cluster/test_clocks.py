@@ -67,7 +67,7 @@ class Leader:
             set_clock=lambda *clock: self.clock.append(clock),
         )
         versions: Any = SimpleNamespace(
-            propose_shift=self.shifts.append, shifts=lambda: self.others
+            propose_shift=self.shifts.append, peers=SimpleNamespace(shifts=lambda: self.others)
         )
         self.clocks = Clocks(host, self.loop, link, versions)
         self.clocks.voters = len(others) + 1

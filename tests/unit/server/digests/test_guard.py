@@ -67,7 +67,10 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
     """The other nodes have not said that their release can repair."""
     log = FakeLog()
     of_three(log)
-    with running(tmp_path, log, digests="all") as node, node.client() as client:
+    with (
+        running(tmp_path, log, digests="all", on_divergence="stop") as node,
+        node.client() as client,
+    ):
         client.send("set key value", "incr number")
         eventually(lambda: node.data.get("number") == "1")
         wrong = node.in_loop(lambda: twin(node, wrong=True))
@@ -89,7 +92,7 @@ def test_a_node_in_the_minority_answers_nothing_and_fails(tmp_path: Path) -> Non
 def test_without_an_answer_all_handlers_of_the_entry_are_named(tmp_path: Path) -> None:
     log = FakeLog()
     of_three(log)
-    with running(tmp_path, log, digests="all") as node:
+    with running(tmp_path, log, digests="all", on_divergence="stop") as node:
         log.append_commands(["set", "key", "value"], ["lpush", "list", "a"])
         node.in_loop(node.consensus().pump)
         eventually(lambda: "list" in node.data)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -17,6 +18,7 @@ import pytest
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import scripts, strings
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
+from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.judge import DigestReport
 from pyraft_fast._server.digests.running_digest import SAMPLED, Sum
@@ -128,21 +130,22 @@ def log_at(level: int, folder: Path) -> FakeLog:
     """A log that an earlier release has begun with the same bank."""
     log, batch, node = FakeLog(), _entry.Batch(), FakeNode(folder, FakeLog())
     Machines(node).add(Bank)
+    for handler in HANDLERS:
+        node.worker.handler[handler.__name__[3:]] = [handler, "we", 0, 1]
     offers = Functions(node.worker_map).scan().items()
-    commands = {name: offer[0].at(level) for name, offer in offers}
+    commands = {name: offer[0] for name, offer in offers}
     batch.add([AGREE, 0, Agreement(level=level, commands=commands).encode()], SYSTEM_OFFSET)
     log.append(batch.take(), 1)
     return log
 
 
-def crash_after(folder: Path, *commands: str, level: int = 4, **settings: Any) -> FakeLog:
-    """At level 4, a replay runs the writes of machines again."""
-    log = log_at(level, folder)
-    with started(folder, log, **settings) as node, node.client() as client:
-        client.ask("fill")
-        assert node.store.level == level
-        for command in commands:
-            assert not str(client.ask(command)).startswith("-")
+def crash_after(folder: Path, *commands: str, **settings: Any) -> FakeLog:
+    """Follow a leader at level 4, where a replay runs the writes of machines again."""
+    log = log_at(4, folder)
+    for command in ("fill", *commands):
+        log.append_commands(shlex.split(command))
+    log.role = FOLLOWER
+    assert replay(folder, log, **settings) == ("", "")
     return log
 
 
@@ -154,6 +157,7 @@ def replay(folder: Path, log: FakeLog, **settings: Any) -> tuple[str, str]:
         return failure, "\n".join(line for line in node.lines if "outcome" in line)
 
 
+FOLLOWER = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
 MACHINE_WRITES = ["bank.pay a", "bank.note a", "bank.check a", "RAFT.ONCE s 1 2000000 bank.pay a"]
 HANDLER_WRITES = ["assign a", "many", "price item500", "expire"]
 
@@ -178,7 +182,9 @@ def test_a_single_node_stops_if_a_machine_replays_differently(tmp_path: Path, co
 
 
 def test_a_replay_of_level_5_runs_no_write_of_a_machine(tmp_path: Path) -> None:
-    log = crash_after(tmp_path, *MACHINE_WRITES, level=5)
+    log = FakeLog()
+    with started(tmp_path, log) as node, node.client() as client:
+        assert not any(str(client.ask(command)).startswith("-") for command in MACHINE_WRITES)
     del OUTSIDE["fee"]
     assert replay(tmp_path, log) == ("", "")
 
@@ -266,8 +272,12 @@ def test_an_unexpected_exception_in_a_built_in_command_is_an_outcome(
 
 
 def test_a_cluster_below_level_4_records_nothing(tmp_path: Path) -> None:
-    with started(tmp_path, log_at(3, tmp_path)) as node, node.client() as client:
-        assert client.ask(SCRIPT) == 1 and node.store.level == 3
+    log = log_at(3, tmp_path)
+    log.role = FOLLOWER
+    log.append_commands(shlex.split(SCRIPT))
+    with started(tmp_path, log) as node:
+        eventually(lambda: "h" in node.data)
+        assert node.store.level == 3
         node.in_loop(service(node).shard.housekeeping.second_passed)
         assert service(node).shard.guard.track.sampled == Sum(0, 0)
     assert not list(tmp_path.glob("*.outcomes*"))
@@ -304,10 +314,10 @@ def test_entries_that_replace_lost_ones_raise_no_alarm(tmp_path: Path) -> None:
 
 
 def test_snapshots_keep_the_files_small(tmp_path: Path) -> None:
-    with started(tmp_path, log_at(4, tmp_path)) as node, node.client() as client:
-        for number in range(4):
-            for id in range(20):
-                client.ask(f"bank.pay {number}.{id}")
+    with started(tmp_path, FakeLog()) as node, node.client() as client:
+        for _ in range(4):
+            for _ in range(20):
+                client.ask("total")
             node.engine.checkpoint().get(10)
     kept = sum(path.stat().st_size for path in tmp_path.glob("*.outcomes*")) // RECORD_BYTES
     assert 20 <= kept < 40
@@ -320,6 +330,7 @@ def report_of(node: FakeNode, wrong: int = 0) -> DigestReport:
 
 def test_two_nodes_that_differ_serve_nobody_until_the_third_decides(tmp_path: Path) -> None:
     log = crash_after(tmp_path, "SET key value")
+    log.role = FakeLog().role
     of_three(log)
     with started(tmp_path, log) as node, node.client() as client:
         assert client.ask("GET key") == "value"

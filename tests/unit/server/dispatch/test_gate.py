@@ -116,8 +116,8 @@ def test_only_the_origin_changes_the_order_of_its_commands():
     fields = {"waiting", "reads", "queued_count", "noop_writes", "batch_serial", "piggybacks"}
     changers = {
         path.name
-        for folder in ("clients", "process", "replica")
-        for path in (PACKAGE / "_server" / folder).glob("*.py")
+        for path in (PACKAGE / "_server").glob("*/*.py")
+        if path.parent.name not in ("relay", "sharding", "tasks", "web", "zookeeper")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Attribute) and node.attr in fields and type(node.ctx) is ast.Store
     }

@@ -71,7 +71,8 @@ def test_a_no_op_write_names_its_handler_in_an_encoding_error(tmp_path: Path) ->
 
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["take"] = [do_take, "we", 0, 0]
-        client.ask("TAKE")  # so that its row is cached
+        client.ask("TAKE")  # the agreement on it clears the cache
+        client.ask("TAKE")
         node.in_loop(lambda: setattr(rows(node)["TAKE"], "noop_score", 40))
         assert client.ask("TAKE") == "-ERR handler 'take' returned a Thing, which has no RESP form"
 

@@ -12,7 +12,6 @@ import pytest
 from pyraft_fast._commands.data import once
 from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._native import _entry
-from pyraft_fast._server.upgrades.agreement import LEGACY
 from pyraft_fast._server.upgrades.apply_stall import check_known
 from pyraft_fast._server.upgrades.programs import CannotApply
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
@@ -266,16 +265,6 @@ def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -
                 log.records.pop()
         finally:
             other.engine.stop()
-
-
-def test_nodes_of_an_older_release_are_named(
-    node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(service(node).shard.versions, "_older", lambda level: ["2"])
-    monkeypatch.setitem(service(node).shard.versions._received, "2", (LEGACY, 0.0))
-    node.in_loop(lambda: node.store.agree(Agreement()))
-    refused = "-TRYAGAIN 'raft.once' was not executed: some nodes run an older release (2)"
-    assert Writer(node).write(1, "INCR n").startswith(refused)
 
 
 def test_a_write_inside_may_be_one_that_only_others_can_run() -> None:

@@ -17,7 +17,7 @@ from pyraft_fast._limits import MIB
 from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.upgrades.agreement import Program, encode
-from pyraft_fast.errors import OutOfMemory, TryAgain
+from pyraft_fast.errors import OutOfMemory
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
 
 OOM = "-OOM command not allowed when used memory > 'maxmemory'."
@@ -213,26 +213,17 @@ class Written:
 
 
 @pytest.mark.parametrize(
-    ("policy", "is_old", "wanted"),
-    [
-        ("allkeys-random", False, [(0, ["RAFT.EVICT", "ALLKEYS", "a"])]),
-        ("volatile-ttl", False, [(0, ["RAFT.EVICT", "VOLATILE", "a"])]),
-        ("allkeys-random", True, [(0, ["DEL", "a"])]),
-        ("volatile-ttl", True, [(0, ["PEXPIRE", "a", "0", "XX"])]),
-    ],
+    ("policy", "which"), [("allkeys-random", "ALLKEYS"), ("volatile-ttl", "VOLATILE")]
 )
-def test_nodes_of_the_last_release_remove_the_same_keys(
-    policy: str, is_old: bool, wanted: list[tuple[int, list[str]]]
-) -> None:
+def test_a_key_is_evicted_once(policy: str, which: str) -> None:
     """Keys whose eviction is in flight count as already gone."""
     store, written = Store(), Written()
     store.data["a"] = "1"
     store.set_deadline("a", 10**15)
-    error = TryAgain("some nodes are older") if is_old else None
-    evicting = Evictor(store, written, lambda level, name: error, 1)  # type: ignore[arg-type]
+    evicting = Evictor(store, written, 1)  # type: ignore[arg-type]
     evicting.remove(Policy.of(policy), 0.5, 5, None, lambda: None)
     evicting.remove(Policy.of(policy), 0.5, 5, None, lambda: None)
-    assert written.commands == wanted
+    assert written.commands == [(0, ["RAFT.EVICT", which, "a"])]
 
 
 def test_other_databases_work_while_uses_are_noted(node: FakeNode, usage: Usage) -> None:

@@ -17,7 +17,7 @@ from pyraft_fast.errors import CommandError, HandlerError, TryAgain
 from pyraft_fast.future import CompletedFuture, Future
 from pyraft_fast.read_level import parse_level
 from tests.unit.server.fake import FakeNode, eventually, running, service
-from tests.unit.server.reads import NO_LEADER, Clock, info, show_lease
+from tests.unit.server.reads.leases import NO_LEADER, Clock, info, show_lease
 
 FOR_LONG_MS = 1_000_000
 

@@ -22,7 +22,7 @@ from tests.unit.server.fake import (
     service,
     time_out_after,
 )
-from tests.unit.server.reads import LEADER, NO_LEADER, Clock, gate, info
+from tests.unit.server.reads.leases import LEADER, NO_LEADER, Clock, gate, info
 
 
 def answer_read(node: FakeNode, at: int, index: int, time_ms: int) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from pyraft_fast._ipc.ring import SOLE_VOTER
 from tests.unit.server.fake import FakeLog, eventually, running
-from tests.unit.server.reads import LEADER, NO_LEADER, Clock, gate, info, show_lease
+from tests.unit.server.reads.leases import LEADER, NO_LEADER, Clock, gate, info, show_lease
 
 
 def test_a_read_by_the_lease_that_shows_asks_nobody(tmp_path: Path) -> None:

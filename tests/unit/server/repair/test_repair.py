@@ -53,7 +53,7 @@ def started(folder: Path, log: FakeLog | None = None, **settings: Any) -> Iterat
     try:
         if log is None:
             with node.client() as client:
-                assert client.ask("RAFT.UPGRADE") == LEVEL
+                eventually(lambda: client.ask("RAFT.UPGRADE") == LEVEL)
         yield node
     finally:
         node.engine.stop()
@@ -125,19 +125,6 @@ def test_only_the_first_handler_or_script_that_differs_is_suspended(
         eventually(lambda: info(node)["repairs_uncleared"])
         assert info(node)["commands_suspended"] == suspended
         assert service(node).front.gate.loading, "no majority has the declared data yet"
-
-
-def test_a_repair_raises_the_level_that_it_needs(tmp_path: Path) -> None:
-    log, batch = FakeLog(), _entry.Batch()
-    batch.add([AGREE, 0, Agreement(level=4).encode()], SYSTEM_OFFSET)
-    log.append(batch.take(), 1)
-    with started(tmp_path, log) as node:
-        join_others(node)
-        apply(node, ["eval", OURS, "0"])
-        assert node.store.level == 4
-        all_differ(node, script(OURS))
-        eventually(lambda: info(node)["repairs_uncleared"])
-        assert node.store.level == rules.REPAIRS and not node.failures
 
 
 def test_the_setting_makes_a_node_stop_instead(tmp_path: Path) -> None:

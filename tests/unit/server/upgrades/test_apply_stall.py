@@ -21,12 +21,7 @@ class Scene:
         self.versions: Any = SimpleNamespace(
             refresh=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
         )
-        host: Any = SimpleNamespace(
-            log_warn=self.said.append, log_error=self.said.append, store=SimpleNamespace(level=2)
-        )
-        self.stall = ApplyStall(
-            host, self.loop, self.versions, lambda text, _: self.said.append(text)
-        )
+        self.stall = ApplyStall(self.loop, self.versions, lambda text, _: self.said.append(text))
         self.stall.on_known = lambda: self.done.append("on")
         self.stall.find_data = lambda error: self.done.append(error.index)
         self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))

@@ -11,9 +11,7 @@ import pytest
 import redis
 from redis.cache import CacheConfig
 
-from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._server.clients import transactions
-from pyraft_fast._server.upgrades.agreement import LEGACY
 from pyraft_fast.future import Future
 from tests.unit.server.fake import Client, FakeNode, eventually, running, service
 
@@ -55,24 +53,6 @@ def test_write_that_only_reads_a_key_leaves_its_watch(client: Client, line: str)
     members = " ".join(f"{n} {n}" for n in range(200))
     client.ask(f"sadd s {members}", f"zadd z {members}", "hsetex h ex 999 fields 1 f v")
     assert commits(client, "s z h", line)
-
-
-@pytest.mark.parametrize(
-    "line",
-    ["hexpire h 9 fields 1 f", "hgetdel h fields 1 f", "msetex 1 k w", "delifeq k v",
-     "set k w ifeq v", "restore r 0 \x18"],
-)  # fmt: skip
-def test_new_write_waits_for_older_nodes(node: FakeNode, monkeypatch: Any, line: str) -> None:
-    versions = service(node).shard.versions
-    monkeypatch.setattr(versions, "_older", lambda level: ["2"] if level > 3 else [])
-    monkeypatch.setitem(versions._received, "2", (LEGACY._replace(level=3), 0.0))
-    monkeypatch.setattr(versions, "_next", lambda agreement: None)
-    node.in_loop(lambda: node.store.agree(Agreement(3)))
-    with node.client() as client:
-        assert client.ask("set k v ex 100", "hset h f v") == ["OK", 1]
-        assert "some nodes run an older release (2)" in client.ask(line)
-        assert "older release" in client.ask("multi", line, "exec")[1 + line.startswith(("s", "r"))]
-        assert (node.data, node.store.level) == ({"k": "v", "h": {"f": "v"}}, 3)
 
 
 def test_field_that_expires_ends_a_watch_and_a_cached_copy(node: FakeNode, client: Client) -> None:

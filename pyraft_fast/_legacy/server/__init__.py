@@ -1,0 +1,1 @@
+"""What the serving side needs to replay logs of old levels."""

@@ -1,0 +1,62 @@
+"""What the other members have announced about their programs, clocks and memory."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from pyraft_fast._commands.state.agreement import Lacking
+from pyraft_fast._server.link.memory_status import MemoryStatus
+from pyraft_fast._server.upgrades.agreement import Program
+
+SILENT_SECONDS: Final = 10.0  # before a silent node is left out of agreements
+REPORT_SECONDS: Final = 3.0  # for which a reported clock or memory use is valid
+UNREPORTED: Final = Program(0, {})
+
+
+class PeerPrograms:
+    """The newest announcement of each other member. `time` is a monotonic clock."""
+
+    def __init__(self, time: Callable[[], float]) -> None:
+        self._time = time
+        self.members: dict[str, float] = {}  # and when we learned of them
+        self._received: dict[str, tuple[Program, float]] = {}
+
+    def set_members(self, nids: Iterable[str]) -> None:
+        self.members = {nid: self.members.get(nid, self._time()) for nid in nids}
+        self._received = {nid: self._received[nid] for nid in self.members if nid in self._received}
+
+    def receive(self, nid: str, program: Program) -> None:
+        self._received[nid] = program, self._time()
+
+    def program_of(self, nid: str) -> Program:
+        return self._received.get(nid, (UNREPORTED, 0.0))[0]
+
+    def below(self, level: int) -> list[str]:
+        """The members, including absent ones, that have not reported at least this level."""
+        return sorted(nid for nid in self.members if self.program_of(nid).level < level)
+
+    def active(self, level: int) -> tuple[dict[str, Program], Lacking]:
+        """The programs of the running members that know `level`, and the members still awaited."""
+        since = self._time() - SILENT_SECONDS
+        awaited = [nid for nid, at in self.members.items() if at > since]
+        programs = {
+            nid: program
+            for nid, (program, at) in self._received.items()
+            if at > since and program.level >= level and nid in self.members
+        }
+        return programs, tuple(sorted(nid for nid in awaited if nid not in self._received))
+
+    def recent(self) -> dict[str, tuple[Program, float]]:
+        """The announcements that are still valid, with their times."""
+        since = self._time() - REPORT_SECONDS
+        return {nid: report for nid, report in self._received.items() if report[1] > since}
+
+    def shifts(self) -> dict[str, int]:
+        """Recent clock shifts; see `clocks`."""
+        shifts = {nid: program.shift_ms for nid, (program, _) in self.recent().items()}
+        return {nid: shift_ms for nid, shift_ms in shifts.items() if shift_ms is not None}
+
+    def fills(self) -> dict[str, tuple[MemoryStatus, float]]:
+        """Recent memory reports, with their times; see `memory`."""
+        return {nid: (program.memory, at) for nid, (program, at) in self.recent().items()}
