@@ -90,6 +90,7 @@ HANDLERS = [
     "pyraft_fast/_commands/lua/values.py",
     "pyraft_fast/_commands/data/picks.py",
     "pyraft_fast/_commands/data/pubsub.py",
+    "pyraft_fast/_commands/data/script_run.py",
     "pyraft_fast/_commands/data/scripts.py",
     "pyraft_fast/_commands/data/sets.py",
     "pyraft_fast/_commands/state/store.py",
@@ -110,7 +111,7 @@ HOT = {
     "_ahead", "_borrow", "_lua", "_queues", "_quorum", "_rdb", "_resp", "_routing", "_wire",
     "applier", "bound_command", "connection", "dispatcher", "gate", "origin", "queue", "reader",
     "driver", "follower", "log", "raft", "reads", "replication", "reply_budget",
-    "runner", "engine", "scripts", "store", "strings", "words",
+    "runner", "engine", "script_run", "scripts", "store", "strings", "words",
     "dict_ops", "generic_ops", "int_ops", "list_ops", "str_ops",
 }  # fmt: skip
 

@@ -22,7 +22,6 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.denials import PASSWORD, TOPLEVEL
 from pyraft_fast._commands.acl.login import Login
 from pyraft_fast._commands.admin.config import change_settings, show_settings
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import DATABASE, KEYLESS
 from pyraft_fast._config.address import parse_address
 from pyraft_fast._config.settings import Settings
@@ -74,7 +73,7 @@ def _add_zookeeper(settings: Settings, port: int) -> None:
     from pyraft_fast._server.zookeeper.server import Server
     from pyraft_fast._server.zookeeper.tree import Tree
 
-    # A leader of release 0.4 expires sessions in a leader task, so all nodes need the lock.
+    # Existing logs and snapshots of this program have the lock of leader tasks.
     settings.machines = [*settings.machines, Tree, TaskLock]
     settings.services = [*settings.services, Server(port)]
 
@@ -322,12 +321,8 @@ class RaftNode(NodeContextManager):
         except RaftException as error:
             if strict:
                 raise
-            # In release 0.1 (level 1), returned errors were truthy. Handlers must see the same
-            # while such nodes may be members.
-            return own(
-                error,
-                is_value=not self.engine.in_loop() or self.store.level >= rules.COPIED_ANSWERS,
-            )
+            is_value = not self.engine.in_loop() or self.store.behaviour.guards_handlers
+            return own(error, is_value)
 
     def request_async(self, *cmd: Any) -> Future:
         """Run a command; the Future can be waited for, awaited, or given a callback."""

@@ -20,7 +20,6 @@ from pyraft_fast._tools.data.download import fetch, write_file
 from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast._tools.replay.program import ReplayProgram
 from pyraft_fast.client._threads import Client
-from pyraft_fast.errors import RaftException
 
 DESCRIPTION: Final = """\
 Show the versions that a running cluster has and those that its nodes could run. With --program,
@@ -42,7 +41,7 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         path = os.path.join(folder, "backup")
         client = Client(args.address, **client_options(args))
         with explained(), ProgressLine(err) as progress, client:
-            report = _report(client)
+            report = client.command("RAFT.VERSIONS")
             if args.program is not None:
                 write_file(path, fetch(client, progress))
         if args.program is not None:
@@ -52,17 +51,6 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     lines = [json.dumps(report, indent=2)] if args.json else _lines(report, args.program)
     out.writelines(f"{line}\n" for line in lines)
     return int(args.program is not None and bool(report["program"]["refused"]))
-
-
-def _report(client: Client) -> Any:
-    try:
-        return client.command("RAFT.VERSIONS")
-    except RaftException as error:
-        if "unknown command" not in str(error):
-            raise
-        raise RaftException(
-            "the node that answered runs an older release; ask again when it is upgraded"
-        ) from None
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -52,7 +52,6 @@ CONNECT_SECONDS: Final = 2.0
 SHARE: Final = 0.75  # the part of its timeout in which a write may take effect
 PAUSE_SECONDS: Final = 0.02  # backoff once all members have failed; doubles each time
 PAUSE_SECONDS_MAX: Final = 0.5
-UNPINNED_SECONDS: Final = 1.0  # how long we remember that a member knows no pinned names
 SLOTS: Final = ["CLUSTER", "SLOTS"]
 DETAILS: Final = ["CLIENT", "SETINFO", "ERRORS", "DETAILED"]
 GROUPS: Final = ["RAFT.GROUPS"]
@@ -142,7 +141,6 @@ class ClusterState:
         self.current = self._given[0]  # the member to send to
         self.failures = failures_with(errors)
         self.kinds: dict[str, CommandKind] = {}
-        self.unpinned_until: dict[tuple[Address, str], float] = {}  # by member and pinned name
         level = "default" if reads is None else str(parse_level(reads))
         self._greeting = [
             ["HELLO", "3", *(() if password is None else ("AUTH", user, password))],
@@ -366,7 +364,7 @@ class Operation:
         """The words to send. A write keeps its first deadline; a blocking one gets a new one."""
         cluster, session = self._group, self._session
         words, pinned = self._words, self.kind.pinned
-        if pinned and cluster.unpinned_until.get((cluster.current, pinned), now) <= now:
+        if pinned:
             words = [pinned, *words[1:]]
         if session is None:
             return words
@@ -409,13 +407,6 @@ class Operation:
             self.answer = reply
             return None
         detailed, reply = reply, read_details(reply)[0]
-        pinned = self.kind.pinned
-        if pinned and f"unknown command '{pinned}'" in str(reply):
-            # An older release, which ran nothing. Retry with the plain name.
-            self._cluster.unpinned_until[member, pinned] = now + UNPINNED_SECONDS
-            if now >= self.deadline:
-                raise self._over(member)
-            return 0.0
         if self._group.number and str(reply).startswith("ASK 0 "):
             self.slot = MACHINE
             return self.refused(Moved(str(reply)), member, now)

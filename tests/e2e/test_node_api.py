@@ -185,7 +185,7 @@ def test_an_error_of_a_request_is_false(make: Maker) -> None:
     asked: list[object] = []
     node.worker.handler["look"] = [lambda n, w: bool(n.request("llen", "lock")), "we", 0, 0]
     for level in (2, 1):
-        node.store.level = level
+        node.store.agree(node.store.agreement._replace(level=level))
         asked.append(node.request("look"))
     assert asked == [False, True], "handlers act as in release 0.1 until the level rises"
     assert not node.add_node("2", "nonsense")

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
-from pyraft_fast.errors import TryAgain
 from pyraft_fast.protocol.replies import Status
 
 
 def do_change(context: Context, words: Words) -> Status | int:
     """Entry `SET name rules`, or `DELETE names`."""
-    if context.store.level < rules.USERS:
-        raise TryAgain("not all nodes supported users when this change was logged; try again")
     return context.store.databases.users.apply(words)

@@ -18,7 +18,6 @@ from pyraft_fast._commands.acl.user import OPTION, Denial, User, knows_all
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.growth import of_wrapped
 from pyraft_fast._commands.spec import ADMIN, SPECS, Commands, built_in
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error
 from pyraft_fast._limits import USER_CHARS_MAX
@@ -78,7 +77,14 @@ def may_call(user: User | None, words: Words) -> bool:
     return user is None or user.denial(built_in(words), words) is None
 
 
-def _run(context: Context, words: Words, wrapper: str) -> object:
+def _user_of(context: Context, name: str) -> User | None:
+    if "\n" in name and len(name) <= 2 * USER_CHARS_MAX:
+        return _signed_by(name)
+    return context.store.databases.users.find(name)
+
+
+def run_as(context: Context, words: Words, wrapper: str, user: User | None) -> object:
+    """Run the script that `wrapper` carries. `user` is None if it no longer exists."""
     name, wrapped = str(words[1]), words[WRAPPED_AT:]
     script = str(wrapped[0]).lower()
     if wrapper_of(script) != wrapper:
@@ -86,11 +92,6 @@ def _run(context: Context, words: Words, wrapper: str) -> object:
     command = SPECS[script]
     if not command.fits(len(wrapped) - 1):
         raise arity_error(script)
-    may_have_rules = wrapper == AS_READER or context.store.level >= rules.CARRIED_RULES
-    if "\n" in name and may_have_rules and len(name) <= 2 * USER_CHARS_MAX:
-        user: User | None = _signed_by(name)
-    else:
-        user = context.store.databases.users.find(name)
     if user is None:
         raise NoPerm(f"user '{name[:128]}' no longer exists")
     denial = user.denial(command, wrapped)
@@ -105,7 +106,7 @@ def _run(context: Context, words: Words, wrapper: str) -> object:
     access="RW", acl=ADMIN, runs_script=True,
 )  # fmt: skip
 def do_as(context: Context, words: Words) -> object:
-    return _run(context, words, AS)
+    return run_as(context, words, AS, _user_of(context, str(words[1])))
 
 
 @COMMANDS.read(
@@ -113,4 +114,4 @@ def do_as(context: Context, words: Words) -> object:
     "Runs a script that only reads with the permissions of a user.", acl=ADMIN, runs_script=True,
 )  # fmt: skip
 def do_as_ro(context: Context, words: Words) -> object:
-    return _run(context, words, AS_READER)
+    return run_as(context, words, AS_READER, _user_of(context, str(words[1])))

@@ -8,11 +8,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from pyraft_fast._commands.admin.host import AdminHost
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import SETTINGS
-from pyraft_fast.errors import TryAgain
 
 SHARED: Final = frozenset({"notify_events"})  # fields of `Settings`
 STORE: Final = "config:shared"  # no machine has such a name
@@ -21,8 +19,6 @@ SHARE: Final = "config set"  # the name of the entry
 
 def do_share(node: AdminHost, words: Words) -> bool:
     """Entry `SHARE {field: text}`."""
-    if node.store.level < rules.SHARED_SETTINGS:
-        raise TryAgain("the setting came into the log before all nodes could share it; try again")
 
     def put(store: Store) -> None:
         for name, text in words[1].items():

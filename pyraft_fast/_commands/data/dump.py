@@ -14,16 +14,15 @@ from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import codes, rules
+from pyraft_fast._commands.state import codes
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.state.stream_codes import freeze_head
 from pyraft_fast._commands.types import SortedSet, Stream, TreeNode
 from pyraft_fast._commands.words import Words, integer, option, raw, syntax_error
 from pyraft_fast._rdb.files import Entry, Key, RdbLibrary
 from pyraft_fast._rdb.hashes import ExpiringFields
-from pyraft_fast._rdb.payload import dump_value, refuse_newer, restore_value, seal, sealed_pieces
+from pyraft_fast._rdb.payload import dump_value, seal, sealed_pieces
 from pyraft_fast._rdb.values import (
-    EXPIRING_FORMS,
     HASH,
     LIST,
     SET,
@@ -167,19 +166,15 @@ RESTORE_WORDS: Final = (
 )
 
 
-def _level_for(words: Words) -> int:
-    return rules.FIELD_EXPIRY if ord(str(words[3])[:1] or "0") in EXPIRING_FORMS else 0
-
-
 @COMMANDS.write(
     f"RESTORE-ASKING {RESTORE_WORDS}", "3.0.0", "As RESTORE; nodes of a cluster send it.", level=2,
     acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
-    price=costs.all_elements(40), events=events.restored, level_for=_level_for,
+    price=costs.all_elements(40), events=events.restored,
 )  # fmt: skip
 @COMMANDS.write(
     f"RESTORE {RESTORE_WORDS}", "2.6.0", "Sets a key from a payload of DUMP.", level=2,
     acl="keyspace write dangerous", key_flags="OW update", complexity=LINEAR,
-    price=costs.all_elements(40), events=events.restored, level_for=_level_for,
+    price=costs.all_elements(40), events=events.restored,
 )  # fmt: skip
 def do_restore(context: Context, words: Words) -> Status:
     store = context.store
@@ -192,13 +187,9 @@ def do_restore(context: Context, words: Words) -> Status:
         raise CommandError("Invalid TTL value, must be >= 0")
     payload = raw(str(words[3]))
     try:
-        if store.level < rules.NEWER_DUMPS:
-            refuse_newer(payload)
-        code, plain = frozen(restore_value(payload, store.shift_ms))
+        code, plain = frozen(store.behaviour.value_in(payload, store.shift_ms))
     except BadPayload:
         raise CommandError("Bad data format") from None
-    if code == codes.EXPIRING_HASH and store.level < rules.FIELD_EXPIRY:
-        raise CommandError("Bad data format: it has fields with deadlines, which are not supported")
     deadline = -ttl_ms if "ABSTTL" in options else store.now_ms + ttl_ms
     if ttl_ms and store.is_due(deadline):
         store.delete(key)

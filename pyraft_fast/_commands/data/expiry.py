@@ -12,11 +12,9 @@ from typing import Final
 from pyraft_fast._commands import effects
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import (
     INT64_MAX,
-    INT64_MIN,
     Words,
     cited,
     integer,
@@ -49,11 +47,12 @@ def _absolute(store: Store, value: int, unit: str, name: str) -> int:
         value *= 1000
     if unit in ("EX", "PX"):
         value += store.now_ms
-    if INT64_MIN <= value < 0 and store.level >= rules.PAST_DEADLINES:
-        return 0  # the sign would be taken for the choice of a clock
-    if value == INT64_MIN or not is_int64(value):
+        if value >= 0 and is_int64(value):
+            return value
+    deadline = store.behaviour.deadline(value, unit in ("EXAT", "PXAT"))
+    if not (is_int64(value) and is_int64(abs(deadline))):
         raise _invalid(name)
-    return -value if unit in ("EXAT", "PXAT") and store.level >= rules.STEADY_CLOCK else value
+    return deadline
 
 
 def _expire(context: Context, words: Words, unit: str, name: str) -> int:

@@ -13,7 +13,6 @@ from pyraft_fast._commands import growth
 from pyraft_fast._commands.acl.user import User
 from pyraft_fast._commands.data.scripts import run, sha_of
 from pyraft_fast._commands.spec import Commands, sub
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.libraries import Function, Libraries, Library
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.types import RedisSet
@@ -26,7 +25,7 @@ from pyraft_fast._commands.words import (
     raw,
     text,
 )
-from pyraft_fast._rdb.payload import dump_libraries, is_empty, restore_libraries
+from pyraft_fast._rdb.payload import dump_libraries
 from pyraft_fast.errors import CommandError, NotBusy, RaftException
 from pyraft_fast.protocol.replies import Map, Status
 
@@ -217,9 +216,7 @@ def _restore(context: Context, words: Words) -> None:
         raise CommandError(
             "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
         )
-    payload, level = raw(str(words[2])), context.store.level
-    is_blank = level >= rules.EMPTY_FUNCTION_DUMPS and is_empty(payload)
-    codes = [] if is_blank else restore_libraries(payload, level >= rules.NEWER_DUMPS)
+    codes = context.store.behaviour.libraries_in(raw(str(words[2])))
     together = Libraries()
     if policy != "FLUSH":
         together.take(context.store.libraries)

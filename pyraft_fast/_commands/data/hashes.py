@@ -259,9 +259,8 @@ def do_hscan(context: Context, words: Words) -> list[object]:
     value = hash_of(store.find(words[1]))
     if not value:
         return ["0", []]
-    pattern, count, extra = read_scan(
-        words, 3, NOVALUES if store.allows(rules.NEWER_SCRIPTS) else ""
-    )
+    flag = NOVALUES if store.behaviour.knows_option(store, NOVALUES) else ""
+    pattern, count, extra = read_scan(words, 3, flag)
     after, fields = store.scans.elements(words[1], value, cursor, count)
     matches = glob(pattern)
     if type(value) is ExpiringHash:

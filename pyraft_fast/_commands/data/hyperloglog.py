@@ -5,8 +5,7 @@ rest of the hash. The hash, registers and estimate match Redis, so values can mo
 A value has a 16-byte header ("HYLL", the encoding, three unused bytes, the cached count), followed
 by the registers in the dense or the sparse encoding (`_hll`).
 
-A HyperLogLog starts sparse and becomes dense for good at 3,000 bytes. Below agreement level 3,
-both encodings are read but only the dense one is written.
+A HyperLogLog starts sparse and becomes dense for good at 3,000 bytes.
 """
 
 from __future__ import annotations
@@ -20,13 +19,11 @@ from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import shown
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words, raw
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._hll import (
     encode_dense,
-    encode_sparse,
     histogram,
     merge_dense,
     merge_sparse,
@@ -78,8 +75,8 @@ def _union(values: Iterable[bytes]) -> bytearray:
     return registers
 
 
-def _encode(registers: bytearray, may_be_sparse: bool) -> bytes:
-    sparse = encode_sparse(registers) if may_be_sparse else None
+def _encode(store: Store, registers: bytearray, may_be_sparse: bool = True) -> bytes:
+    sparse = store.behaviour.sparse(registers) if may_be_sparse else None
     magic, body = (_SPARSE, sparse) if sparse else (_DENSE, encode_dense(registers))
     return magic + bytes(3) + _NOT_COUNTED + body
 
@@ -99,7 +96,7 @@ def _runs(elements: Words) -> Iterator[tuple[int, int]]:
         yield hashed & (_REGISTERS - 1), (rest & -rest).bit_length()
 
 
-def _add(data: bytes, elements: Words, may_be_sparse: bool) -> bytes | None:
+def _add(store: Store, data: bytes, elements: Words) -> bytes | None:
     """A HyperLogLog with elements added, or None if that changes nothing. Raises WrongType."""
     if data.startswith(_DENSE) and len(data) == _SIZE:
         return _add_dense(data, elements)
@@ -109,7 +106,7 @@ def _add(data: bytes, elements: Words, may_be_sparse: bool) -> bytes | None:
         if registers[place] < run:
             registers[place] = run
             is_new = True
-    return _encode(registers, may_be_sparse) if is_new else None
+    return _encode(store, registers) if is_new else None
 
 
 def _add_dense(data: bytes, elements: Words) -> bytes | None:
@@ -167,7 +164,7 @@ def _tau(x: float) -> float:
 def _adds_nothing(context: Context, words: Words) -> object:
     """Answer 0 without the log if no register would change."""
     value = context.store.find(words[1])
-    if value is not None and _add(bytes_of(value), words[2:], may_be_sparse=True) is None:
+    if value is not None and _add(context.store, bytes_of(value), words[2:]) is None:
         return 0
     return NotImplemented
 
@@ -180,11 +177,10 @@ def _adds_nothing(context: Context, words: Words) -> object:
 def do_pfadd(context: Context, words: Words) -> int:
     store = context.store
     old = store.find_for_write(words[1])
-    may_be_sparse = store.level >= rules.SPARSE_HYPERLOGLOG
-    changed = _add(_EMPTY if old is None else bytes_of(old), words[2:], may_be_sparse)
+    changed = _add(store, _EMPTY if old is None else bytes_of(old), words[2:])
     if old is not None and changed is None:
         return 0
-    store.data.keep(words[1], changed or _encode(bytearray(_REGISTERS), may_be_sparse))
+    store.data.keep(words[1], changed or _encode(store, bytearray(_REGISTERS)))
     return 1
 
 
@@ -206,7 +202,5 @@ def do_pfmerge(context: Context, words: Words) -> bool:
     values = [value for value in found if value is not None]
     registers = _union(map(bytes_of, values))
     all_sparse = all(bytes_of(value).startswith(_SPARSE) for value in values)
-    store.data.keep(
-        words[1], _encode(registers, all_sparse and store.level >= rules.SPARSE_HYPERLOGLOG)
-    )
+    store.data.keep(words[1], _encode(store, registers, all_sparse))
     return True

@@ -168,7 +168,7 @@ def do_copy(context: Context, words: Words) -> int:
         elif word == "DB" and at + 1 < len(words):
             at += 1
             number = store.databases.find(words[at])
-            store.databases.check(number)  # fail before touching any key, as level 1 requires
+            store.behaviour.check_database(number)  # before any key is touched
         else:
             raise syntax_error()
         at += 1
@@ -200,7 +200,7 @@ def _give(
 
 
 @COMMANDS.write(
-    "MOVE key db", "1.0.0", "Moves a key to another database.", level=rules.DATABASES, grows=False,
+    "MOVE key db", "1.0.0", "Moves a key to another database.", level=2, grows=False,
     access="RW", fast=True, events=events.moved_key,
 )  # fmt: skip
 def do_move(context: Context, words: Words) -> int:
@@ -224,7 +224,7 @@ def do_move(context: Context, words: Words) -> int:
 
 @COMMANDS.write(
     "SWAPDB index1 index2", "4.0.0", "Exchanges two databases.", group="server",
-    level=rules.DATABASES, grows=False, fast=True, acl="keyspace write dangerous",
+    level=2, grows=False, fast=True, acl="keyspace write dangerous",
     group_refusal=not_in_groups, keyspace="swap",
 )  # fmt: skip
 def do_swapdb(context: Context, words: Words) -> bool:

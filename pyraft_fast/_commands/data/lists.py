@@ -16,7 +16,6 @@ from pyraft_fast._commands.noop import missing, nothing
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_first, of_last, of_moved
 from pyraft_fast._commands.spec import LINEAR, Commands
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.types import LongList, RedisList
 from pyraft_fast._commands.types.long_lists import LONG_MIN
@@ -253,7 +252,7 @@ def _places(value: Any, wanted: Any, most: int, scan_max: int, backwards: bool) 
 )  # fmt: skip
 def do_lrem(context: Context, words: Words) -> int:
     store, key, element = context.store, words[1], words[3]
-    count = count_of(words[2]) if context.store.level >= rules.STRICT_LREM else integer(words[2])
+    count = store.behaviour.removal_count(words[2])
     value = _list(store.find_for_write(key))
     if value is None:
         return 0
@@ -374,8 +373,7 @@ def do_lpos(context: Context, words: Words) -> int | list[int] | None:
         return None if count is None else []
     size, skipped = len(value), abs(rank) - 1
     sought = skipped + (count or size) if count is not None else skipped + 1
-    if context.store.allows(rules.HUGE_COUNTS):
-        sought = min(sought, size)
+    sought = context.store.behaviour.matches_max(context.store, sought, size)
     places = _places(value, words[2], sought, most or size, rank < 0)[skipped:]
     if count is None:
         return places[0] if places else None

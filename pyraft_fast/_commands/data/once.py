@@ -32,7 +32,6 @@ from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement, unpinned
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.upgrades import early_pin
 from pyraft_fast._commands.words import Words, arity_error, integer, positive
 from pyraft_fast._limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
 from pyraft_fast._native._resp import encode
@@ -174,8 +173,6 @@ class Once:
         if known is not None:
             return known
         name = unpinned(str(word).lower())
-        if agreement.level < rules.MACHINE_CATALOG and name != str(word).lower():
-            raise early_pin(agreement, str(word).lower())
         ours = SPECS.get(name)
         if is_programs(agreement, name):
             limits = 0, sys.maxsize
@@ -269,29 +266,21 @@ def not_wrappable(name: str) -> RaftException:
     return CommandError(f"RAFT.ONCE carries writes alone, and '{name}' is none: send it by itself")
 
 
-def _check_level(context: Context) -> None:
-    """Raise TryAgain until the log says that all nodes support these commands."""
-    if context.store.level < rules.ONCE:
-        raise TryAgain("RAFT.ONCE came into the log before all nodes knew it; try again")
-
-
 @COMMANDS.write(
     "RAFT.ONCE session number until command [argument ...]", "0.2.0",
-    "Runs a write once, however often it comes.", level=rules.ONCE, grows=False, fast=True,
+    "Runs a write once, however often it comes.", level=2, grows=False, fast=True,
     acl="connection", complexity=INDIRECT,
 )  # fmt: skip
 def do_once(context: Context, words: Words) -> object:
     """`until` is in milliseconds on RAFT.CLOCK. The answer is encoded in RESP3."""
-    _check_level(context)
     return context.store.databases.once.run(context, words)
 
 
 @COMMANDS.write(
-    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=rules.ONCE,
+    "RAFT.END until session ...", "0.2.0", "Ends sessions of RAFT.ONCE.", level=2,
     grows=False, fast=True, acl="connection",
 )  # fmt: skip
 def do_end(context: Context, words: Words) -> Status:
-    _check_level(context)
     context.store.databases.once.end(integer(words[1]), [str(word) for word in words[2:]])
     return Status("OK")
 

@@ -68,7 +68,7 @@ def consumer_of(
         consumer = group.consumers[name] = Consumer(name, now_ms)
         value.record_change(name)
     consumer.seen_ms = now_ms
-    if is_active and store.level >= rules.ACTIVE_TIMES:
+    if is_active and store.behaviour.tracks_activity:
         consumer.active_ms = now_ms
     return consumer
 

@@ -96,9 +96,8 @@ def _whole_group(store: Store, value: Stream, name: str, group: ConsumerGroup, c
 
 def _if_active(store: Store, name: str, consumer: Consumer, ms: int) -> dict[str, int]:
     """A field of Redis 7.2, which is -1 for a consumer that has never got an entry."""
-    return (
-        {name: max(ms, 0) if consumer.active_ms else -1} if store.allows(rules.ACTIVE_TIMES) else {}
-    )
+    is_shown = store.behaviour.tracks_activity
+    return {name: max(ms, 0) if consumer.active_ms else -1} if is_shown else {}
 
 
 def _whole_consumer(store: Store, group: ConsumerGroup, consumer: Consumer, count: int) -> Map:

@@ -15,7 +15,6 @@ from pyraft_fast._commands.noop import missing, nothing, present
 from pyraft_fast._commands.notifications import events
 from pyraft_fast._commands.reply_size import of_old, of_old_and_new
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Key, Store
 from pyraft_fast._commands.syntax import PAIRS, Keys
 from pyraft_fast._commands.words import (
@@ -153,10 +152,6 @@ def _compared_at(words: Words) -> int:
     return 0
 
 
-def _set_level(words: Words) -> int:
-    return rules.COMPARING_SET if _compared_at(words) else 0
-
-
 def _passes(condition: str, old: object, compared: object) -> bool:
     """Evaluate IFEQ or IFNE for a stored value, or for None. Raises WrongType."""
     return (old is not None and shown(old) == shown(compared)) == (condition == "IFEQ")
@@ -180,7 +175,6 @@ def _on_set(diff: events.KeyDiff, reply: object) -> Iterator[events.Event]:
     "1.0.0", "Sets a string.", idle=_already_set, idle_if=_has_nx, idle_least=4,
     weigh=_estimate_set,
     weigh_least=4, key_flags="OW update", access_for=_set_access, events=events.Rule(_on_set),
-    level_for=_set_level,
 )  # fmt: skip
 def do_set(context: Context, words: Words) -> str | bool | None:
     key = words[1]
@@ -201,7 +195,7 @@ def do_set(context: Context, words: Words) -> str | bool | None:
 def _set_with_options(store: Store, key: Key, words: Words) -> str | bool | None:
     options, unit, when = _read_options(words, 3, "set")
     compares = "IFEQ" in options or "IFNE" in options
-    if compares and store.level < rules.COMPARING_SET:
+    if compares and not store.behaviour.knows_option(store, "IFEQ"):
         raise syntax_error()
     deadline = deadline_of(store, when, unit, "set") if unit else None
     exists = store.has_for_write(key)

@@ -12,7 +12,6 @@ from pyraft_fast._commands.data.bits import bytes_of
 from pyraft_fast._commands.data.strings import is_string
 from pyraft_fast._commands.lua import costs
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.syntax import Keys
 from pyraft_fast._commands.words import Reply, Words, integer, option, syntax_error, text
@@ -142,14 +141,7 @@ def do_lcs(context: Context, words: Words) -> Reply:
     first, second = map(bytes_of, values)
     short, long = sorted((first, second), key=len)
     if max(len(short) + 1, _ROW_CELLS_MIN) * (len(long) + 1) > CELLS_MAX:
-        if not context.store.allows(rules.LCS_ADVICE):
-            raise CommandError(
-                "Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"
-            )
-        raise CommandError(
-            f"strings of {len(first):,} and {len(second):,} bytes would take too long to compare: "
-            "compare shorter parts, or fetch them and compare them in the client"
-        )
+        raise context.store.behaviour.too_long(context.store, len(first), len(second))
     if options.wants_length:
         return len(long) - _rows(short, long)[-1].bit_count()
     matches = _matches(first, second)

@@ -4,19 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.state.watches import Watch
 from pyraft_fast._commands.words import Words
-from pyraft_fast.errors import TryAgain
 from pyraft_fast.protocol.replies import Status
 
 
 def do_watch(context: Context, words: Words) -> Status:
     """Apply `WATCH name keys is_new [database]`; `is_new` refers to that database."""
     _, name, keys, is_new, *databases = words
-    if context.store.level < rules.WATCHES:
-        raise TryAgain("WATCH came into the log before all nodes knew it; try again")
     for number in databases or (0,):
         context.store.databases.enter(number).watches.add(Watch(*name), keys, is_new)
     return Status("OK")

@@ -1,8 +1,7 @@
 """The databases other than 0, each of which is a separate Store.
 
 The log marks a command's database with a negative worker offset: -3 means database 3. No real
-worker has such an offset, so a release without databases would report it and stop. Agreement level
-1 therefore has only database 0.
+worker has such an offset.
 
 A handler simply sees its database's store as `node.store`. Shared state, such as the time, is
 copied into a store when it is entered. A program's own handlers are not redirected: `node.data` is
@@ -20,7 +19,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
 from pyraft_fast._commands.gate import Gate
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.words import Words, int32
@@ -183,14 +181,9 @@ class Databases:
             raise CommandError("DB index is out of range")
         return number
 
-    def check(self, number: Number) -> None:
-        """Raise CommandError if the agreement level does not allow writes to this database yet."""
-        if number and self._main.level < rules.DATABASES:
-            raise CommandError(f"database {number} is not in use yet: SELECT tells what is missing")
-
     def change(self, number: Number, name: str, run: Callable[[Store], T]) -> T:
         """Run part of a command in another database, and include its changes in the digests."""
-        self.check(number)
+        self._main.behaviour.check_database(number)
         store = self.enter(number)
         if not self.is_digesting or store.tracker.is_digesting:
             return run(store)

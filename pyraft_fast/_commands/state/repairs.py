@@ -41,7 +41,7 @@ class Declaration(NamedTuple):
 def do_repair(context: Context, words: Words) -> None:
     """Apply `REPAIR *declaration`."""
     store, declaration = context.store, Declaration(*words[1:])
-    is_valid = store.level >= rules.REPAIRS and store.now_ms <= declaration.deadline_ms
+    is_valid = store.now_ms <= declaration.deadline_ms
     if is_valid and declaration.number == store.databases.repairs.count + 1:
         store.databases.repairs.record(declaration)
 

@@ -9,9 +9,6 @@ elements, so it is done in steps. In the meantime a new scan gets the elements w
 hashes as they are found. Its cursor identifies this build and counts the elements received; another
 node does not recognize it and starts the scan over. A scan that arrives with a hash as its cursor
 gets empty pages until the index is complete.
-
-At level 1 some nodes may run release 0.1. They use the same order, but the upper bits of their
-cursors hold the version of the data when the scan began. All nodes then use that format.
 """
 
 from __future__ import annotations
@@ -19,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.types import RedisSet, SortedSet
 from pyraft_fast._native._elements import EARLY_END, HashOrder
 
@@ -34,7 +30,6 @@ DEFAULT_PAGES: Final = 100  # with the default count, pages grow once a scan nee
 DEFAULT_PAGE_MAX: Final = 250
 ORDERS_MAX: Final = 1024
 HASHES: Final = 1 << 32
-VERSIONS: Final = 1 << 31  # data versions that fit into a cursor of release 0.1
 
 _KEYSPACE: Final = object()  # the key under which the keyspace's own index is kept
 
@@ -123,8 +118,8 @@ class Scans:
             # of redis-cli spell the default out, so an explicit 10 is treated the same way.
             count = max(count, min(len(source) // DEFAULT_PAGES, DEFAULT_PAGE_MAX))
         order = self._order(name)
-        go_on = self._go_on if self._store.level >= rules.STABLE_SCANS else self._go_on_mixed
-        page = None
+        go_on = self._store.behaviour.scan_step(self._store, self._go_on)
+        page: tuple[int, Sequence[Any]] | None = None
         while page is None:
             is_read = order.read(source, READ_KEYS)
             if not is_read:
@@ -143,14 +138,3 @@ class Scans:
         if not is_read:
             return cursor, ()
         return order.page(source, 0 if serial else start, count)
-
-    def _go_on_mixed(
-        self, order: HashOrder, source: dict[Any, Any], is_read: bool, cursor: int, count: int
-    ) -> tuple[int, Sequence[Any]] | None:
-        """Like `_go_on`, with the cursor format of release 0.1."""
-        version, start = divmod(cursor, HASHES)
-        version = version or self._store.version % VERSIONS or 1
-        page = order.page(source, start, count) if is_read else (start, ())
-        if page is None or (is_read and page[0] == 0):
-            return page
-        return version * HASHES + page[0], page[1]

@@ -32,9 +32,9 @@ from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.notifications.changes import KeyObservers
 from pyraft_fast._commands.notifications.channels import Channels
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.background_jobs import BackgroundJobs
+from pyraft_fast._commands.state.behaviour import Behaviour
 from pyraft_fast._commands.state.codes import (
     ABSENT,
     EXPIRING_HASH,
@@ -66,6 +66,7 @@ from pyraft_fast._commands.types import (
     TreeNode,
 )
 from pyraft_fast._commands.types.sets import SetReply
+from pyraft_fast._legacy.commands.behaviours import OLD_BEHAVIOURS
 from pyraft_fast._limits import WARM_MAX
 from pyraft_fast._native import _keyspace
 from pyraft_fast._native._elements import count_between
@@ -78,7 +79,6 @@ GROWN_KEYS_MIN: Final[int] = _keyspace.GROWN_KEYS_MIN
 _HEAP_SPARE: Final = 64
 _HEAP_WALK_COST: Final = 64  # deadlines that a full pass covers in the time of one heap item
 COOLED_AT_ONCE: Final = 1000  # collections packed per step, which takes a few milliseconds
-DUE_MAX: Final = 1000  # expired keys removed per log entry, which takes about a millisecond
 
 _keyspace.register(RedisList, _keyspace.RUN)
 _keyspace.register(LongList, _keyspace.BLOCKS)
@@ -109,11 +109,13 @@ class Store:
 
     __slots__ = (
         "_dates",
+        "_digests_updates",
         "_heap",
         "_others",
         "agreed",
         "agreement",
         "background_jobs",
+        "behaviour",
         "changes",
         "channels",
         "data",
@@ -156,6 +158,7 @@ class Store:
         self.agreement = Agreement()  # determines what commands mean
         self.agreed: Callable[[], None] | None = None  # called when the agreement changes
         self.level = 1  # a copy of `agreement.level`, since commands read it often
+        self._behave(self.level if main is None else main.level)
         self.version = 0  # the log index that `data` reflects; the same on every node
         self.ttl = TtlView(self)
         self.background_jobs = BackgroundJobs()
@@ -174,7 +177,6 @@ class Store:
         else:
             main._others.append(self)
             self.databases = main.databases
-            self.tracker.digests_bytes = main.tracker.digests_bytes
             self.background_jobs, self.channels, self.scripts = (
                 main.background_jobs,
                 main.channels,
@@ -190,12 +192,17 @@ class Store:
         self.agreement = agreement
         self.level = agreement.level
         self.shift_ms = agreement.shift_ms
-        self.outcome.is_on = self.level >= rules.OUTCOMES
-        self.tracker.has_plain_lists = self.level >= rules.PLAIN_LISTS
         for store in [self, *self._others]:
-            store.tracker.digests_bytes = self.level >= rules.BYTE_DIGESTS
+            store._behave(self.level)
+        self.outcome.is_on = self.behaviour.records_outcomes
+        self.tracker.has_plain_lists = self.behaviour.has_plain_lists
         if self.agreed is not None:
             self.agreed()
+
+    def _behave(self, level: int) -> None:
+        self.behaviour: Behaviour = OLD_BEHAVIOURS.get(level) or Behaviour()
+        self.tracker.digests_bytes = self.behaviour.digests_bytes
+        self._digests_updates: bool = self.behaviour.digests_updates  # read by most writes
 
     def allows(self, level: int) -> bool:
         """Whether a read may use a feature of this level. In the log, all nodes must have it."""
@@ -204,8 +211,7 @@ class Store:
     def begin(self, time_ms: int) -> None:
         """Start applying an entry stamped `time_ms`: set the time and remove expired keys.
 
-        Level 1 removes them all at once. Later levels remove at most DUE_MAX per entry and hide the
-        rest.
+        At most `due_max` keys are removed per entry, and the rest are hidden.
         """
         self.now_ms = self.entry_ms = time_ms
         self.version += 1
@@ -213,7 +219,7 @@ class Store:
         for other in self._others:
             other.grow()
         if self.may_have_due():
-            count_max = DUE_MAX if self.level >= rules.GRADUAL_EXPIRY else sys.maxsize
+            count_max = self.behaviour.due_max
             self.databases.remove_due(count_max - self.remove_due(count_max))
 
     def grow(self) -> None:
@@ -322,7 +328,7 @@ class Store:
     def set_ttl(self, key: Key, ts: float) -> None:
         """Expire the key at `ts`, in epoch seconds. Later clock changes do not alter its TTL."""
         deadline = round(ts * 1000) - self.shift_ms
-        self.set_deadline(key, max(0, deadline) if self.level >= rules.PAST_DEADLINES else deadline)
+        self.set_deadline(key, self.behaviour.deadline(deadline, is_date=False))
 
     def set_deadline(self, key: Key, deadline: int) -> None:
         """Set a key's deadline."""
@@ -421,17 +427,16 @@ class Store:
             self.drop_due(key)
         if self.has_expiring_fields:
             self._drop_if_over(key)
-        return self.data.edit(key, words, new_kind, self.level >= rules.DIGESTED_UPDATES)
+        return self.data.edit(key, words, new_kind, self._digests_updates)
 
     def get_for_update(self, key: Key) -> Any:
         """The value at a key, expired or not, for a command that may change it in place.
 
-        Watches on the key are notified. Digests include the access only from level 2 on, because at
-        level 1 they must match those of release 0.1.
+        Watches on the key are notified. Digests include the access.
         """
         if self.has_expiring_fields:
             self._drop_if_over(key)
-        return self.data.get_for_update(key, self.level >= rules.DIGESTED_UPDATES)
+        return self.data.get_for_update(key, self._digests_updates)
 
     def _drop_if_over(self, key: Key) -> None:
         if self._is_over(key):
@@ -439,7 +444,7 @@ class Store:
 
     def find_source(self, key: Key) -> Any:
         """Like `find_for_write`, for a key that a write only reads. Watches on it stay intact."""
-        if self.level < rules.EXACT_WATCH:
+        if not self.behaviour.watches_writes:
             return self.find_for_write(key)
         if key in self.deadlines:
             self.drop_due(key)
@@ -447,7 +452,7 @@ class Store:
 
     def touch(self, key: Key) -> None:
         """End the watches on a key after a write that may have left its value as it was."""
-        if self.watched and self.level >= rules.EXACT_WATCH:
+        if self.watched and self.behaviour.watches_writes:
             self.watches.touched(key)
 
     def delete(self, key: Key) -> bool:
@@ -602,7 +607,7 @@ class Store:
 
     def dump_items(self) -> Dump:
         """The snapshot items of this store. They are valid only until the store changes."""
-        watches = self.watches.dump() if self.level >= rules.WATCHES else []
+        watches = self.watches.dump()
         if self.number:
             return Dump(self.data, self.deadlines, {}, {}, watches, None)
         libraries = self.libraries.dump()

@@ -18,7 +18,6 @@ import traceback
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, copy_other
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.types import ExpiringHash, RedisList, RedisSet, SortedSet, TreeNode
@@ -34,15 +33,10 @@ CONTAINERS: Final = frozenset({*SEQUENCES, dict, ExpiringHash, TreeNode})
 
 
 def writing(function: Callable[..., object], store: Store) -> Callable[..., object]:
-    """Wrap a program's write handler with these checks.
-
-    At level 1 the handler runs unwrapped, to match nodes of release 0.1.
-    """
-    return (
-        function
-        if store.level < rules.CHECKED_VALUES
-        else _keyspace.WriteHandler(function, store, CHECKER).call
-    )
+    """Wrap a program's write handler with these checks."""
+    if not store.behaviour.guards_handlers:
+        return function
+    return _keyspace.WriteHandler(function, store, CHECKER).call
 
 
 class ValueChecker:

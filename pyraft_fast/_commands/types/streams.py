@@ -34,7 +34,7 @@ class Consumer:
     def __init__(self, name: str, seen_ms: int, active_ms: int = 0) -> None:
         self.name = name
         self.seen_ms = seen_ms  # like all times here, by the log's clock
-        self.active_ms = active_ms  # when it last got an entry; 0 if never, or before level 4
+        self.active_ms = active_ms  # when it last got an entry; 0 if unknown
         self.pending = Blocks()
 
 

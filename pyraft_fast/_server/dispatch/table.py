@@ -21,6 +21,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Handler, Words, int32
+from pyraft_fast._legacy.commands.entries import as_replayed
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -191,6 +192,7 @@ class DispatchTable:
         spec = self._logged_spec(max(0, offset), name)
         if spec is None:
             return None
+        spec = as_replayed(spec, level)
         if offset < 0 and level < rules.DATABASES:
             return self._refusing(name, too_early())
         if spec.source is Source.HANDLER and (

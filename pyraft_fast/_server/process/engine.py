@@ -25,7 +25,6 @@ from pyraft_fast._commands.acl.catalogue import Catalogue
 from pyraft_fast._commands.acl.commands import restrict
 from pyraft_fast._commands.blocking import PendingRead
 from pyraft_fast._commands.gate import Caller
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.copies import copied, handed_out
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.words import Words
@@ -501,10 +500,7 @@ class Engine:
             call.finish(verdict)
         elif not row.write:  # runs inside the calling handler
             value = row.perform(self._host, call.words)
-            # At level 1 the handler gets the stored object itself, as on older nodes.
-            call.finish(
-                handed_out(value) if self._host.store.level >= rules.COPIED_ANSWERS else value
-            )
+            call.finish(handed_out(value) if self._host.store.behaviour.guards_handlers else value)
         elif self._host.store.tracker.copier is not None:
             call.finish(
                 CommandError(f"a machine's write cannot send {row.name!r}: {MACHINE_ADVICE}")

@@ -15,9 +15,9 @@ from typing import Any, Final
 from msgspec import Struct, field
 
 from pyraft_fast._commands.data.once import ANSWERS, SESSIONS
-from pyraft_fast._commands.state.codes import STREAM, freeze, shift_clock, shifted
+from pyraft_fast._commands.state.codes import freeze, shift_clock, shifted
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._commands.types import ExpiringHash, SortedSet, Stream
+from pyraft_fast._commands.types import SortedSet, Stream
 from pyraft_fast._limits import KIB, MOVED_KEY_BYTES_MAX
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._server.sharding.edits import (
@@ -73,11 +73,7 @@ def _take_key(stores: list[Store], touched: DirtyKeys, key: Hashable) -> bytes:
     touched.keys.pop(key, None)
     touched.followed.pop(key, None)
     if not isinstance(touched, EditRecorder):
-        if any(store.data.kind(key) is ExpiringHash for store in stores):
-            raise CommandError(
-                f"key {key!r:.100} has fields that expire; send RAFT.UPGRADE to both groups"
-            )
-        return _checked(key, _pack_key(stores, key, is_for_older=True))
+        return _checked(key, _pack_key(stores, key))
     if not any(_is_long(dict.get(store.data, key)) for store in stores):
         packed = _pack_key(stores, key)
         if len(packed) <= CHUNK_BYTES:
@@ -113,15 +109,11 @@ def _checked(key: Hashable, packed: bytes) -> bytes:
     return packed
 
 
-def _pack_key(
-    stores: list[Store], key: Hashable, has_deadlines: bool = True, is_for_older: bool = False
-) -> bytes:
+def _pack_key(stores: list[Store], key: Hashable, has_deadlines: bool = True) -> bytes:
     item = [plain_key(key)]
     for store in stores:
         if key in store.data:
             code, value = freeze(dict.__getitem__(store.data, key))  # a packed value stays packed
-            if is_for_older and code == STREAM:  # below level 4, consumers have no active times
-                value[1] = [group[:6] for group in value[1]]
             deadline = store.deadlines.get(key) if has_deadlines else None
             item.append([store.number, code, value, deadline])
     return packb(item)

@@ -76,7 +76,6 @@ class EditRecorder(DirtyKeys):
 
     def __init__(self) -> None:
         super().__init__()
-        self.sends_fields = False  # until both groups have that rule, hashes that expire go whole
         self.meets_busy_keys = False  # the keys that are copied now have changed more than once
         self.queued_bytes = 0
         self.queued = self.taken = 0  # counts of the items that have entered and left the queue
@@ -104,7 +103,7 @@ class EditRecorder(DirtyKeys):
                 head = ["add", plain_key(key), store.number]
                 self._copies += 1
                 value = dict.__getitem__(store.data, key)
-                self._append(key, _pieces(head, value, self.sends_fields))
+                self._append(key, _pieces(head, value))
                 if self._is_frozen:
                     self._add_deadline(key, store)
 
@@ -115,10 +114,9 @@ class EditRecorder(DirtyKeys):
         for key in keys:
             kind = store.data.kind(key)
             is_gone = key not in store.data or not store.check_ttl(key)
-            goes_whole = kind is ExpiringHash and not self.sends_fields
-            if key not in self.followed or is_gone or goes_whole:
+            if key not in self.followed or is_gone:
                 self.touch(key)
-            elif self.sends_fields and _goes_by_fields(SPECS[name], kind):
+            elif _goes_by_fields(SPECS[name], kind):
                 self._add_fields(store, key, words[2:])
                 return
         for key, command in effects_of(SPECS[name], words, keys_of(name, words), result):
@@ -143,7 +141,7 @@ class EditRecorder(DirtyKeys):
 
     def expired(self, key: Hashable, database: int | str, fields: Sequence[object] | None) -> None:
         is_plain = fields is not None and FIXED.issuperset(map(type, fields))
-        if not (is_plain and self.sends_fields and key in self.followed):
+        if not (is_plain and key in self.followed):
             self.touch(key)
         elif fields:  # at time 0 no other field is due
             self._append(
@@ -203,10 +201,10 @@ def _goes_by_fields(spec: CommandSpec, kind: type | None) -> bool:
     return spec.group == "hash" and (kind is ExpiringHash or (kind is dict and not spec.repeatable))
 
 
-def _pieces(head: list[Any], value: Any, sends_fields: bool) -> Iterator[bytes]:
+def _pieces(head: list[Any], value: Any) -> Iterator[bytes]:
     """Take a shallow copy now, which is quick, and return an iterator that packs it bit by bit."""
     kind = type(value)
-    if kind not in COLLECTIONS or (kind is ExpiringHash and not sends_fields):
+    if kind not in COLLECTIONS:
         return iter([packb([*head, *freeze(value)])])
     if kind is Stream:
         first = packb([*head, STREAM, freeze_head(value)])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._native._entry import unpackb
@@ -24,15 +23,13 @@ SENDERS_MAX: Final = 4096  # nodes whose last batch of messages is remembered
 def apply_entry(router: Router, node: Context, words: Words) -> Any:
     """The handler of all entries about groups."""
     _, verb, arguments = words
-    if node.store.level < rules.GROUPS:
-        raise TryAgain("not all nodes supported groups when this was logged; try again")
     if verb == PUBLISH:
         return _publish(router, *decode(arguments, tuple[str, int, bytes]))
     if verb == BEGIN:
         return _begin(router, *decode(arguments, tuple[int, int, Listing]))
     if router.state is None:
         raise TryAgain("this node is not in a group yet")
-    if verb == END and node.store.level >= rules.GROUP_END:
+    if verb == END:
         check_end(router.state)
         return router.ungroup()
     result = invoke(GroupEntries(node, router.state), verb, arguments)

@@ -119,11 +119,11 @@ class Transfer:
     async def run(self) -> None:
         """Move the slots. Raises RaftException, and then the attempt has yet to be ended."""
         replica, attempt, move = self._replica, self._attempt, self._attempt.move
-        with contextlib.suppress(CommandError):  # from a release that does not know the question
-            level = await self._links.call(move.target, "level", kind=int)
-            if level == self._router.store.level >= rules.SLOT_EDITS:
-                self._touched = self._editor
-                self._editor.sends_fields = level >= rules.FIELD_EDITS
+        level = await self._links.call(move.target, "level", kind=int)
+        if level < rules.FIELD_EDITS:
+            raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
+        if level == self._router.store.level:  # or else an edit might mean something else there
+            self._touched = self._editor
         self._router.touched = self._touched
         try:
             await self._links.call(move.target, "import", attempt)

@@ -15,10 +15,8 @@ from pyraft_fast._commands.acl import users
 from pyraft_fast._commands.acl.entries import do_change
 from pyraft_fast._commands.admin import shared_settings
 from pyraft_fast._commands.data.functions import do_function
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context, Store
 from pyraft_fast._commands.words import Words, option, raw, text
-from pyraft_fast._rdb.payload import is_empty, restore_libraries
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._server.sharding.state import ENTRY, Directory
 from pyraft_fast.errors import CommandError
@@ -89,9 +87,7 @@ def _change_functions(node: Context, words: Words) -> object:
     if verb == "DELETE" and len(words) == 3 and words[2] not in known:
         return True
     if verb == "RESTORE" and words[2:] and [option(word) for word in words[3:]] in ([], ["APPEND"]):
-        payload = raw(str(words[2]))
-        is_blank = node.store.level >= rules.EMPTY_FUNCTION_DUMPS and is_empty(payload)
-        codes = [] if is_blank else restore_libraries(payload)
+        codes = node.store.behaviour.libraries_in(raw(str(words[2])), accepts_newer=False)
         if all(text(code) in names for code in codes):
             return True
     return do_function(node, words)

@@ -22,7 +22,6 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol, cast
 
 from pyraft_fast import Login, Node
-from pyraft_fast._commands.state import rules
 from pyraft_fast._server.zookeeper import wire
 from pyraft_fast._server.zookeeper.mirror import TreeMirror
 from pyraft_fast._server.zookeeper.monitoring import Traffic
@@ -278,15 +277,10 @@ class ZkConnection(asyncio.Protocol):
     def _check_write(self, body: bytes) -> None:
         """Raise Malformed or Refused for a write that must not get into the log."""
         for part in wire.parse_write(body)[1]:
-            if part.op == Op.CREATE_TTL and not self._has_extras():
-                raise Refused(Code.UNIMPLEMENTED)
             if part.op in wire.CREATES and split(part.path)[0] == CONFIG:
                 raise Refused(Code.NO_AUTH)
             if part.op in (Op.SET_DATA, Op.SET_ACL) and part.path == CONFIG:
                 raise Refused(Code.NO_AUTH)
-
-    def _has_extras(self) -> bool:
-        return self._server.node.store.level >= rules.ZOOKEEPER_EXTRAS
 
     def _batch(self, first: bytes) -> list[bytes]:
         """Take the writes that directly follow `first`."""
@@ -336,7 +330,7 @@ class ZkConnection(asyncio.Protocol):
     @property
     def identities(self) -> list[str]:
         """The client's identities, for ZooKeeper's ACLs."""
-        if self._super and self._super.may_run("acl", "setuser", SUPER) and self._has_extras():
+        if self._super and self._super.may_run("acl", "setuser", SUPER):
             return [*self._digests, SUPER]
         return self._digests
 

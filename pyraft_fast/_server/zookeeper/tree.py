@@ -2,9 +2,6 @@
 
 Its commands trust their arguments, such as a client's identities. So they are `internal`: only this
 program can call them, and Redis clients cannot. The exception is `load`.
-
-Nodes of earlier releases run the same commands. Whatever they would run differently, such as a TTL
-node, is kept out of the log below `rules.ZOOKEEPER_EXTRAS`.
 """
 
 from __future__ import annotations

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.sharding import chunks
@@ -26,7 +25,7 @@ UPPER = Slots.share(1, 2)  # has "a" and "d", but not "b"
 class Group:
     def __init__(self, number, now_ms):
         self.store = Store()
-        self.store.agree(Agreement(rules.GROUPS))
+        self.store.agree(Agreement(5))
         self.store.begin(now_ms)
         self.node = SimpleNamespace(store=self.store, random=Random(1))
         self.router = Router(self.store, lambda: None)

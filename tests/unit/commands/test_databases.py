@@ -38,7 +38,7 @@ def test_keyspaces_that_exchange_their_keys_stay_dicts() -> None:
 def test_changes_in_another_database_are_recorded_on_request() -> None:
     def words(value: str, number: int = 1) -> list[Any]:
         databases = Store().databases
-        databases.enter(0).level = 2
+        databases.enter(0).agree(databases.enter(0).agreement._replace(level=2))
         databases.is_digesting = True
         databases.change(number, "move", lambda store: store.put("k", value))
         return databases.take_touched()
@@ -49,7 +49,7 @@ def test_changes_in_another_database_are_recorded_on_request() -> None:
     assert words("b") != [name, word]
     assert words("a", 2)[1] != word
     databases = Store().databases
-    databases.enter(0).level = 2
+    databases.enter(0).agree(databases.enter(0).agreement._replace(level=2))
     databases.change(1, "move", lambda store: store.put("k", "a"))
     assert databases.take_touched() == []
 

@@ -7,9 +7,9 @@ import random
 import pytest
 from lupa.lua51 import LuaRuntime
 
-from pyraft_fast._commands.data import scripts
 from pyraft_fast._commands.lua import engine
 from pyraft_fast.errors import ReplyError
+from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode
 
 SCRIPT = """
@@ -89,7 +89,7 @@ def test_a_search_that_would_not_end_is_ended(
 ) -> None:
     """Nothing else could stop it: it is in the log, so every restart would run it again."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 1_000_000)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
     with pytest.raises(ReplyError, match="ended after 1000000 steps"):
         node.run("eval", f"return {{pcall(function() return string.{search} end)}}", "0")
 

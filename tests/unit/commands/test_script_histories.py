@@ -11,10 +11,10 @@ import sys
 
 import pytest
 
-from pyraft_fast._commands.data import scripts
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._commands.state import rules
 from tests import ROOT
+from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, shown
 
 SEEDS = range(60)
@@ -62,9 +62,9 @@ def generated(seed: int, steps: list[str]) -> list[str]:
 def results(level: int, steps: list[str], history: int) -> list[str]:
     """Run all scripts in a new interpreter, in an order and with others that `history` decides."""
     rng, node, found = random.Random(history), FakeNode(), {}
-    node.store.level = level
+    node.store.agree(node.store.agreement._replace(level=level))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(scripts, "ENGINE", engine.LuaEngine())
+        renew_engines(patch)
         patch.setattr(engine, "IMAGES_BYTES_MAX", rng.choice([0, 1 << 20, 1 << 23]))
         for seed in rng.sample(SEEDS, len(SEEDS)):
             node.ask(*generated(rng.choice([seed, rng.getrandbits(30)]), steps))
@@ -92,7 +92,7 @@ def test_scripts_do_the_same_after_any_history_in_any_process() -> None:
 
 def test_a_stopped_script_leaves_nothing_behind(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
-    node.store.level = rules.ISOLATED_SCRIPTS
+    renew_engines(monkeypatch)
+    node.store.agree(node.store.agreement._replace(level=rules.ISOLATED_SCRIPTS))
     assert "ended after" in str(node.ask("eval", "while true do end", "0"))
     assert node.run("eval", "return cjson.encode(_G['cmsg' .. 'pack'].unpack('a'))", "0") == "97"

@@ -6,10 +6,11 @@ import random
 
 import pytest
 
-from pyraft_fast._commands.data import scripts
 from pyraft_fast._commands.lua import engine
+from pyraft_fast._legacy.commands import scripts as old_scripts
 from pyraft_fast._limits import MIB
 from pyraft_fast.errors import CommandError, ReplyError
+from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode
 
 STEPS = 500_000
@@ -43,13 +44,13 @@ coroutine.wrap(function() table.sort(t) end)()
 @pytest.fixture(autouse=True)
 def few_steps(monkeypatch) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", STEPS)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
 
 
 @pytest.fixture(params=[3, 5])
 def node(request) -> FakeNode:
     made = FakeNode()
-    made.store.level = request.param
+    made.store.agree(made.store.agreement._replace(level=request.param))
     members = [f"m{n}" for n in range(2000)]
     made.run("rpush", "list", *members)
     made.run("sadd", "set", *members)
@@ -59,7 +60,7 @@ def node(request) -> FakeNode:
 
 def restarted(node: FakeNode) -> FakeNode:
     other = FakeNode()
-    other.store.level = node.store.level
+    other.store.agree(other.store.agreement._replace(level=node.store.level))
     for item in node.store.dump_items():
         other.store.load_item(*item)
     return other
@@ -79,20 +80,20 @@ def test_slow_work_ends_a_loop_early_and_alike(node: FakeNode, body: str, monkey
     other = restarted(node)
     idle, slow = rounds(node, ""), rounds(node, body)
     assert slow * 10 < idle
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
     assert rounds(other, body) == slow
 
 
 def test_a_script_that_starts_over_for_memory_pays_the_same(node: FakeNode, monkeypatch) -> None:
     body = "redis.call('lpos', 'list', 'missing') t[#t + 1] = s:sub(#t)"
     wanted = rounds(node, body)
-    monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    monkeypatch.setattr(old_scripts, "SHARED_BYTES_MAX", 2 * MIB)
+    renew_engines(monkeypatch)
     assert rounds(node, body) == wanted > 20
 
 
 def test_level_2_counts_steps_as_release_0_2_does(node: FakeNode) -> None:
-    node.store.level = 2
+    node.store.agree(node.store.agreement._replace(level=2))
     body = "redis.pcall('get', 'list') "
     body += "cjson.decode(cjson.encode({1.5, {a = redis.error_reply('A b')}}))"
     assert rounds(node, body, "") == 575  # measured with that release
@@ -112,8 +113,9 @@ def test_the_limit_cannot_be_caught(node: FakeNode, body: str) -> None:
 
 
 def test_a_coroutine_cannot_hide_that_memory_ran_out(node: FakeNode, monkeypatch) -> None:
-    monkeypatch.setattr(engine, "SHARED_BYTES_MAX", MIB)
+    monkeypatch.setattr(old_scripts, "SHARED_BYTES_MAX", MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(old_scripts, "SCRIPT_MEMORY_BYTES_MAX", 2 * MIB)
     resumed = "t[n] = coroutine.create(function(...) coroutine.yield() end)"
     for body in (
         "pcall(coroutine.wrap(function() t[n] = {unpack(t, 1, 5000)} end))",

@@ -17,6 +17,7 @@ from pyraft_fast._commands.lua import engine
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
+from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.redis_versions import node_like
 
@@ -212,7 +213,7 @@ class Wire:
 
 @pytest.fixture(params=[1, 5])
 def any_level(node: FakeNode, request) -> None:
-    node.store.level = request.param
+    node.store.agree(node.store.agreement._replace(level=request.param))
 
 
 @pytest.fixture
@@ -226,7 +227,7 @@ def wire(redis_client):
 
 @pytest.mark.parametrize("level", [2, 3, 5])
 def test_scripts_answer_as_those_of_redis(node: FakeNode, wire: Wire, level: int) -> None:
-    node.store.level = level
+    node.store.agree(node.store.agreement._replace(level=level))
     differing = []
     for script in SCRIPTS:
         words = ["eval", script, "2", "k1", "k2", "v1", "v2"]
@@ -284,7 +285,7 @@ def test_the_oldest_scripts_make_room(node: FakeNode, monkeypatch) -> None:
 def test_a_script_that_does_not_end_is_ended(node: FakeNode, monkeypatch) -> None:
     """The script cannot catch this with pcall, and its earlier writes make no difference."""
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
     endless = "function() while true do end end"
     for call in (f"pcall({endless})", f"xpcall({endless}, function() return 'mine' end)"):
         script = f"redis.call('incr', 'n') while true do {call} end"
@@ -302,7 +303,7 @@ def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypa
     """
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
     large = """
         local before, drawn = redis.call('incr', KEYS[1]), math.random(1000000)
         local kept = {}
@@ -342,7 +343,7 @@ def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -
 def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
     large = f"return #'{'x' * MIB}'"
     assert node.run("eval", large, "0") == MIB
     assert node.run("script", "load", f"{large} + 1")
@@ -408,7 +409,7 @@ def test_nothing_leads_out_of_a_script(node: FakeNode, script: str) -> None:
 def test_a_shared_interpreter_refuses_what_could_differ(node: FakeNode, script: str) -> None:
     with pytest.raises(ReplyError):
         node.run("eval", script, "0")
-    node.store.level = 5
+    node.store.agree(node.store.agreement._replace(level=5))
     node.run("eval", script, "0")
 
 
@@ -483,7 +484,7 @@ string.format('%d', 'x')
 @pytest.mark.parametrize("client", [2, 3])
 @pytest.mark.parametrize("inside", [2, 3])
 def test_values_convert_as_in_redis(node, wire: Wire, client: int, inside: int, level: int) -> None:
-    node.store.level = level
+    node.store.agree(node.store.agreement._replace(level=level))
     wire.ask("hello", str(client))
     mine, theirs = {}, {}
     for script in LEVEL_3:
@@ -495,14 +496,14 @@ def test_values_convert_as_in_redis(node, wire: Wire, client: int, inside: int, 
 
 @pytest.mark.parametrize("level", [3, 5])
 def test_json_settings_end_with_the_script(node: FakeNode, level: int) -> None:
-    node.store.level = level
+    node.store.agree(node.store.agreement._replace(level=level))
     script = "return cjson.encode(1.125)"
     assert node.run("eval", f"cjson.encode_number_precision(2) {script}", "0") == "1.1"
     assert node.run("eval", script, "0") == "1.125"
 
 
 def test_a_script_can_ask_what_its_user_may_do(node: FakeNode) -> None:
-    node.store.level = 3
+    node.store.agree(node.store.agreement._replace(level=3))
     node.run("acl", "setuser", "u", "+eval", "+get", "~a*")
     ask = ["raft.as", "u", "eval", "return redis.acl_check_cmd(unpack(ARGV))", "0"]
     assert [node.run(*ask, *line.split()) for line in ("get a", "get b", "del a")] == [

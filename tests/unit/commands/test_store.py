@@ -337,7 +337,7 @@ def test_keys_that_expire_together_are_removed_a_few_at_a_time(
     monkeypatch: pytest.MonkeyPatch, level: int
 ) -> None:
     """The order must not depend on when the deadlines were set, which snapshots do not record."""
-    monkeypatch.setattr("pyraft_fast._commands.state.store.DUE_MAX", 7)
+    monkeypatch.setattr("pyraft_fast._commands.state.behaviour.Behaviour.due_max", 7)
     rng = random.Random(5)
     deadlines = {f"k{number}": rng.choice([100, 150, 200, 300]) for number in range(200)}
     stores = []
@@ -367,7 +367,7 @@ def test_keys_that_expire_together_are_removed_a_few_at_a_time(
 def test_a_program_finds_no_due_keys_that_came_from_another_database(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("pyraft_fast._commands.state.store.DUE_MAX", 1)
+    monkeypatch.setattr("pyraft_fast._commands.state.behaviour.Behaviour.due_max", 1)
     store = Store()
     store.agree(Agreement(2))
     other = store.databases.enter(1)

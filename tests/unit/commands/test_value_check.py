@@ -341,7 +341,7 @@ def test_no_command_is_to_blame_for_what_older_nodes_let_in() -> None:
 
 def test_nodes_of_the_release_before_do_as_they_did() -> None:
     node = Node()
-    node.store.level = 1
+    node.store.agree(node.store.agreement._replace(level=1))
     shared: list[int] = []
     run(node, put, "k", DAY)
     run(node, put, "a", shared)

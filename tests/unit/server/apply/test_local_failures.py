@@ -21,7 +21,7 @@ from tests.unit.commands.random_data_commands import FAMILIES as MORE
 from tests.unit.commands.fake_node import FakeNode
 
 node, dealer, used = FakeNode(), Dealer(1), []
-node.store.level = 4
+node.store.level = 5
 families = [*FAMILIES, *MORE]
 commands = [[*map(str, family(dealer))] for family in families for _ in range(300)]
 sys.addaudithook(lambda event, given: event in ("open", "import") and used.append(given[0]))

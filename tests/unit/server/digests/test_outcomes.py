@@ -105,7 +105,7 @@ SCRIPT = "EVAL \"return redis.call('hset', 'h', 'f', math.random(1e9))\" 0"
 @pytest.fixture(autouse=True)
 def setting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(OUTSIDE, "fee", 1)
-    monkeypatch.setattr(scripts.ScriptRun, "draw", lambda self: fee())  # another processor
+    monkeypatch.setattr(ScriptRun, "draw", lambda self: fee())  # another processor
 
 
 @contextlib.contextmanager

@@ -104,7 +104,7 @@ def test_replies_inside_a_handler_are_copies_except_among_older_nodes(
     with running(tmp_path) as node:
         node.worker.handler.update(HANDLERS, do=[do, "we", 0, 0])
         ask(node, "put", "tags", ["a"])
-        node.store.level = level
+        node.store.agree(node.store.agreement._replace(level=level))
         ask(node, "do")
         assert node.data["tags"] == stored
 

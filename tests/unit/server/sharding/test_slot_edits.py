@@ -5,7 +5,6 @@ from random import Random
 import pytest
 
 from pyraft_fast._commands.spec import SPECS
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.codes import STREAM, freeze
 from pyraft_fast._commands.state.stream_codes import shift_times
@@ -40,7 +39,7 @@ COPIED = ["del H", "rename L L", "pexpire S 3", "sunionstore S S S", "copy Z Z r
 @pytest.fixture
 def groups(moving, monkeypatch):
     for group in moving:
-        group.store.agree(Agreement(rules.SLOT_EDITS))
+        group.store.agree(Agreement(5))
     moving[0].router.touched = edits.EditRecorder()
     moving[0].store.data.pack(-1)  # these values stand for large ones, which are never packed
     monkeypatch.setattr(chunks, "WHOLE_ITEMS_MAX", 50)
@@ -174,7 +173,6 @@ hpexpireat H 4000000000000 fields 1 @|hpexpire H 5# GT fields 1 @|pexpire H 9000
 def test_a_hash_with_lifetimes_is_copied_once_and_arrives_as_it_is(groups, monkeypatch, seed):
     (source, target), rng = groups, Random(seed)
     monkeypatch.setattr(chunks, "CHUNK_ITEMS", (3, 1000)[seed % 2])
-    source.router.touched.sends_fields = True
     fill(source)
     source.run("hpexpire {a}H0 100 fields 120 " + " ".join(f"m{at}" for at in range(120)))
     source.run("hset {a}H0 lasting 1")
@@ -196,7 +194,6 @@ def test_a_hash_with_lifetimes_is_copied_once_and_arrives_as_it_is(groups, monke
 
 def test_a_hash_returns_after_all_fields_of_its_copy_have_expired(groups):
     source, target = groups
-    source.router.touched.sends_fields = True
     source.run("hsetex {a}h px 10 fields 60 " + " ".join(f"m{at} 1" for at in range(60)))
     while send(source, target):
         pass

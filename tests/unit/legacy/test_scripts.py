@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.data import scripts
 from pyraft_fast._commands.lua import engine
 from pyraft_fast._commands.state.agreement import Agreement
+from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, shown
 
 
@@ -56,7 +56,7 @@ def test_only_level_4_decodes_lax_json() -> None:
 )
 def test_script_ends_at_the_same_step(monkeypatch: Any, body: str, turns: str) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 300_000)
-    monkeypatch.setattr(scripts, "ENGINE", engine.LuaEngine())
+    renew_engines(monkeypatch)
     node = at_level(3)
     node.ask("eval", f"while true do redis.call('incr','n') {body} end", "0")
     assert node.ask("get", "n") == turns

@@ -1,0 +1,214 @@
+"""`redis.call`: which commands a script may call, and what they cost."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, Final
+
+from pyraft_fast._commands.acl.run_as import may_call
+from pyraft_fast._commands.acl.user import User
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.data import pubsub
+from pyraft_fast._commands.data.data_commands import MODULES
+from pyraft_fast._commands.gate import signature_of
+from pyraft_fast._commands.lua.caller import READER, UNKNOWN, WRITER, ScriptCaller
+from pyraft_fast._commands.lua.costs import COMMAND_STEPS_MAX, GROUP_STEPS, each_argument, size_of
+from pyraft_fast._commands.lua.engine import ReplyJournal
+from pyraft_fast._commands.lua.repeatable import ScriptScans, check_object, memory_usage
+from pyraft_fast._commands.spec import READ, CommandSpec, level_of
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.databases import run_apart, select
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.syntax import ANY
+from pyraft_fast._commands.words import (
+    Handler,
+    Words,
+)
+from pyraft_fast._compiled import mypyc_attr
+from pyraft_fast.errors import CommandError
+from pyraft_fast.protocol.replies import Status
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class ScriptRun(ReplyJournal):
+    """Runs the commands of one script, for `redis.call`."""
+
+    def __init__(self, context: Context, may_write: bool, user: User | None) -> None:
+        super().__init__(context.store.level)
+        self._own = self._context = context  # SELECT changes `_node`
+        self._store = context.store
+        self._may_write = may_write
+        self.is_logged = may_write  # its outcome is compared, and it can be suspended
+        self._user = user  # None if unrestricted
+        self._gate: Any = self._store.databases.gate
+        self._caller: Any = WRITER if may_write else READER
+        if user is not None:
+            self._caller = ScriptCaller(may_write, (self._store.databases.users, user, self.level))
+        self._has_subscribers: bool = self._store.changes.has_subscribers
+        router: Any = self._gate.router
+        self._is_moving: bool = router is not None and router.touched is not None
+        self._scans: dict[int | str, ScriptScans] = {}  # by database
+
+    def _is_too_new(self, name: str) -> bool:
+        """Whether nodes of this level may not know a command."""
+        return level_of(name.lower()) > self.level
+
+    def _admit(self, words: list[str]) -> ScriptRow:
+        """Look up a command. Raises RaftException unless this script may run it."""
+        row = ROWS.get(words[0]) or ROWS.get(words[0].lower())
+        if row is None or row.level > self._store.level:
+            if self._is_too_new(words[0]):
+                raise CommandError(UNKNOWN)
+            raise self._gate.admit(self._caller, None, words)
+        self._check_permission(row, words)
+        if self._may_write:
+            self._check_repeatable(row, words)
+        return row
+
+    def _check_permission(self, row: ScriptRow, words: list[str]) -> None:
+        verdict = self._gate.admit(self._caller, row.signature, words)
+        if verdict is not None:
+            raise verdict
+
+    def _check_repeatable(self, row: ScriptRow, words: list[str]) -> None:
+        if row.name == "object":
+            check_object(words)
+
+    def call(self, words: list[str]) -> object:
+        """Run a command and note its cost in `steps`. Raises RaftException."""
+        row = self._admit(words)
+        self.steps = row.steps
+        if row.pads:
+            before = size_of(self._context, words[1])
+            reply = self._run(row, words)
+            self._charge(size_of(self._context, words[1]) - before)
+            return reply
+        if row.price is None:
+            return self._run(row, words)
+        try:
+            reply = self._run(row, words)
+        except CommandError:
+            self._charge(row.price(self._context, words, None))
+            raise
+        self._charge(row.price(self._context, words, reply))
+        return reply
+
+    def _charge(self, steps: int) -> None:
+        self.steps += min(steps, COMMAND_STEPS_MAX)
+
+    def _scan(self, context: Context, words: Words) -> object:
+        scans = self._scans.setdefault(self._store.number, ScriptScans(self._store))
+        reply = scans.run(ROWS[words[0].lower()].function, context, words)
+        self._charge(scans.steps)
+        return reply
+
+    def _run(self, row: ScriptRow, words: list[str]) -> object:
+        if row.is_outcome:
+            self._store.outcome.add(words)
+        if row.selects:
+            self._context = select(self._context, words[1])
+            self._store = self._context.store
+        function = row.function
+        if row.pages and self._may_write:
+            function = self._scan
+        if self._has_subscribers:
+            function = self._store.changes.with_events(row.spec, function)
+        if self._is_moving and row.signature.write:
+            function = functools.partial(self._gate.router.run_write, row.name, function)
+        if self._context is not self._own and self._may_write:
+            reply = run_apart(self._context, function, words)
+        else:
+            reply = function(self._context, words)
+        return reply.at_once if isinstance(reply, Wait) else reply
+
+    def may_call(self, words: list[str]) -> bool:
+        """See `ReplyJournal`."""
+        if self._is_too_new(words[0]):
+            raise ValueError("Invalid command passed to redis.acl_check_cmd()")
+        return may_call(self._user, words)
+
+    def end(self) -> None:
+        """Release the cursors. The interpreter holds on to this run until the next script."""
+        self._scans.clear()
+
+    def draw(self) -> int:
+        """See `ReplyJournal`.
+
+        Reads use the node's generator too, since no state depends on them.
+        """
+        return int(self._context.random.getrandbits(48))
+
+
+def _do_ping(context: Context, words: Words) -> object:
+    return words[1] if len(words) > 1 else Status("PONG")
+
+
+def _do_time(context: Context, words: Words) -> list[str]:
+    seconds, ms = divmod(context.store.wall_ms, 1000)
+    return [str(seconds), str(ms * 1000)]
+
+
+def _publish(handler: Handler) -> Handler:
+    """Make PUBLISH return 0 in scripts, since subscriber counts differ from node to node."""
+
+    def publish(context: Context, words: Words) -> int:
+        handler(context, words)
+        return 0
+
+    return publish
+
+
+def _at_once(spec: CommandSpec, blocks: Callable[[Words], bool]) -> CommandSpec:
+    """The same command, but it refuses its BLOCK option at older levels."""
+
+    def run(context: Context, words: Words) -> object:
+        if blocks(words) and not context.store.allows(rules.SCRIPTED_WAITS):
+            raise CommandError(f"{words[0]} command is not allowed with BLOCK option from scripts")
+        return spec.function(context, words)
+
+    return replace(spec, function=run)
+
+
+def _callable() -> list[CommandSpec]:
+    """The commands that scripts may call. Some differ from those of clients."""
+    data = [spec for module in MODULES for spec in module.COMMANDS.values()]
+    return [
+        *(spec for spec in data if not spec.is_blocking),
+        *(
+            replace(spec, level=rules.SCRIPTED_WAITS)
+            for spec in data
+            if spec.is_blocking and spec.waits_if is None
+        ),
+        *(_at_once(spec, spec.waits_if) for spec in data if spec.waits_if is not None),
+        CommandSpec("ping", _do_ping, READ, 0, 1),
+        CommandSpec("echo", lambda _, words: words[1], READ, 1, 1),
+        CommandSpec("memory", memory_usage, READ, 1, level=3),
+        CommandSpec("time", _do_time, READ),
+        CommandSpec("select", lambda _, words: Status("OK"), READ, 1, 1),  # see `ScriptRun`
+        *(
+            replace(spec, function=_publish(spec.function))
+            for spec in pubsub.COMMANDS.values()
+            if spec.logged
+        ),
+    ]
+
+
+class ScriptRow:
+    """The fields of a spec that every `redis.call` reads, in a form that mypyc compiles."""
+
+    def __init__(self, spec: CommandSpec) -> None:
+        self.spec, self.name, self.level = spec, spec.name, spec.level
+        self.function: Handler = spec.function
+        # A script can store an error's text, so those of DBSIZE and RANDOMKEY must not change.
+        self.signature: Any = signature_of(spec if spec.most else replace(spec, most=ANY))
+        self.steps = GROUP_STEPS.get(spec.group, 0)
+        self.price = each_argument(spec.argument_steps) if spec.argument_steps else spec.price
+        self.pads, self.pages = spec.pads, spec.pages
+        self.selects = spec.name == "select"
+        self.is_outcome = self.selects or spec.logged  # it decides what the script changes
+
+
+ROWS: Final = {spec.name: ScriptRow(spec) for spec in _callable()}
+ROWS.update({name.upper(): row for name, row in ROWS.items()})  # as most scripts write them

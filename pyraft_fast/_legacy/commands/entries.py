@@ -1,0 +1,62 @@
+"""Commands that came into the log before their level did, because its agreement lost a race."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, NoReturn
+
+from pyraft_fast._commands.acl.entries import do_change
+from pyraft_fast._commands.acl.run_as import AS, do_as, run_as
+from pyraft_fast._commands.admin.shared_settings import do_share
+from pyraft_fast._commands.data.once import WRAPPED_AT, do_end, do_once
+from pyraft_fast._commands.data.watch_entries import do_watch
+from pyraft_fast._commands.spec import CommandSpec
+from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.repairs import do_repair
+from pyraft_fast._commands.state.store import Context
+from pyraft_fast._commands.upgrades import early_pin
+from pyraft_fast._commands.words import Handler, Words
+from pyraft_fast._legacy import rules
+from pyraft_fast.errors import TryAgain
+
+GROUP_ENTRY: Final = "groups"
+FIRST_LEVELS: Final[list[tuple[Any, int]]] = [
+    *((handler, rules.AGREEMENTS) for handler in (do_change, do_watch, do_once, do_end)),
+    (do_share, rules.SHARED_SETTINGS),
+    (do_repair, rules.REPAIRS),
+]
+
+
+def as_replayed(spec: CommandSpec, level: int) -> CommandSpec:
+    """The spec of a logged command at a level."""
+    function = spec.function
+    if any(function is handler and level < first for handler, first in FIRST_LEVELS):
+        return replace(spec, function=_refuse)
+    if function is do_once and level < rules.MACHINE_CATALOG:
+        return replace(spec, function=_once_without_pins)
+    if function is do_as and level < rules.CARRIED_RULES:
+        return replace(spec, function=_as_known_user)
+    if spec.name == GROUP_ENTRY and spec.is_built_in and level < rules.GROUP_END:
+        return replace(spec, function=partial(_group_entry, function))
+    return spec
+
+
+def _refuse(context: Context, words: Words) -> NoReturn:
+    raise TryAgain("this came into the log before all nodes knew it; try again")
+
+
+def _once_without_pins(context: Context, words: Words) -> object:
+    name = str(words[WRAPPED_AT]).lower()
+    if unpinned(name) != name:
+        raise early_pin(context.store.agreement, name)
+    return do_once(context, words)
+
+
+def _as_known_user(context: Context, words: Words) -> object:
+    return run_as(context, words, AS, context.store.databases.users.find(str(words[1])))
+
+
+def _group_entry(function: Handler, context: Context, words: Words) -> object:
+    is_early = context.store.level < rules.GROUPS or words[1] == "end"
+    return (_refuse if is_early else function)(context, words)

@@ -1,0 +1,12 @@
+"""Fresh Lua engines, for tests that change a limit."""
+
+from typing import Any
+
+from pyraft_fast._commands.data import scripts
+from pyraft_fast._commands.lua.engine import LuaEngine
+from pyraft_fast._legacy.commands.scripts import OLD_ENGINES, SharedEngine
+
+
+def renew_engines(patch: Any) -> None:
+    patch.setattr(scripts, "ENGINE", LuaEngine())
+    patch.setattr(scripts, "OLD_ENGINES", {level: SharedEngine(level) for level in OLD_ENGINES})
