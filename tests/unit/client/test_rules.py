@@ -178,6 +178,186 @@ def test_a_farewell_names_all_sessions() -> None:
     assert {name for end in ends for name in end[2:]} == names and len(names) == 1001
     assert cluster.farewell() == []
 
+""A client's requests, choice of node and handling of replies. No connection is involved."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyraft_fast._config.address import Address
+from pyraft_fast._native._resp import Parser
+from pyraft_fast.client import _rules as rules
+from pyraft_fast.client._rules import READ, ClusterState, CommandKind, Operation
+from pyraft_fast.errors import (
+    ClusterDown,
+    CommandError,
+    ConfigError,
+    Forgotten,
+    ReplyError,
+    TooLate,
+    TryAgain,
+    Uncertain,
+)
+from tests.support.sources import imports
+
+ONE, TWO, THREE = (Address("127.0.0.1", 5000 + 10 * at) for at in (1, 2, 3))
+WRITE = CommandKind(is_write=True)
+WAITS = CommandKind(is_write=True, waits=True)
+SLOTS = [[0, 16383, ["127.0.0.1", 5020, "b", []], ["127.0.0.1", 5030, "c", []], ["", 0, "d", []]]]
+
+
+def greeted(now: float = 100.0, clock_ms: int = 7_000_000, **options: Any) -> ClusterState:
+    """A client that was given one address, and has learned of all three members."""
+    cluster = ClusterState(str(ONE), **options)
+    cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK"], now, now)
+    return cluster
+
+
+def words(frame: bytes) -> list[str]:
+    parser = Parser()
+    parser.feed(frame)
+    (found,) = parser.take()
+    return found
+
+
+def test_the_rules_know_no_io_and_no_clock() -> None:
+    for module in ("rules", "failures", "typed"):
+        path = Path(rules.__file__).with_name(f"_{module}.py")
+        found = {name.partition(".")[0] for name, _ in imports(path)}
+        assert found.isdisjoint({"asyncio", "os", "select", "socket", "threading", "time"})
+
+
+def test_a_client_learns_the_others_and_goes_around() -> None:
+    cluster = greeted()
+    assert cluster.members == [ONE, TWO, THREE]
+    for member in (TWO, THREE, ONE):
+        cluster.leave(cluster.current)
+        assert cluster.current == member
+    cluster.leave(TWO)
+    assert cluster.current == ONE, "somebody else has left it already"
+    with pytest.raises(ConfigError, match="at least one member"):
+        ClusterState([])
+
+
+def test_a_write_keeps_its_number_and_its_time() -> None:
+    cluster = greeted()
+    operation = Operation(cluster, ("INCR", "n"), WRITE, 110.0, 20.0)
+    frame = words(operation.frame(110.0))
+    assert frame[0] == "RAFT.ONCE" and frame[4:] == ["INCR", "n"]
+    assert int(frame[3]) - (7_000_000 + 10_000 + 15_000) in range(3), "three quarters of its time"
+    assert operation.lost(OSError(), ONE, 112.0) == 0
+    assert words(operation.frame(112.0)) == frame
+    assert operation.took(1, TWO, 112.5) is None and operation.answer == 1
+    operation.end()
+    after = words(Operation(cluster, ("INCR", "n"), WRITE, 113.0, 20.0).frame(113.0))
+    assert after[1] == frame[1] and int(after[2]) == int(frame[2]) + 1
+    beside = words(Operation(cluster, ("INCR", "n"), WRITE, 113.0, 20.0).frame(113.0))
+    assert beside[1] != frame[1] and beside[2] == "1"
+    assert words(Operation(cluster, ("GET", "n"), READ, 113.0, 20.0).frame(113.0)) == ["GET", "n"]
+
+
+def test_a_blocked_call_gets_a_new_deadline_and_keeps_its_number() -> None:
+    operation = Operation(greeted(), ("BLPOP", "q", 0), WAITS, 100.0, 20.0)
+    first = words(operation.frame(100.0))
+    operation.goes_on(500.0)
+    operation.lost(OSError(), ONE, 501.0)
+    again = words(operation.frame(501.0))
+    assert (again[1], again[2]) == (first[1], first[2]) and int(again[3]) - int(first[3]) > 390_000
+    assert operation.took(ReplyError("TOOLATE by a day"), TWO, 502.0) == 0
+
+
+def test_pauses_grow_when_all_members_have_failed() -> None:
+    cluster = greeted()
+    operation = Operation(cluster, ("INCR", "n"), WRITE, 0.0, 1e9)
+    down = ReplyError("CLUSTERDOWN no leader")
+    pauses = [operation.took(down, cluster.current, 0.0) or 0.0 for _ in range(20)]
+    assert pauses[:2] == [0, 0]
+    for at, pause in enumerate(pauses[2:]):
+        longest = min(rules.PAUSE_SECONDS_MAX, rules.PAUSE_SECONDS * 2**at)
+        assert longest / 2 <= pause <= longest
+
+
+@pytest.mark.parametrize(
+    ("kind", "failures", "wanted", "text"),
+    [
+        (WRITE, ["TRYAGAIN full"], TryAgain, r"^INCR did not happen: no member .*:5010: full\)$"),
+        (WRITE, ["CLUSTERDOWN x"], ClusterDown, "did not happen"),
+        (WRITE, [ConnectionRefusedError("refused")], ClusterDown, "did not happen.*refused"),
+        (WRITE, ["UNCERTAIN x", "TRYAGAIN full"], Uncertain, "may have happened, but it will not"),
+        (READ, ["UNCERTAIN x"], ClusterDown, "no member"),
+        (CommandKind(), ["UNCERTAIN x"], Uncertain, r"may have happened \("),
+    ],
+)
+def test_the_error_at_the_deadline_follows_from_the_failures_before_it(
+    kind: CommandKind, failures: list[Any], wanted: type[Exception], text: str
+) -> None:
+    operation = Operation(greeted(), ("INCR", "n"), kind, 0.0, 10.0)
+    *first, last = failures
+    for failure in first:
+        operation.took(ReplyError(failure), ONE, 1.0)
+    with pytest.raises(wanted, match=text) as caught:
+        if isinstance(last, str):
+            operation.took(ReplyError(last), ONE, 10.0)
+        else:
+            operation.refused(last, ONE, 10.0)
+    assert type(caught.value) is wanted
+
+
+def test_an_error_that_no_retry_can_fix_is_raised_at_once() -> None:
+    for text, wanted in {
+        "ERR syntax": CommandError,
+        "TOOLATE x": TooLate,
+        "FORGOTTEN x": Forgotten,
+        "MINE x": ReplyError,
+    }.items():
+        operation = Operation(greeted(), ("INCR", "n"), WRITE, 0.0, 10.0)
+        with pytest.raises(wanted):
+            operation.took(ReplyError(text), ONE, 1.0)
+
+
+def test_nodes_that_are_too_old_are_left() -> None:
+    cluster = ClusterState(str(ONE))
+    old = ReplyError("ERR unknown command 'RAFT.CLOCK'")
+    with pytest.raises(TryAgain, match="too old"):
+        cluster.greeted([{}, "OK", old, "OK", SLOTS, "OK", "OK"], 0.0, 0.0)
+    assert cluster.members == [ONE]
+
+
+def test_a_user_who_may_not_ask_for_the_others_has_those_that_were_given() -> None:
+    cluster = ClusterState([str(ONE), str(TWO)])
+    cluster.greeted(
+        [{}, "OK", 7, "OK", ReplyError("NOPERM this user has no"), "OK", "OK"], 0.0, 0.0
+    )
+    assert cluster.members == [ONE, TWO]
+
+
+def test_the_most_precise_clock_sample_counts_until_another_contradicts_it() -> None:
+    cluster = ClusterState(str(ONE))
+    looks = [(1000, 0.0, 3.0, 1000), (5000, 4.0, 4.1, 5000), (9000, 8.0, 9.0, 9000),
+             (90_000, 10.0, 12.0, 90_000)]  # fmt: skip
+    for clock_ms, sent, received, wanted_ms in looks:
+        cluster.greeted([{}, "OK", clock_ms, "OK", SLOTS, "OK", "OK"], sent, received)
+        assert cluster.clock_ms(sent) == wanted_ms + 1
+    cluster.greeted([{}, "OK", 93_500, "OK", SLOTS, "OK", "OK"], 13.0, 14.0)
+    assert cluster.clock_ms(13.0) == 93_501, "it took less time"
+    cluster.greeted([{}, "OK", 96_000, "OK", SLOTS, "OK", "OK"], 15.0, 17.0)
+    assert cluster.clock_ms(15.0) == 95_501, "what is known fits, and is better"
+
+
+def test_a_farewell_names_all_sessions() -> None:
+    cluster = greeted()
+    operations = [Operation(cluster, ("INCR", "n"), WRITE, 100.0, 20.0) for _ in range(1001)]
+    names = {words(operation.frame(100.0))[1] for operation in operations}
+    for operation in operations:
+        operation.end()
+    ends = [words(frame) for frame in cluster.farewell()]
+    assert [end[0] for end in ends] == ["RAFT.END"] * 2
+    assert {name for end in ends for name in end[2:]} == names and len(names) == 1001
+    assert cluster.farewell() == []
+
 
 def test_a_call_names_its_version_unless_the_member_is_too_old_for_that() -> None:
     cluster, kind = greeted(), CommandKind(is_write=True, pinned="prices.add@2")

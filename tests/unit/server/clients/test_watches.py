@@ -13,10 +13,12 @@ import pytest
 import redis
 
 from pyraft_fast._commands.data.watch_entries import do_watch
+from pyraft_fast._commands.spec import CommandSpec
 from pyraft_fast._commands.state import rules, watches
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.watches import EXEC
+from pyraft_fast._legacy.commands.entries import as_replayed
 from pyraft_fast._limits import WATCH_BYTES_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast._server.clients.watches import ClientWatches
@@ -302,6 +304,7 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     """A new leader may accept it before the entry that raises the level."""
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
-        do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True])
+        early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1)
+        early.function(node, [watches.WATCH, [1, 1, 1], ["key"], True])
     node.store.agree(Agreement(level=rules.WATCHES))
     assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"

@@ -16,6 +16,7 @@ import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import scripts, strings
+from pyraft_fast._commands.data.script_run import ScriptRun
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.judge import DigestReport

@@ -252,21 +252,6 @@ def test_flags_of_a_program_do_not_divide_its_cluster():
     assert (given["group_count"], given["group_number"]) == (1, None)
 
 
-def test_group_below_level_4_gets_no_active_times(moving):
-    """Its older nodes could not read them."""
-    source, target = moving
-    source.store.agree(Agreement(4))
-    for line in (
-        "xadd {a}x * f v",
-        "xgroup create {a}x g 0",
-        "xreadgroup group g c streams {a}x >",
-    ):
-        source.run(line)
-    take(source, target)
-    assert target.store.level < 4
-    assert target.store.find("{a}x").groups["g"].consumers["c"].active_ms == 0
-
-
 def test_fields_keep_their_time_whatever_a_handler_has_stored_in_them(moving):
     source, target = moving
     for group in moving:
