@@ -13,6 +13,7 @@ from pyraft_fast._rdb.payload import (
     VERSIONS,
     dump_libraries,
     dump_value,
+    is_newer,
     restore_libraries,
     restore_value,
     version_of,
@@ -102,11 +103,11 @@ class ImportTarget:
         self._put_in_pieces(database, key, end_ms, value)
 
     def put_payload(self, database: int, key: str, end_ms: int, payload: bytes) -> None:
-        """Like `put`, for a reply of DUMP."""
+        """Like `put`, for a reply of DUMP. Newer formats are converted for older nodes."""
         is_string = payload[0] == FORMS[STRING]
         if version_of(payload) not in VERSIONS:
             self.refuse(database, key, f"RDB version {version_of(payload)} is not supported")
-        elif is_string or len(payload) <= SMALL_BYTES:
+        elif (is_string or len(payload) <= SMALL_BYTES) and not is_newer(payload):
             self._restore(database, key, end_ms, payload, 1 if is_string else len(payload) // 2)
         else:
             try:
