@@ -14,6 +14,7 @@ import pytest
 
 from pyraft_fast._commands.data import scripts
 from pyraft_fast._commands.lua import engine
+from pyraft_fast._legacy.commands import scripts as old_scripts
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import CommandError, NoScript, ReplyError
@@ -301,8 +302,9 @@ def test_memory_ends_a_script_alike_whatever_ran_before(node: FakeNode, monkeypa
 
     Its commands still run only once.
     """
-    monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(old_scripts, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
+    monkeypatch.setattr(old_scripts, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
     renew_engines(monkeypatch)
     large = """
         local before, drawn = redis.call('incr', KEYS[1]), math.random(1000000)
@@ -341,8 +343,9 @@ def test_no_script_ends_its_process(node: FakeNode, script: str, trouble: str) -
 
 @pytest.mark.usefixtures("any_level")
 def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatch) -> None:
-    monkeypatch.setattr(engine, "SHARED_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(old_scripts, "SHARED_BYTES_MAX", 2 * MIB)
     monkeypatch.setattr(engine, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
+    monkeypatch.setattr(old_scripts, "SCRIPT_MEMORY_BYTES_MAX", 8 * MIB)
     renew_engines(monkeypatch)
     large = f"return #'{'x' * MIB}'"
     assert node.run("eval", large, "0") == MIB

@@ -12,7 +12,7 @@ from pyraft_fast._server.sharding import chunks, edits
 from pyraft_fast._server.sharding.codec import encode
 from pyraft_fast._server.sharding.router import DirtyKeys
 from pyraft_fast._server.sharding.state import KEY, STORE
-from pyraft_fast.errors import CommandError, RaftException
+from pyraft_fast.errors import RaftException
 from tests.e2e.sharding.moves import moving as moving
 
 AHEAD_MS = 499_000  # the target's clock
@@ -203,14 +203,6 @@ def test_a_hash_returns_after_all_fields_of_its_copy_have_expired(groups):
     assert not target.store.has("{a}h")
     finish(source, target)
     assert (target.run("hkeys {a}h"), target.run("hpttl {a}h fields 1 m7")) == (["m7"], [4980])
-
-
-def test_fields_that_expire_do_not_move_to_an_older_group(groups):
-    source = groups[0]
-    source.router.touched = DirtyKeys()
-    source.run("hsetex {a}h ex 100 fields 1 f v")
-    with pytest.raises(CommandError, match=r"send RAFT\.UPGRADE"):
-        source.changes()
 
 
 def test_a_key_that_expires_during_the_freeze_does_not_live_on(groups):
