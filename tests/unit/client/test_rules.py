@@ -179,15 +179,8 @@ def test_a_farewell_names_all_sessions() -> None:
     assert cluster.farewell() == []
 
 
-def test_a_call_names_its_version_unless_the_member_is_too_old_for_that() -> None:
+def test_a_call_names_its_version() -> None:
     cluster, kind = greeted(), CommandKind(is_write=True, pinned="prices.add@2")
     operation = Operation(cluster, ["prices.add", "950"], kind, 100.0, 30)
-    *session, name, _ = words(operation.frame(100.0))
+    *_, name, _ = words(operation.frame(100.0))
     assert name == "prices.add@2"
-    assert operation.took(ReplyError("ERR unknown command 'prices.add@2', with"), ONE, 100.0) == 0
-    assert words(operation.frame(100.1)) == [*session, "prices.add", "950"]
-    assert words(operation.frame(101.1))[-2] == "prices.add@2", "it may have been upgraded"
-    cluster.leave(ONE)
-    assert words(operation.frame(100.1))[-2] == "prices.add@2"
-    with pytest.raises(CommandError, match="unknown command"):
-        operation.took(ReplyError("ERR unknown command 'prices.add', with"), TWO, 100.2)

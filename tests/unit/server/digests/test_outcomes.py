@@ -17,6 +17,7 @@ import pytest
 
 from pyraft_fast import Machine, write
 from pyraft_fast._commands.data import scripts, strings
+from pyraft_fast._commands.data.script_run import ScriptRun
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL, SYSTEM_OFFSET, Agreement
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native import _entry
@@ -107,7 +108,7 @@ SCRIPT = "EVAL \"return redis.call('hset', 'h', 'f', math.random(1e9))\" 0"
 @pytest.fixture(autouse=True)
 def setting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(OUTSIDE, "fee", 1)
-    monkeypatch.setattr(scripts.ScriptRun, "draw", lambda self: fee())  # another processor
+    monkeypatch.setattr(ScriptRun, "draw", lambda self: fee())  # another processor
 
 
 @contextlib.contextmanager
