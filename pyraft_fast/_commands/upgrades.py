@@ -37,10 +37,6 @@ class MachineOffer(NamedTuple):
 NodeOffers: TypeAlias = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
 
 
-class NoPins(CommandError):
-    """The cluster cannot take pinned names yet; the plain name has the caller's meaning."""
-
-
 def early_pin(agreement: Agreement, called: str) -> RaftException:
     """The error for a pinned write below level 3, where older nodes would not run it."""
     name, _, wanted = called.partition("@")
@@ -49,7 +45,9 @@ def early_pin(agreement: Agreement, called: str) -> RaftException:
         return TryAgain(
             f"'{name}' of version {wanted} was not executed: the cluster has version {used.version}"
         )
-    return NoPins(f"unknown command '{called}': call '{name}' until the cluster's upgrade is final")
+    return CommandError(
+        f"unknown command '{called}': call '{name}' until the cluster's upgrade is final"
+    )
 
 
 class MigrationHost(Protocol):
@@ -61,9 +59,6 @@ class MigrationHost(Protocol):
 
     def machine_offers(self) -> Mapping[str, NodeOffers]:
         """The machines of each node that counts; none for a node that has not spoken yet."""
-
-    def is_known(self, level: int) -> bool:
-        """Whether all members, including absent ones, have reported at least this level."""
 
     def propose(self, words: list[object]) -> None:
         """Put a system entry into the log."""
@@ -127,10 +122,6 @@ class MachineVersions:
     def active_version(self, command: str) -> int:
         """The version in which a command of this program's machines runs now."""
         return 1
-
-    def is_built_in(self, command: str) -> bool:
-        """Whether a machine's command comes with this package."""
-        return False
 
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
         """Why the stored state keeps this node from running a command, if it does."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable, Generator
+from typing import Any, Final, TypeAlias
 
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast.errors import CommandError
@@ -10,8 +11,34 @@ from pyraft_fast.machines._state.tables import TooManyItems
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.conversion import SPARE
+from pyraft_fast.machines._versions.lineage import Lineage, Release
 from pyraft_fast.machines._versions.migration import Migration, swap
 from pyraft_fast.machines._versions.steps import MigrationSteps
+
+Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait
+CURSOR_ITEMS: Final = 256  # per entry
+POLL_SECONDS: Final = 0.005
+
+
+def finish_conversion(
+    lineage: Lineage, release: Release | None, is_shared: Callable[[Release], bool],
+    submit: Callable[..., Job],
+) -> Job | None:  # fmt: skip
+    """The leader's job for a conversion in progress, which must end before the level can rise.
+
+    None if there is no such conversion, or no `release` that all nodes share.
+    """
+
+    def convert(release: Release, name: str) -> Job:
+        while name in lineage.entry.converting and is_shared(release):
+            conversion = release.tables[name].conversion
+            if not conversion.prepare():
+                cursor = conversion.next_cursor(CURSOR_ITEMS)
+                yield from submit(release.step_name, "convert", name, cursor)
+            yield POLL_SECONDS
+
+    converting = lineage.entry.converting
+    return convert(release, min(converting)) if release and converting else None
 
 
 class EarlierSteps(MigrationSteps):

@@ -1,7 +1,7 @@
 """Checks and completes a command's arguments once, on the node that has received the call.
 
 Constraints, pydantic's validators and default factories run before the log. A write may be computed
-more than once, and below level 5 it runs on every node; either way it gets the same arguments.
+more than once, and must get the same arguments each time.
 For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has made.
 """
 
@@ -13,7 +13,6 @@ from typing import Any
 
 import msgspec
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._values.codecs import Purpose, PydanticCodec, RecordCodec
 from pyraft_fast.machines._values.constraints import check_of
@@ -58,25 +57,21 @@ class ArgumentIntake:
             raise misfit(form, self._what, word, error) from None
         return checked, checked is not value and checked != value
 
-    def prepare(
-        self, word: Any, is_exact: bool, is_typed: bool, may_replace: bool, level: int
-    ) -> Any:
+    def prepare(self, word: Any, is_typed: bool) -> Any:
         """The word to put into the log. Raises CommandError."""
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
-        varies = may_replace and ((self._has_hooks and not is_typed) or form.lacks_generated(word))
+        varies = (self._has_hooks and not is_typed) or form.lacks_generated(word)
         # Only a prepared word names a time zone, so that no earlier release finds one in the log.
         names_zone = form.names_zone(word)
         if not (varies or names_zone or self._check or self._has_validators):
             return word
-        value, is_replaced = self._accept(word, is_exact, is_typed)
-        if not (names_zone or (may_replace and (varies or is_replaced or self._has_validators))):
+        value, is_replaced = self._accept(word, True, is_typed)
+        if not (names_zone or varies or is_replaced or self._has_validators):
             return word
         try:
-            if form.takes_bytes or not may_replace:
-                return form.plain(value, False)
-            return form.prepared(value, level >= rules.EXACT_CALLS)
+            return form.plain(value, False) if form.takes_bytes else form.prepared(value)
         except (TypeError, ValueError, OverflowError) as error:
             raise misfit(form, self._what, word, error) from None
 
@@ -100,11 +95,10 @@ class Preparation:
         self._more = more
         self.has_checks = any(intake.has_checks for intake in (*intakes, more) if intake)
 
-    def run(self, words: list[Any], is_typed: bool, level: int, may_replace: bool) -> None:
-        """Check the arguments. With `may_replace`, also complete them in `words`."""
-        is_exact = may_replace or level >= rules.MACHINE_CATALOG
+    def run(self, words: list[Any], is_typed: bool) -> None:
+        """Check the arguments, and complete them in `words`."""
         intakes = chain(self._intakes, repeat(self._more))
         words[1:] = [
-            word if intake is None else intake.prepare(word, is_exact, is_typed, may_replace, level)
+            word if intake is None else intake.prepare(word, is_typed)
             for word, intake in zip(words[1:], intakes, strict=False)
         ]

@@ -195,9 +195,9 @@ class ValueType:
         text = word if type(word) is str else repr(word)
         return " 0]" in text or " 1]" in text
 
-    def prepared(self, value: Any, has_zones: bool) -> bytes:
+    def prepared(self, value: Any) -> bytes:
         """A word that gives exactly this value, without validators or defaults."""
-        return PREPARED + msgspec.msgpack.encode(self.plain(value, has_zones))
+        return PREPARED + msgspec.msgpack.encode(self.plain(value))
 
     def data(self, word: Any) -> Any:
         """The plain data in a word. Raises DecodeError."""

@@ -25,6 +25,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
+from pyraft_fast._legacy.machines.steps import finish_conversion
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._versions.catalog import CatalogEntry
@@ -40,7 +41,6 @@ POLL_SECONDS: Final = 0.005
 STEP_SECONDS: Final = 0.005  # of converting per entry
 LOST_SECONDS: Final = 3.0  # after which a proposed step counts as lost
 RETRY_SECONDS: Final = 1.0  # after a failure, plus ten times what the attempt took
-CURSOR_ITEMS: Final = 256  # per entry, below level 5
 SWITCH_ITEMS: Final = 100  # that are left for the switch to convert
 PASSES_MAX: Final = 3  # over a table that is written faster than it is converted
 
@@ -115,17 +115,16 @@ class MigrationDriver:
             return self._submit(MIGRATE, "move", min(entry.converting), 2 * ITEMS_MAX)
         if lineage.conflict or (release is not None and not self.is_shared(release)):
             release = None
-            if entry.complete and lineage.is_computed and self._has_older_class():
+        if entry.converting or not lineage.is_computed:
+            return finish_conversion(lineage, release, self.is_shared, self._submit)
+        if release is None:
+            if entry.complete and self._has_older_class():
                 return self._note(complete=[])  # it may store values without the newer fields
-        if entry.converting:
-            return None if release is None else self._convert(release, min(entry.converting))
-        is_due = following is not None and self.is_shared(following)
-        if release and (lineage.has_complete_values or not is_due):
-            if not lineage.is_recorded(release):
-                return self._note(**lineage.record(release))
-            for field in lineage.incomplete(release):
-                return self._complete(release, field)
-        if following is not None and is_due and lineage.is_computed:
+        elif not lineage.is_recorded(release):
+            return self._note(**lineage.record(release))
+        elif fields := lineage.incomplete(release):
+            return self._complete(release, fields[0])
+        if following is not None and self.is_shared(following):
             return self._migrate(Migration(lineage, following))
         return self._note(problem="") if entry.problem else None
 
@@ -164,15 +163,6 @@ class MigrationDriver:
             yield POLL_SECONDS
         if self._lineage.entry.serial != serial + 1:
             raise TryAgain
-
-    def _convert(self, release: Release, name: str) -> Job:
-        """Finish a conversion that began below level 5."""
-        while name in self._lineage.entry.converting and self.is_shared(release):
-            conversion = release.tables[name].conversion
-            if not conversion.prepare():
-                cursor = conversion.next_cursor(CURSOR_ITEMS)
-                yield from self._submit(release.step_name, "convert", name, cursor)
-            yield POLL_SECONDS
 
     def _convert_ahead(self, migration: Migration) -> Job:
         """Send converted values until few are left. The switch takes along the rest."""

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import ast
 from functools import cached_property
 from typing import Any, Final
 
-from pyraft_fast._commands.fingerprint import fingerprint, module_tree
+from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES, Meaning
 from pyraft_fast._commands.upgrades import MIGRATE
@@ -128,16 +127,6 @@ class Release:
             ]
             for name, method in self.methods.items()
         }  # fmt: skip
-
-    @cached_property
-    def may_call_others(self) -> bool:
-        """Whether `self.other` may be used, judging by the modules that define the class."""
-        bases = [cls for cls in self.shape.kind.__mro__ if issubclass(cls, Machine)]
-        trees = [module_tree(base.__module__) for base in bases if base is not Machine]
-        return any(
-            tree is None or any(getattr(node, "attr", "") == "other" for node in ast.walk(tree))
-            for tree in trees
-        )
 
 
 class Lineage:

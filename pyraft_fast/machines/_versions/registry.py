@@ -62,29 +62,20 @@ class Registry(MachineVersions):
     def examine(self) -> NodeOffers:
         for lineage in self.lineages.values():
             lineage.examine()
-            if (
-                self._work.store.level < rules.MACHINE_CATALOG
-            ):  # as it is while a snapshot is loaded
+            # The level is also that low while a snapshot is loaded.
+            if self._work.store.level < rules.MACHINE_CATALOG:
                 lineage.stop_views()
             else:
                 lineage.start_views()
         return {
             name: {
-                number: MachineOffer(release.code, not self._obstacle(lineage, number))
+                number: MachineOffer(
+                    release.code, not lineage.conflict or number != lineage.version
+                )
                 for number, release in lineage.releases.items()
             }
             for name, lineage in self.lineages.items()
         }
-
-    def _obstacle(self, lineage: Lineage, version: int) -> str:
-        """Why this node must not run a version's writes, though other nodes may."""
-        if lineage.conflict and version == lineage.version:
-            return lineage.conflict
-        for other in () if lineage.is_computed else self.lineages.values():
-            is_in_the_way = other.conflict and other is not lineage
-            if is_in_the_way and lineage.releases[version].may_call_others:
-                return other.conflict
-        return ""
 
     def conflicts(self) -> list[str]:
         return [
@@ -178,25 +169,13 @@ class Registry(MachineVersions):
     def active_version(self, command: str) -> int:
         return self._owners[command].active
 
-    def is_built_in(self, command: str) -> bool:
-        method = (
-            self._owners[command].newest.methods.get(command) if command in self._owners else None
-        )
-        return method is not None and method.function.__module__.startswith("pyraft_fast.")
-
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
         lineage = self._owners.get(command)
-        if lineage is None:
-            return None
-        error = lineage.refusal(command, version)
-        if error is None and self._work.store.level >= rules.MACHINE_CATALOG:
-            obstacle = self._obstacle(lineage, lineage.active)
-            return TryAgain(f"'{command}' was not executed: {obstacle}") if obstacle else None
-        return error
+        return None if lineage is None else lineage.refusal(command, version)
 
     @property
     def is_due(self) -> bool:
-        return self.cluster.is_known(rules.COMPUTED_WRITES) and any(
+        return any(
             lineage.next
             and not lineage.entry.problem
             and self._driver(lineage).is_shared(lineage.next)

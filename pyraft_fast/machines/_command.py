@@ -1,0 +1,206 @@
+"""Connects one command of a machine, in all of its versions, to the handler table."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.words import Handler, Words, arity_error
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._classes.machine import NothingYet
+from pyraft_fast.machines._classes.shape import Method, Parameter
+from pyraft_fast.machines._execution.executor import MachineExecutor
+from pyraft_fast.machines._execution.runner import CommandRun, GapScreen
+from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._values.arguments import Preparation
+from pyraft_fast.machines._versions.catalog import checksum
+from pyraft_fast.machines._versions.lineage import Lineage
+
+WATCHED_MAX: Final = 16  # items watched per blocked caller; beyond that, any change wakes it
+
+
+class MachineCommand:
+    """One command of a machine on one node, with a `CommandRun` for each version that has it.
+
+    The agreement chooses the version of a write. A read runs in the version of the state.
+    """
+
+    def __init__(self, name: str, lineage: Lineage, executor: MachineExecutor) -> None:
+        self._name = name
+        self._lineage = lineage
+        self._executor = executor
+        self._work = lineage.work
+        self._methods = {
+            version: release.methods[name]
+            for version, release in lineage.releases.items()
+            if name in release.methods
+        }
+        self.newest = self._methods[max(self._methods)]
+        self._runs = {version: self._make_run(version) for version in self._methods}
+        self._leasts = {version: method.least for version, method in self._methods.items()}
+
+    def spec(self) -> list[Any]:
+        """Announce a write to the executor, and return the entry for the handler table."""
+        name, lineage, methods = self._name, self._lineage, self._methods
+        is_write = any(method.is_write for method in methods.values())
+        if is_write:
+            code = 1 + checksum([[at, lineage.releases[at].types[name]] for at in methods])
+            for spelling in (name, *(method.pinned for method in methods.values())):
+                self._executor.writes[spelling], self._executor.codes[spelling] = self.find, code
+        earlier = {version: self._handler(version) for version in methods}
+        version, newest = earlier.popitem()
+        if is_write and lineage.newest.machine.machine_version:
+            mark(newest, stated=DeclaredVersion(version, earlier))
+        is_open = any(method.more is not None for method in methods.values())
+        most = 0 if is_open else max(method.most for method in methods.values())
+        return [newest, "we" if is_write else "r", min(self._leasts.values()), most]
+
+    def find(self, words: Words) -> CommandRun:
+        """The run of the version that is in charge. Raises if this node cannot run the call."""
+        lineage = self._lineage
+        active = lineage.active
+        if lineage.conflict or active not in self._runs:
+            error = lineage.refusal(self._name)
+            if error is not None:
+                raise error
+        if len(words) <= self._leasts[active] and "@" not in words[0]:
+            raise arity_error(self._name)
+        return self._runs[active]
+
+    def _make_run(self, version: int) -> CommandRun:
+        def is_plain(parameter: Parameter) -> bool:
+            return parameter.form.is_simple and (method.is_write or parameter.intake is None)
+
+        def reply(value: Any, is_exact: bool) -> Any:
+            if store.level < rules.EXACT_CALLS:
+                return form.answer(value, is_exact)
+            return form.reply(value, run.is_typed)
+
+        lineage, method = self._lineage, self._methods[version]
+        release, form, store = lineage.releases[version], method.answer, self._work.store
+        executor = self._executor if method.is_write else None
+        run = CommandRun(
+            self._work, release.machine, method.name, method.positional,
+            [param.form.kind if is_plain(param) else None for param in method.parameters],
+            [_reader(method, parameter) for parameter in method.parameters],
+            None if method.more is None else _reader(method, method.more),
+            reply if form.has_replies else form.answer,
+            lambda words, nothing: waiting(lineage, run, executor, words, nothing),
+            method.waits, partial(lineage.admit, release, method),
+        )  # fmt: skip
+        if method.is_write and version > 1:
+            run.screen = _screen(method)
+        return run
+
+    def _handler(self, version: int) -> Handler:
+        """A plain function, since the handler table reads a command's properties from it."""
+        method, run, methods = self._methods[version], self._runs[version], self._methods.values()
+        release, work, find = self._lineage.releases[version], self._work, self.find
+
+        def write(node: Any, words: Words) -> Any:
+            if work.store.level < rules.DATABASES:  # machines have no stores yet
+                raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
+            return run.write(node, words)
+
+        def read(node: Any, words: Words) -> Any:
+            if work.is_open and work.in_direct_read():
+                return _in_between(work, find(words), words)
+            return find(words).read(words)
+
+        handler = write if method.is_write else read
+        handler.__doc__ = method.help
+        mark(
+            handler, level=max(rules.DATABASES, release.level), source=Source.MACHINE,
+            codes=partial(release.shape.codes, method), machine=self._lineage.name,
+            may_wait=any(other.waits for other in methods),
+            is_internal=any(other.is_internal for other in methods),
+        )  # fmt: skip
+        if method.is_write:
+            mark(handler, idle=partial(self._dry_run, method), grows=method.grows)
+            mark(handler, applied=run.write, prepare=self._preparing(version))
+        return handler
+
+    def _dry_run(self, method: Method, node: Any, words: Words) -> Any:
+        if not method.waits and self._name not in self._executor.idle:
+            return NotImplemented  # so that an ordinary write runs only once
+        return self._executor.dry_run(self.find(words).dry_run, words)
+
+    def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
+        """The gate's check of a new write's arguments, if it needs one."""
+        method = self._methods[version]
+        intakes = [parameter.intake for parameter in method.parameters]
+        preparation = Preparation(intakes, method.more.intake if method.more else None)
+
+        def prepare(words: list[Any]) -> None:
+            wanted = words[0].partition("@")[2]
+            if wanted and not method.since <= int(wanted) <= version:
+                raise self._lineage.mismatch(method.name, int(wanted), version)
+            preparation.run(words, bool(wanted))
+
+        if preparation.has_checks:
+            return prepare
+        screen = _screen(method)
+        return None if screen is None else partial(screen.prepare, prepare)
+
+
+def _in_between(work: MachineTransaction, run: CommandRun, words: Words) -> Any:
+    """Run a signal handler's read, and let the read that it has interrupted go on."""
+    command, is_write = work.command, work.is_write
+    try:
+        return run.read(words)
+    finally:
+        work.command, work.is_write, work.is_open = command, is_write, True
+
+
+def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
+    """The parser of an argument while its command runs. A write's were checked before the log."""
+    intake = parameter.intake
+    return parameter.read if intake is None or method.is_write else intake.accept
+
+
+def _screen(method: Method) -> GapScreen | None:
+    """None if no argument of a command has a generated default."""
+    forms, more = (
+        [parameter.form for parameter in method.parameters],
+        method.more.form if method.more else None,
+    )
+    is_needed = any(form.generated_gaps for form in (*forms, more) if form)
+    return GapScreen(forms, more) if is_needed else None
+
+
+def waiting(
+    lineage: Lineage, run: CommandRun, executor: MachineExecutor | None, words: Words,
+    nothing: NothingYet,
+) -> Wait:  # fmt: skip
+    """Block the caller until an item that the command looked at changes.
+
+    Identical writes, and writes in the same line, take turns. Each is tried on this node's data
+    before it goes into the log. A read has no `executor`.
+    """
+    work, is_write = run.work, executor is not None
+    if work.looks is None:
+        kind = "write" if is_write else "read"
+        raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
+    keys = set(work.looks)
+    if len(keys) > WATCHED_MAX:
+        keys = {part.key for part in work.parts}
+    if lineage.active < lineage.newest.version:
+        keys.add(lineage.version_key)
+    share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
+    return Wait(
+        keys, nothing.seconds, run.answer(nothing.otherwise, work.is_exact), takes=is_write,
+        room=lambda key, value: int(_finds(run, executor, words)), share=share,
+    )  # fmt: skip
+
+
+def _finds(run: CommandRun, executor: MachineExecutor | None, words: Words) -> bool:
+    """Whether a blocked command could finish now."""
+    try:
+        answer = run.read(words) if executor is None else executor.dry_run(run.dry_run, words)
+    except Exception:  # wake the caller, so that it gets the error
+        return True
+    return not isinstance(answer, Wait)
