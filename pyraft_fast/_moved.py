@@ -33,6 +33,7 @@ NEW_NAMES = {
     ("machines", "forms"): "_values.value_type",
     ("machines", "gaps"): "_values.missing_defaults",
     ("machines", "loops"): "_values.dict_views",
+    ("machines", "ordered"): "_calls",
     ("machines", "state"): "_state.tables",
     ("client", "line"): "_server_connection",
 }

@@ -15,7 +15,7 @@ from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRun, GapScreen
-from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.arguments import Preparation
 from pyraft_fast.machines._versions.catalog import checksum
 from pyraft_fast.machines._versions.lineage import Lineage

@@ -20,7 +20,8 @@ from pyraft_fast.machines._execution.executor import MachineExecutor
 from pyraft_fast.machines._execution.runner import CommandRun
 from pyraft_fast.machines._feed.feed import Feed
 from pyraft_fast.machines._state.attributes import reset_caches
-from pyraft_fast.machines._state.tables import MachineTransaction, StoredFields, StoreView
+from pyraft_fast.machines._state.tables import StoredFields
+from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._versions.catalog import entry_of
 from pyraft_fast.machines._versions.lineage import Lineage, classes_of
 from pyraft_fast.machines._versions.registry import Registry

@@ -7,7 +7,7 @@ from typing import Any, Final, TypeAlias
 
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._state.tables import TooManyItems
+from pyraft_fast.machines._state.transaction import TooManyItems
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.conversion import SPARE

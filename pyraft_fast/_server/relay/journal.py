@@ -20,7 +20,7 @@ from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._state.tables import StoreView
+from pyraft_fast.machines._state.transaction import StoreView
 from pyraft_fast.machines._versions import catalog
 
 FRAME_ITEMS_MAX: Final = 1000

@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast.machines._feed.feed import BufferedChange
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._state.tables import StoreView
+from pyraft_fast.machines._state.transaction import StoreView
 
 
 class Mirror:

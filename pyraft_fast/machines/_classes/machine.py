@@ -40,7 +40,8 @@ from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
-from pyraft_fast.machines._state.tables import Field, MachineTransaction, StoredFields
+from pyraft_fast.machines._state.tables import Field, StoredFields
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.table import Table
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
-from pyraft_fast.machines._state.tables import GONE, MachineTransaction, StoreView
+from pyraft_fast.machines._state.transaction import GONE, MachineTransaction, StoreView
 
 ATOMS: Final = frozenset({str, int, float, bool, bytes, type(None)})
 SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # no value owns these

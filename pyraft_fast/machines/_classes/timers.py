@@ -19,7 +19,8 @@ from pyraft_fast._commands.state.timer_holds import ALL, hold_name, holds_of
 from pyraft_fast.errors import CommandError, Unavailable
 from pyraft_fast.machines._indexes.entries import EPOCH
 from pyraft_fast.machines._indexes.index import Index
-from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
 if TYPE_CHECKING:

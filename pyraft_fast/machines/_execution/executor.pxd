@@ -3,7 +3,7 @@ cimport cython
 from pyraft_fast._commands.state.computed cimport Executor
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._state.overlay cimport Overlay
-from pyraft_fast.machines._state.tables cimport StoreView, MachineTransaction
+from pyraft_fast.machines._state.transaction cimport StoreView, MachineTransaction
 
 cdef object _pack_any(value)
 cdef object _pack_answer(answer)

@@ -30,7 +30,7 @@ from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._state.overlay import Overlay
-from pyraft_fast.machines._state.tables import MachineTransaction, StoreView
+from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 
 ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a real change
 TUPLE, LONG_INT = range(2)  # msgpack extensions in answers

@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._values.value_type cimport ValueType
-from pyraft_fast.machines._state.tables cimport MachineTransaction
+from pyraft_fast.machines._state.transaction cimport MachineTransaction
 
 
 cdef class GapScreen:

@@ -18,7 +18,7 @@ from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
-from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
 

@@ -23,7 +23,8 @@ from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._feed.frozen import FrozenItems
-from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict, StoreView
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 
 
 class Position(NamedTuple):

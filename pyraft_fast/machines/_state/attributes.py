@@ -17,7 +17,7 @@ from types import CodeType
 from typing import Any, Final
 
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._state.tables import GONE
+from pyraft_fast.machines._state.transaction import GONE
 from pyraft_fast.machines._values.value_type import ValueType
 
 logger = logging.getLogger(__name__)

@@ -9,7 +9,8 @@ from typing import Any
 
 from pyraft_fast._commands.state import rules, ttl_pause
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
 

@@ -14,7 +14,8 @@ from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import VERSION, Method, shape_of
-from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict, StoreView
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.schema import (

@@ -13,7 +13,7 @@ from pyraft_fast._limits import KIB, MIB
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import VERSION
-from pyraft_fast.machines._state.tables import StoreView, TooManyItems
+from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
 from pyraft_fast.machines._values.value_type import explained
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted

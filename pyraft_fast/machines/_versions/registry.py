@@ -20,7 +20,7 @@ from pyraft_fast._commands.upgrades import (
 )
 from pyraft_fast._legacy.machines.steps import EarlierSteps
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
-from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.completion import fills

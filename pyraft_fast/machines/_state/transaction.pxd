@@ -1,0 +1,103 @@
+cimport cython
+
+from pyraft_fast._native._keyspace cimport asked, get_untracked
+from pyraft_fast.machines._values.value_type cimport ValueType
+from pyraft_fast.machines._state.overlay cimport Overlay
+
+cdef class StoreView
+
+
+cdef class MachineTransaction:
+    cdef public object store
+    cdef public object databases
+    cdef public object notes
+    cdef public object outcome
+    cdef public str command
+    cdef public bint is_open
+    cdef public bint is_write
+    cdef public object thread
+    cdef public bint is_exact
+    cdef public bint is_complete
+    cdef int _exact_level
+    cdef int _complete_level
+    cdef public dict resets
+    cdef public Py_ssize_t walk_max
+    cdef public dict views
+    cdef public tuple parts
+    cdef public list looks
+    cdef public object feed
+    cdef public object assignments
+    cdef public dict overlays
+    cdef public list captured
+    cdef public object unknown
+    cdef public object savepoint
+    cdef public object decimals
+    cdef public object on_timers
+    cdef public object in_direct_read
+
+    @cython.locals(level=int)
+    cpdef begin(self, str command, bint is_write, bint may_wait)
+    @cython.locals(part=StoreView)
+    cpdef end(self)
+    @cython.locals(part=StoreView)
+    cpdef bint settle(self) except -1
+    @cython.locals(part=StoreView)
+    cpdef bint is_noop(self) except -1
+    cpdef bint may_change(self) except -1
+    @cython.locals(part=StoreView)
+    cpdef commit(self)
+    @cython.locals(overlay=Overlay)
+    cpdef Overlay overlay_of(self, str title)
+
+
+cdef class StoreView:
+    cdef public str title
+    cdef public MachineTransaction work
+    cdef public object store
+    cdef public object data
+    cdef public object ends
+    cdef public bint is_simple
+    cdef public bint is_used
+    cdef public dict held
+    cdef public set set_names
+    cdef public dict changes
+    cdef public dict deadlines
+    cdef public set removed
+    cdef public set updated
+    cdef public list views
+    cdef public object conversion
+    cdef public bint is_incomplete
+    cdef public object key
+    cdef tuple alone
+    cdef public Overlay overlay
+
+    cpdef ValueType form_of(self, str name)
+    cpdef before(self, str name)
+    @cython.locals(overlay=Overlay)
+    cdef found(self, str name)
+    @cython.locals(overlay=Overlay)
+    cpdef raw(self, str name)
+    cpdef bint has_deadlines(self) except -1
+    cpdef stored_deadline(self, str name)
+    cpdef forget(self)
+    cpdef enter(self)
+    cpdef fetch(self, str name)
+    cdef _note_use(self, str name)
+    @cython.locals(form=ValueType)
+    cdef _decode(self, str name, stored)
+    cdef _decode_on_stage(self, ValueType form, str name, stored)
+    @cython.locals(form=ValueType)
+    cpdef assign(self, str name, value)
+    cpdef remove(self, str name)
+    cpdef check_write(self, str name)
+    cpdef kept(self, ValueType form, str name, value, before=*)
+    @cython.locals(is_set=bint, form=ValueType)
+    cpdef settle(self)
+    @cython.locals(changes=dict, deadlines=dict)
+    cpdef capture(self, list captured)
+    cpdef take(self, store)
+    cpdef put(self, store)
+    @cython.locals(data=object, ends=object)
+    cdef _write(self, store)
+    cdef _report(self)
+    cpdef touched(self, names)

@@ -1,0 +1,488 @@
+# cython: binding=False
+"""The transaction of a running command, and its views of the stores that hold a machine's state.
+
+Each item of a dict has its own key, so a change costs only as much as the item, and digests cover
+it. A running command works on private copies, which it may change in place. When it returns, all
+changed values are stored. If it raises, none are.
+
+For example, `self.orders["a"].state = "shipped"` decodes the order. After the command the order is
+encoded again, and stored because its bytes differ.
+
+On the leader's stage a write sees the stores through overlays, and its changes are captured for the
+log instead of stored; see `_execution.executor`.
+"""
+
+from __future__ import annotations
+
+import decimal
+from collections.abc import Callable, Iterable
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.computed import outdate
+from pyraft_fast._native._keyspace import asked, get_untracked
+from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.machines._state.overlay import Overlay
+from pyraft_fast.machines._state.views import View
+from pyraft_fast.machines._values.unknown_fields import UnknownFields, known_fetcher
+from pyraft_fast.machines._values.value_type import ValueType, explained
+
+if TYPE_CHECKING:
+    from pyraft_fast._commands.state.store import Store
+
+GONE: Final = object()  # in place of a value that was removed
+
+
+class TooManyItems(BaseException):
+    """A migration walks a table that is too large for one log entry. Programs must not catch it."""
+
+
+class MachineTransaction:
+    """Holds the uncommitted changes of the running command. Each node has one, and reuses it.
+
+    States:
+    - Closed: no command runs, and a view raises if it is used.
+    - Open, after `begin`: each view that the command uses joins `parts`, and collects its changes.
+    - Settled, after `settle`: every change is encoded and checked, so `commit` refuses none.
+    `end` closes the transaction from any state, and drops what was not committed.
+
+    Invariants:
+    - A command changes the stores only in `commit`, so one that raises leaves no trace.
+    - A view is in `parts` exactly while its `is_used` is set.
+    - While `overlays` is set, the stage runs, and views see the changes that are in flight.
+    - While `captured` is set, `commit` appends the changes to it and leaves the stores alone.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self.store = store  # database 0 of the node
+        self.databases = store.databases
+        self.notes = store.tracker
+        self._exact_level = rules.MACHINE_CATALOG  # as C integers
+        self._complete_level = rules.COMPLETE_VALUES
+        self.outcome = store.outcome
+        self.command = ""
+        self.is_open = False
+        self.is_write = False
+        self.thread = 0  # in which the stage runs
+        self.is_exact = True  # false below level 3, where commands act as in release 0.2
+        self.is_complete = False  # the cluster has reached rules.COMPLETE_VALUES
+        # These remove what a command has left in a machine outside its state; see `_attributes`.
+        self.resets: dict[Any, Callable[[], Any]] = {}
+        self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
+        self.views: dict[str, list[View]] = {}  # by the title of their table
+        self.parts: tuple[StoreView, ...] = ()  # those that the command has used
+        self.looks: list[Any] | None = None  # what it has looked at, if it may wait for a change
+        self.feed: Any = None  # the change feed, once it has a reader
+        self.assignments: Any = None  # to whole dicts, if the command has made any
+        self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
+        self.captured: list[Any] | None = None  # what the call that it runs has changed
+        self.unknown = UnknownFields()
+        self.savepoint: Any = None  # while an inner call runs
+        self.decimals = decimal.getcontext().copy()  # every command gets a copy
+        self.on_timers: Callable[[], object] = bool  # called when a timer has changed
+        self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
+
+    def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
+        """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
+        level = self.store.level
+        is_in_write = self.is_open and self.is_write and level >= rules.COMPUTED_WRITES
+        if is_in_write and not self.in_direct_read():
+            raise CommandError(
+                f"{self.command} calls {command} through its node: use self or self.other(...)"
+            )
+        self.command = command
+        self.is_write = is_write
+        self.looks = [] if may_wait else None
+        self.is_exact = level >= self._exact_level
+        self.is_complete = level >= self._complete_level
+        if self.resets and self.is_complete:
+            for reset in self.resets.values():
+                reset()
+        self.is_open = True
+
+    def end(self) -> None:
+        """Finish the command, and drop its copies."""
+        self.is_open = False
+        if self.overlays is not None and self.unknown:
+            self.unknown.clear()
+        if self.assignments is not None:
+            self.assignments.undo()
+            self.assignments = None
+        for part in self.parts:
+            part.forget()
+        self.parts = ()
+
+    def settle(self) -> bool:
+        """Encode the changes, and return whether there are any. Raises CommandError."""
+        has_changes = False
+        for part in self.parts:
+            if part.held:
+                part.settle()
+            if part.changes or part.deadlines:
+                has_changes = True
+        if self.assignments is not None:
+            self.assignments.settle()
+            for part in self.parts:
+                has_changes = has_changes or bool(part.changes)
+        for part in self.parts:
+            if part.views and part.changes:
+                for view in part.views:
+                    if view.table is part:
+                        view.check()
+        return has_changes
+
+    def is_noop(self) -> bool:
+        """Whether the command changed nothing. Raises CommandError."""
+        if not self.settle():
+            return True
+        for part in self.parts:
+            for name, stored in part.changes.items():
+                if stored != part.before(name) or name in part.store.deadlines:
+                    return False
+            if part.deadlines or part.removed:
+                return False
+        return True
+
+    def commit(self) -> None:
+        """Store the changes that `settle` has validated."""
+        databases = self.databases
+        if self.captured is not None:
+            for part in self.parts:
+                if part.changes or part.deadlines:
+                    part.capture(self.captured)
+            return
+        if self.store.level >= rules.COMPUTED_WRITES:  # a plain handler has called the write
+            outdate(self.store)
+        for part in self.parts:
+            if part.changes or part.deadlines:
+                if databases.is_digesting:
+                    databases.change(part.title, self.command, part.put)
+                else:
+                    part.put(part.store)
+
+    def overlay_of(self, title: str) -> Overlay:
+        """A store with the changes in flight, as the calls on the stage see it."""
+        overlays: Any = self.overlays
+        overlay: Overlay | None = overlays.get(title)
+        if overlay is None:
+            overlay = overlays[title] = Overlay(self.databases.enter(title))
+        return overlay
+
+    def may_change(self) -> bool:
+        """False in a read, and in a thread that may outlive its write and meet another one."""
+        return self.is_write and (self.captured is None or self.thread == get_ident())
+
+    def refuse(self, what: str) -> CommandError:
+        """The error for a change that `may_change` does not allow."""
+        if self.is_write:
+            return CommandError(
+                f"another thread cannot change {what}: return its result to the write, or call "
+                "the write through the node"
+            )
+        return CommandError(
+            f"{self.command} changes {what}, but it is a @read: make it a @write, or copy the value"
+        )
+
+
+class StoreView:
+    """Shows the store called `title` to the running command, with that command's changes."""
+
+    def __init__(self, title: str, work: MachineTransaction) -> None:
+        self.title = title
+        self.work = work
+        self.store = work.databases.enter(title)
+        self.data: Any = self.store.data
+        self.ends: Any = self.store.deadlines
+        self.is_simple = False  # all values are stored as they are
+        self.is_used = False  # by the command that runs
+        self.held: dict[str, Any] = {}  # values that it may change in place
+        self.set_names: set[str] = set()  # those of them that it has set
+        # What is to be stored when it is done. None removes an item.
+        self.changes: dict[str, Any] = {}
+        self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
+        self.removed: set[str] = set()  # if they are set again, they move to the end
+        self.updated: set[str] = set()  # read first, so that setting them keeps their expiry
+        self.views = work.views.setdefault(title, [])
+        self.conversion: Any = None  # while some items still have an earlier version's type
+        # The items may lack a field whose default is generated; see `_versions.completion`.
+        self.is_incomplete = False
+        self.key: Any = title  # wakes blocked callers that looked at all items
+        self.alone = (self,)
+        self.overlay: Overlay | None = None  # while a call on the stage uses this part
+
+    def form_of(self, name: str) -> ValueType:
+        """The type of an item."""
+        raise NotImplementedError
+
+    def before(self, name: str) -> Any:
+        """An item's stored form before this command, or None."""
+        return self.found(name)
+
+    def found(self, name: str) -> Any:
+        """An item's stored form, or None."""
+        overlay = self.overlay
+        if overlay is not None:
+            stored = overlay.find(name)
+        else:
+            stored = self.store.find(name) if self.ends else get_untracked(self.data, name)
+        if self.conversion is None or stored is None or (overlay and name in overlay.items):
+            return stored
+        return self.conversion.current(name, stored)
+
+    def raw(self, name: str) -> Any:
+        """Like `found`, for views: outside commands too, and also for an item that has expired."""
+        overlay = self.work.overlays.get(self.title) if self.work.overlays else None
+        if overlay is not None and name in overlay.items:
+            return overlay.items[name]
+        stored = get_untracked(self.data, name)
+        if self.conversion is None or stored is None:
+            return stored
+        try:
+            return self.conversion.current(name, stored)
+        except CommandError:  # commands that fetch this item report the error
+            return None
+
+    def has_deadlines(self) -> bool:
+        """Whether any item may expire, not counting what the running command has set."""
+        return bool(self.ends) or (self.overlay is not None and bool(self.overlay.deadlines))
+
+    def stored_deadline(self, name: str) -> int | None:
+        """An item's deadline before this command."""
+        return self.ends.get(name) if self.overlay is None else self.overlay.deadline_of(name)
+
+    def forget(self) -> None:
+        """Drop the finished command's copies and changes."""
+        self.is_used = False
+        self.overlay = None
+        if self.held:
+            self.held.clear()
+            self.set_names.clear()
+        if self.changes:
+            self.changes.clear()
+        if self.deadlines:
+            self.deadlines.clear()
+        if self.removed:
+            self.removed.clear()
+        if self.updated:
+            self.updated.clear()
+
+    def enter(self) -> None:
+        """Register this part with the running command."""
+        work = self.work
+        if not work.is_open:
+            raise RuntimeError(
+                f"{self.title} can be used by the commands of its machine alone, while they run"
+            )
+        if self.ends:
+            work.databases.enter(self.title)  # sets the store's clock to the command's time
+        if work.overlays is not None:
+            self.overlay = work.overlay_of(self.title)
+        work.parts += self.alone
+        self.is_used = True
+
+    def fetch(self, name: str) -> Any:
+        """The value of an item, or GONE."""
+        self._note_use(name)
+        if self.held and name in self.held:
+            return self.held[name]
+        stored = self.changes[name] if self.changes and name in self.changes else self.found(name)
+        if stored is None:
+            return GONE
+        return stored if self.is_simple else self._decode(name, stored)
+
+    def _note_use(self, name: str) -> None:
+        """Record an item for a command that may wait for it, or may have to undo a change to it."""
+        if not self.is_used:
+            self.enter()
+        if self.work.looks is not None:
+            self.work.looks.append((self.title, name))
+        if self.work.savepoint is not None:
+            self.work.savepoint.note(self, name)
+
+    def _decode(self, name: str, stored: Any) -> Any:
+        """A private copy of a stored value. It is held if the command can change it in place."""
+        form = self.form_of(name)
+        if self.is_incomplete and self.work.is_complete and self.overlay is None:
+            gaps = form.generated_gaps
+            if gaps is not None and gaps.in_stored(stored):
+                self.refuse_incomplete(f"{self.title}[{name!r}]")
+        try:
+            if self.overlay is None or not form.classes:
+                value = form.fetch(stored, self.work.is_exact)
+            else:
+                value = self._decode_on_stage(form, name, stored)
+        except msgspec.ValidationError as error:
+            raise self.unreadable(name, error) from None
+        if not form.is_fixed:
+            self.held[name] = value
+        return value
+
+    def _decode_on_stage(self, form: ValueType, name: str, stored: Any) -> Any:
+        """Also remember the fields that only a newer release knows, so that a write keeps them."""
+        try:
+            return (form.fetch_known or known_fetcher(form))(stored)
+        except msgspec.ValidationError:
+            value = form.fetch(stored)
+            self.work.unknown.note((self.title, name), form, stored, value)
+            return value
+
+    def unreadable(self, name: str, error: Exception) -> Exception:
+        """The error for a stored value that does not fit its type, such as a newer enum member."""
+        if self.work.store.level < rules.COMPUTED_WRITES:
+            return error
+        return TryAgain(
+            f"'{self.work.command}' was not executed: {self.title}[{name!r}] has a value that only "
+            f"another release of this program can read ({explained(error)})"
+        )
+
+    def refuse_incomplete(self, item: str) -> None:
+        """Raise TryAgain for an item to which each node would add another generated default."""
+        if self.work.walk_max:  # the leader fills in the defaults before it migrates a copy
+            raise TooManyItems
+        raise TryAgain(
+            f"'{self.work.command}' was not executed: {item} is still waiting for the default of "
+            "a new field"
+        )
+
+    def assign(self, name: str, value: Any) -> None:
+        """Set an item. Raises CommandError if the value cannot be stored."""
+        self.check_write(name)
+        form = self.form_of(name)
+        if self.removed and name in self.removed and self.changes.get(name, GONE) is None:
+            del self.changes[name]  # it gets a new position
+        if form.is_fixed:
+            self.changes[name] = self.kept(form, name, value)
+        else:
+            self.changes.pop(name, None)
+            self.held[name] = value
+            self.set_names.add(name)
+        if self.deadlines:
+            self.deadlines.pop(name, None)
+
+    def remove(self, name: str) -> None:
+        """Remove an item that is there."""
+        self.check_write(name)
+        self.held.pop(name, None)
+        self.set_names.discard(name)
+        self.deadlines.pop(name, None)
+        self.changes[name] = None
+        if self.work.is_exact:
+            self.removed.add(name)
+            self.updated.discard(name)
+
+    def check_write(self, name: str) -> None:
+        """Raise CommandError if the caller may not change the state."""
+        if not self.is_used:
+            self.enter()
+        if not self.work.may_change():
+            raise self.work.refuse(f"{self.title}[{name!r}]")
+        if self.work.savepoint is not None:
+            self.work.savepoint.note(self, name)
+
+    def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
+        """Like `ValueType.keep`, but checks constraints and completes a new value.
+
+        Raises a CommandError that names the item.
+        """
+        try:
+            stored = form.keep(value, before, self.work.is_exact)
+            if form.has_rules and self.work.is_complete and self.work.is_write:
+                if before is None or stored != before:
+                    stored = form.completed(stored)
+                if form.check is not None and stored != before:
+                    form.check(value)
+            if self.overlay is not None and form.classes and self.work.unknown:
+                return self.work.unknown.restore((self.title, name), form, stored, value)
+            return stored
+        except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
+            raise CommandError(
+                f"{self.work.command} cannot store {self.title}[{name!r}] as {form.title}: "
+                f"{explained(error)}"
+            ) from None
+
+    def settle(self) -> None:
+        """Add the held values that have changed to `changes`. Raises CommandError."""
+        for name, value in self.held.items():
+            is_set = name in self.set_names
+            before = None if is_set else self.before(name)
+            form = self.form_of(name)
+            stored = self.kept(form, name, value, before)
+            if is_set or stored != before:
+                self.changes[name] = stored
+
+    def capture(self, captured: list[Any]) -> None:
+        """Describe the changes for `take`, in which every changed item loses its expiry."""
+        changes, deadlines = dict(self.changes), {}
+        if self.held and self.has_deadlines():
+            for name in self.held:
+                if name in changes and name not in self.set_names:
+                    deadlines[name] = self.stored_deadline(name)
+        deadlines.update(self.deadlines)
+        for name in changes if deadlines else ():
+            if deadlines.get(name, 0) is None:
+                del deadlines[name]
+        captured.append((self.title, changes, deadlines, set(self.removed)))
+        if self.conversion is not None and changes:
+            captured.append((self.conversion.spare.number, dict.fromkeys(changes), {}, ()))
+
+    def take(self, store: Store) -> None:
+        """Store changes that come from the log."""
+        self._write(store)
+        self._report()
+
+    def put(self, store: Store) -> None:
+        """Store the changes of a command that has run on this node."""
+        self.work.outcome.add_items(self.title, self.changes, self.deadlines)
+        self._write(store)
+        if self.conversion is not None:
+            self.conversion.written(self.changes)
+        self._report()
+
+    def _write(self, store: Store) -> None:
+        """Replaced items lose their expiry; items changed in place keep it."""
+        data, ends = self.data, self.ends
+        for name, stored in self.changes.items():
+            if stored is None:
+                store.delete(name)
+            elif self.held and name in self.held and name not in self.set_names:
+                data.keep(name, stored)
+            else:
+                if self.removed and name in self.removed:
+                    store.delete(name)
+                data[name] = stored
+                if ends and name in ends and name not in self.deadlines:
+                    del ends[name]
+        if self.deadlines:
+            for name, deadline in self.deadlines.items():
+                if deadline is None:
+                    store.clear_ttl(name)
+                elif name in data:
+                    store.set_deadline(name, deadline)
+
+    def _report(self) -> None:
+        """Tell views, the change feed and blocked callers about the changes."""
+        for view in self.views:
+            view.update(self.changes)
+        if self.work.feed is not None and type(self) is not StoreView:  # a part without a class
+            self.work.feed.changed(self)
+        self.touched(self.changes)
+
+    def touched(self, names: Iterable[str]) -> None:
+        """Wake the callers that wait for these items."""
+        notes = self.work.notes
+        if not asked(notes):
+            return
+        for name in names:
+            notes.touch(self.key)
+            notes.touch((self.title, name))
+
+    def expired(self, name: str) -> None:
+        """Report an expired item to views, the change feed and blocked callers."""
+        for view in self.views:
+            view.update((name,))
+        if self.work.feed is not None:
+            self.work.feed.expired(self, name)
+        self.touched((name,))
