@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.words import Handler, Words, arity_error
+from pyraft_fast._legacy.machines import rules
+from pyraft_fast._legacy.machines.levels import level_of
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
@@ -40,7 +41,7 @@ class MachineCommand:
             if name in release.methods
         }
         self.newest = self._methods[max(self._methods)]
-        self._runs = {version: self._make_run(version) for version in self._methods}
+        self.runs = {version: self._make_run(version) for version in self._methods}
         self._leasts = {version: method.least for version, method in self._methods.items()}
 
     def spec(self) -> list[Any]:
@@ -63,32 +64,27 @@ class MachineCommand:
         """The run of the version that is in charge. Raises if this node cannot run the call."""
         lineage = self._lineage
         active = lineage.active
-        if lineage.conflict or active not in self._runs:
+        if lineage.conflict or active not in self.runs:
             error = lineage.refusal(self._name)
             if error is not None:
                 raise error
         if len(words) <= self._leasts[active] and "@" not in words[0]:
             raise arity_error(self._name)
-        return self._runs[active]
+        return self.runs[active]
 
     def _make_run(self, version: int) -> CommandRun:
         def is_plain(parameter: Parameter) -> bool:
             return parameter.form.is_simple and (method.is_write or parameter.intake is None)
 
-        def reply(value: Any, is_exact: bool) -> Any:
-            if store.level < rules.EXACT_CALLS:
-                return form.answer(value, is_exact)
-            return form.reply(value, run.is_typed)
-
         lineage, method = self._lineage, self._methods[version]
-        release, form, store = lineage.releases[version], method.answer, self._work.store
+        release, form = lineage.releases[version], method.answer
         executor = self._executor if method.is_write else None
-        run = CommandRun(
+        run: CommandRun = CommandRun(
             self._work, release.machine, method.name, method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
             [_reader(method, parameter) for parameter in method.parameters],
             None if method.more is None else _reader(method, method.more),
-            reply if form.has_replies else form.answer,
+            (lambda value: form.reply(value, run.is_typed)) if form.has_replies else form.answer,
             lambda words, nothing: waiting(lineage, run, executor, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
@@ -98,7 +94,7 @@ class MachineCommand:
 
     def _handler(self, version: int) -> Handler:
         """A plain function, since the handler table reads a command's properties from it."""
-        method, run, methods = self._methods[version], self._runs[version], self._methods.values()
+        method, run, methods = self._methods[version], self.runs[version], self._methods.values()
         release, work, find = self._lineage.releases[version], self._work, self.find
 
         def write(node: Any, words: Words) -> Any:
@@ -114,7 +110,7 @@ class MachineCommand:
         handler = write if method.is_write else read
         handler.__doc__ = method.help
         mark(
-            handler, level=max(rules.DATABASES, release.level), source=Source.MACHINE,
+            handler, level=level_of(release.shape), source=Source.MACHINE,
             codes=partial(release.shape.codes, method), machine=self._lineage.name,
             may_wait=any(other.waits for other in methods),
             is_internal=any(other.is_internal for other in methods),
@@ -192,7 +188,7 @@ def waiting(
         keys.add(lineage.version_key)
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))
     return Wait(
-        keys, nothing.seconds, run.answer(nothing.otherwise, work.is_exact), takes=is_write,
+        keys, nothing.seconds, run.answer(nothing.otherwise), takes=is_write,
         room=lambda key, value: int(_finds(run, executor, words)), share=share,
     )  # fmt: skip
 

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeVar
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
+from pyraft_fast._legacy.machines.levels import EarlierLevels
 from pyraft_fast.errors import ConfigError, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask
@@ -57,8 +58,8 @@ class Machines:
         self, node: MachineHost, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
     ) -> None:
         self._node = node
-        self._work = MachineTransaction(node.store)
-        self._work.in_direct_read = in_direct_read
+        self._earlier_levels = EarlierLevels()
+        self._work = MachineTransaction(node.store, self._earlier_levels.enter, in_direct_read)
         self.feed = Feed(self._work)
         node.store.changes.on_replaced = self.feed.replaced
         self._executor = MachineExecutor(self._work, self._find_part)
@@ -110,6 +111,7 @@ class Machines:
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor)
             self._node.worker.handler[name] = command.spec()
+            self._earlier_levels.add(lineage, name, command.runs)
             if len(tables) == 1:
                 for spelling in (name, command.newest.pinned):
                     self._node.store.databases.first_keys[spelling] = tables[0].data
@@ -120,8 +122,7 @@ class Machines:
         machine = kind()
         title, key = kind.machine_name, changed_key(kind)
         fields = StoredFields(
-            title, work, {**shape.fields, **shape.implicit}, shape.defaults, shape.inexact_defaults,
-            shape.empties,
+            title, work, {**shape.fields, **shape.implicit}, shape.defaults,
         )  # fmt: skip
         tables = {
             name: shape.table_classes[name](f"{title}.{name}", work, *forms)
@@ -216,7 +217,7 @@ class Machines:
             return lineage.stamp(release)
 
         run = CommandRun(
-            self._work, machine, look.__name__, look, [], [], None, lambda value, _: value,
+            self._work, machine, look.__name__, look, [], [], None, lambda value: value,
             lambda words, nothing: waiting(lineage, run, None, words, nothing), True, admit,
         )  # fmt: skip
         return lambda: run.read([look.__name__])

@@ -74,7 +74,7 @@ def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
 
     def is_accepted(value: Any) -> bool:
         try:
-            intake.accept(form.plain(value), is_exact=True, is_typed=True)
+            intake.accept(form.plain(value), is_typed=True)
         except CommandError:
             return False
         return True

@@ -1,1 +1,1 @@
-"""Migrations as they run below level 5, where every node calls the converters and `migrate`."""
+"""What machines need to replay a log below level 5, where every node runs every write."""

@@ -35,7 +35,7 @@ from typing import (
     overload,
 )
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table

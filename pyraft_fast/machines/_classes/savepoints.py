@@ -142,6 +142,6 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
 def _checked(parameter: Parameter, value: Any) -> Any:
     """An argument as a call from outside would get it, or the very object if that is the same."""
     read = parameter.read if parameter.intake is None else parameter.intake.accept
-    checked = read(parameter.form.plain(value), True, True)
+    checked = read(parameter.form.plain(value), True)
     is_same = parameter.form.kind is Any or (type(checked) is type(value) and checked == value)
     return value if is_same else checked

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import inspect
 import logging
 import threading
@@ -16,7 +15,6 @@ import msgspec
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
-from pyraft_fast._commands.state import rules
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Converter, Machine, check_names
 from pyraft_fast.machines._classes.timers import Timer, Timers, TimerTable, firing
@@ -25,7 +23,7 @@ from pyraft_fast.machines._state.attributes import ImplicitField, implicit_field
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable, PausedTtlTable
 from pyraft_fast.machines._state.tables import Field, StoredDict
 from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of
-from pyraft_fast.machines._values.codecs import Foreign, ItemsCodec, MapCodec, Model, factory_of
+from pyraft_fast.machines._values.codecs import Foreign, ItemsCodec, MapCodec, factory_of
 from pyraft_fast.machines._values.constraints import annotate, check_of
 from pyraft_fast.machines._values.records import bind
 from pyraft_fast.machines._values.table import Leases, Table
@@ -135,7 +133,6 @@ class Shape(NamedTuple):
     fields: dict[str, ValueType]
     defaults: dict[str, Any]  # as they are stored
     methods: Mapping[str, Method]  # by the name in the class
-    inexact_defaults: dict[str, Any]  # as they are stored below agreement level 3
     indexes: Mapping[str, Index[Any]]
     steps: Mapping[str, FieldMigration]  # by the field that they fill
     table_classes: Mapping[str, Callable[..., StoredDict]]
@@ -153,26 +150,6 @@ class Shape(NamedTuple):
     def forms(self) -> list[ValueType]:
         """The types in the state."""
         return [form for pair in self.tables.values() for form in pair] + [*self.fields.values()]
-
-    @property
-    def level(self) -> int:
-        """The agreement level that the features of the class need."""
-        if self.timers:
-            return rules.TIMERS
-        methods = self.methods.values()
-        given = [
-            parameter.form
-            for each in methods
-            for parameter in (*each.parameters, each.more)
-            if parameter
-        ]
-        parts = (part for form in (*self.forms, *given) for part in form.codec.walk(set()))
-        if any(isinstance(part, Model) for part in parts):
-            return rules.COMPLETE_VALUES
-        is_new = bool(self.indexes or self.steps or self.kind.machine_drops)
-        return (
-            rules.MACHINE_CATALOG if is_new or any(form.needs_codec for form in self.forms) else 1
-        )
 
     @property
     def plain_bytes(self) -> list[tuple[str, str]]:
@@ -194,7 +171,7 @@ class Shape(NamedTuple):
     def code(self, method: Method) -> int:
         """A fingerprint of a command's code and of the types in the state."""
         found = fingerprint(method.function)
-        forms = [form.inexact for form in self.forms]
+        forms = [form.declared for form in self.forms]
         classes = dict.fromkeys(cls for form in forms for cls in form.classes)
         types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
         for cls in classes:
@@ -216,7 +193,6 @@ def _inspect(kind: type[Machine]) -> Shape:
     tables: dict[str, tuple[ValueType, ValueType]] = {}
     fields = {VERSION: ValueType(int, kind.__name__)} if kind.machine_version else {}
     defaults: dict[str, Any] = {}
-    inexact_defaults: dict[str, Any] = {}
     places: dict[str, Field] = {}
     table_classes: dict[str, Callable[..., StoredDict]] = {}
     empties: set[str] = set()
@@ -258,8 +234,6 @@ def _inspect(kind: type[Machine]) -> Shape:
                     f"{where}: the default {default!r} does not fit {form.title}: "
                     f"{explained(error)}"
                 ) from None
-            with contextlib.suppress(TypeError):  # not every type can be stored that way
-                inexact_defaults[name] = form.keep(default, None, False)
         places[name] = Field(name, default)
     _check_rest(kind, {*hints})  # a ClassVar says that it is a constant
     methods = {
@@ -276,7 +250,7 @@ def _inspect(kind: type[Machine]) -> Shape:
     for name, place in (*places.items(), *implicit.items()):
         setattr(kind, name, place)
     return Shape(
-        kind, tables, fields, defaults, methods, inexact_defaults, indexes, steps, table_classes,
+        kind, tables, fields, defaults, methods, indexes, steps, table_classes,
         frozenset(empties), {name: field.form for name, field in implicit.items()}, timers, {},
     )  # fmt: skip
 

@@ -147,7 +147,7 @@ class TimerTable(StoredDict):
             raise CommandError(f"{method.name} does not take {len(words)} arguments")
         parameters = [*method.parameters, *[method.more] * (len(words) - count)]
         return [
-            (param.read if param.intake is None else param.intake.accept)(word, True, True)
+            (param.read if param.intake is None else param.intake.accept)(word, True)
             for param, word in zip(parameters, words, strict=False)
         ]
 

@@ -50,7 +50,7 @@ class GapScreen:
 
 
 class CommandRun:
-    """One command of one node's machine.
+    """Runs one version of a machine's command on one node.
 
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
     and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer.
@@ -68,7 +68,7 @@ class CommandRun:
         kinds: Sequence[Any],
         readers: Sequence[Callable[..., Any]],
         more: Callable[..., Any] | None,
-        answer: Callable[[Any, bool], Any],
+        answer: Callable[[Any], Any],
         wait: Callable[[Any, NothingYet], Any],
         may_wait: bool,
         admit: Callable[[str], bool],
@@ -107,14 +107,14 @@ class CommandRun:
         if at > self.count:
             if self.more is None:
                 raise arity_error(self.name)
-            return self.more(word, self.work.is_exact, self.is_typed)
+            return self.more(word, self.is_typed)
         if type(word) is self.kinds[at - 1]:
             return word
-        return self.readers[at - 1](word, self.work.is_exact, self.is_typed)
+        return self.readers[at - 1](word, self.is_typed)
 
     def call(self, words: Any) -> Any:
         """Call the method, in a context that is the same in every thread."""
-        if self.screen is not None and self.work.captured is None and self.work.is_complete:
+        if self.screen is not None and self.work.captured is None:
             self.screen.refuse(self.name, words)
         return Context().run(self._call, words)
 
@@ -133,14 +133,14 @@ class CommandRun:
         return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
 
     def write(self, node: Any, words: Any) -> Any:
-        """Run the command as a write: on the stage, or from a log below level 5."""
+        """Run the command as a write: its changes are committed if it returns."""
         work = self.work
         work.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             value = self.call(words)
             if not (type(value) is str or value is None):
-                value = self.answer(value, work.is_exact)
+                value = self.answer(value)
             if work.settle():
                 work.commit()
             return value
@@ -157,7 +157,7 @@ class CommandRun:
             self.enter(words[0])
             work.notes.seal(copied)
             try:
-                value = self.answer(self.call(words), work.is_exact)
+                value = self.answer(self.call(words))
             finally:
                 work.notes.unseal()
             return value if work.is_noop() else NotImplemented
@@ -173,7 +173,7 @@ class CommandRun:
         try:
             self.enter(words[0])
             work.is_write = False
-            return self.answer(self.call(words), work.is_exact)
+            return self.answer(self.call(words))
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:

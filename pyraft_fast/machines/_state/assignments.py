@@ -12,7 +12,7 @@ from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable
 from pyraft_fast.machines._state.tables import StoredDict

@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterator
 from functools import partialmethod
 from typing import Any
 
-from pyraft_fast._commands.state import rules, ttl_pause
+from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType

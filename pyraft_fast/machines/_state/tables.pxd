@@ -17,8 +17,8 @@ cdef class Field:
 cdef class StoredFields(StoreView):
     cdef public dict forms
     cdef public dict defaults
-    cdef public dict inexact_defaults
-    cdef public frozenset empties
+    cdef public dict codecs
+    cdef public object default_of
 
     @cython.locals(form=ValueType)
     cpdef get(self, str name)
@@ -27,6 +27,9 @@ cdef class StoredFields(StoreView):
 cdef class StoredDict(StoreView):
     cdef public ValueType names
     cdef public ValueType form
+    cdef public ValueType key_codec
+    cdef public ValueType value_codec
+    cdef public object loops
     cdef public bint has_texts
     cdef public object kind
     cdef public object spellings

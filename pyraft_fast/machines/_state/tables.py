@@ -4,17 +4,16 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import deepcopy
 from decimal import Decimal
 from enum import Enum
-from functools import partial
 from itertools import chain, filterfalse
 from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import (
@@ -24,12 +23,7 @@ from pyraft_fast.machines._state.transaction import (
     TooManyItems,
 )
 from pyraft_fast.machines._state.views import Spellings
-from pyraft_fast.machines._values.dict_views import (
-    TableItems,
-    TableKeys,
-    TableValues,
-    skipping_removed,
-)
+from pyraft_fast.machines._values.dict_views import LIVE_LOOPS
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -64,35 +58,36 @@ class StoredFields(StoreView):
 
     def __init__(
         self, title: str, work: MachineTransaction, forms: dict[str, ValueType],
-        defaults: dict[str, Any], inexact_defaults: dict[str, Any], empties: frozenset[str],
+        defaults: dict[str, Any],
     ) -> None:  # fmt: skip
         super().__init__(title, work)
-        self.forms = forms
+        self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
-        self.inexact_defaults = inexact_defaults
-        self.empties = empties  # collections without a declared default, which begin empty
+        self.default_of: Callable[[str], Any] = self._default_of
+
+    def _default_of(self, name: str) -> Any:
+        return self.defaults.get(name)
 
     def form_of(self, name: str) -> ValueType:
-        """The type of a field."""
         return self.forms[name]
+
+    def codec_of(self, name: str) -> ValueType:
+        return self.codecs[name]
 
     def before(self, name: str) -> Any:
         """The stored form of a field, or of its default."""
         stored = self.found(name)
-        if stored is not None:
-            return stored
-        if name in self.empties and not self.work.is_complete:
-            return None
-        return (self.defaults if self.work.is_exact else self.inexact_defaults).get(name)
+        return self.default_of(name) if stored is None else stored
 
     def get(self, name: str) -> Any:
         """The value of a field. Raises AttributeError if it is unset and has no default."""
         value = self.fetch(name)
         if value is GONE:
-            if name not in self.defaults or (name in self.empties and not self.work.is_complete):
+            default = self.default_of(name)
+            if default is None:
                 raise AttributeError(f"{self.title}.{name} has no value yet, and no default")
-            form = self.forms[name]
-            value = form.fetch(self.before(name), self.work.is_exact)
+            form = self.codecs[name]
+            value = form.fetch(default)
             if not form.is_fixed:
                 self.held[name] = value
         return value
@@ -119,8 +114,9 @@ class StoredDict(StoreView):
         self, title: str, work: MachineTransaction, names: ValueType, form: ValueType
     ) -> None:
         super().__init__(title, work)
-        self.names = names
-        self.form = form
+        self.names = self.key_codec = names
+        self.form = self.value_codec = form
+        self.loops = LIVE_LOOPS
         self.has_texts = names.kind is str  # for keys
         self.is_simple = form.is_simple
         self.kind = None if form.has_rules else form.kind  # of values that need no check
@@ -130,8 +126,10 @@ class StoredDict(StoreView):
         self.has_warned = False
 
     def form_of(self, name: str) -> ValueType:
-        """The same for all items."""
         return self.form
+
+    def codec_of(self, name: str) -> ValueType:
+        return self.value_codec
 
     def check_write(self, name: str) -> None:
         """Also check a new key against its constraints."""
@@ -155,17 +153,17 @@ class StoredDict(StoreView):
         """The string under which a key is stored."""
         if type(key) is str and self.has_texts:
             return key
-        names = self.names
+        names = self.key_codec
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
-        name = names.name(key, self.work.is_exact)
-        if self.spellings is not None and self.work.is_exact and not self.has(name):
+        name = names.name(key)
+        if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
 
-    def key_of(self, name: str, is_exact: bool = True) -> Any:
+    def key_of(self, name: str) -> Any:
         """The key that is stored under a name."""
-        return name if self.has_texts else self.names.key(name, is_exact)
+        return name if self.has_texts else self.names.key(name)
 
     def has(self, name: str) -> bool:
         """Whether an item exists, without decoding it."""
@@ -278,7 +276,7 @@ class StoredDict(StoreView):
         """The keys that are stored under these names."""
         if self.has_texts:
             return names
-        return map(partial(self.names.key, is_exact=self.work.is_exact), names)
+        return map(self.key_codec.key, names)
 
     def warn_loop(self) -> None:
         """The table has changed under a loop. Python would raise, but earlier releases did not."""
@@ -296,16 +294,14 @@ class StoredDict(StoreView):
         return self.store.has_due or (self.overlay is not None and bool(self.overlay.deadlines))
 
     def acts_like_dict(self) -> bool:
-        """False at the levels where loops go through a copy, and operators are missing."""
+        """False below level 5, where a table has no operators."""
         return bool(self.work.store.level >= rules.PYTHON_DICTS)
 
     def __iter__(self) -> Iterator[Any]:
-        keys = self.keys_of(self.in_order())
-        return skipping_removed(self, keys) if self.acts_like_dict() else keys
+        return self.loops.walk(self, self.keys_of(self.in_order()))
 
     def __reversed__(self) -> Iterator[Any]:
-        keys = self.keys_of(self.in_order(backwards=True))
-        return skipping_removed(self, keys) if self.acts_like_dict() else keys
+        return self.loops.walk(self, self.keys_of(self.in_order(backwards=True)))
 
     def __len__(self) -> int:
         self.walk()
@@ -316,21 +312,15 @@ class StoredDict(StoreView):
 
     def keys(self) -> Any:
         """All keys."""
-        return TableKeys(self) if self.acts_like_dict() else dict.fromkeys(self).keys()
+        return self.loops.keys(self)
 
     def values(self) -> Any:
         """All values."""
-        if self.acts_like_dict():
-            return TableValues(self)
-        return [self.fetch(name) for name in self.in_order()]
+        return self.loops.values(self)
 
     def items(self) -> Any:
         """All keys with their values."""
-        if self.acts_like_dict():
-            return TableItems(self)
-        if not self.work.is_exact:
-            return [(key, self[key]) for key in self]
-        return list(zip(self, self.values(), strict=True))
+        return self.loops.items(self)
 
     def pop(self, key: Any, default: Any = NONE) -> Any:
         """Remove an item and return it."""

@@ -18,8 +18,8 @@ cdef class MachineTransaction:
     cdef public object thread
     cdef public bint is_exact
     cdef public bint is_complete
-    cdef int _exact_level
-    cdef int _complete_level
+    cdef public int level
+    cdef object _on_level
     cdef public dict resets
     cdef public Py_ssize_t walk_max
     cdef public dict views
@@ -72,6 +72,7 @@ cdef class StoreView:
     cdef public Overlay overlay
 
     cpdef ValueType form_of(self, str name)
+    cpdef ValueType codec_of(self, str name)
     cpdef before(self, str name)
     @cython.locals(overlay=Overlay)
     cdef found(self, str name)

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.computed import outdate
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
@@ -56,19 +56,21 @@ class MachineTransaction:
     - While `captured` is set, `commit` appends the changes to it and leaves the stores alone.
     """
 
-    def __init__(self, store: Store) -> None:
+    def __init__(
+        self, store: Store, on_level: Callable[[int], None], in_direct_read: Callable[[], bool]
+    ) -> None:
         self.store = store  # database 0 of the node
         self.databases = store.databases
         self.notes = store.tracker
-        self._exact_level = rules.MACHINE_CATALOG  # as C integers
-        self._complete_level = rules.COMPLETE_VALUES
+        self.level = 0  # at which the last command began
+        self._on_level = on_level  # called before the first command at another level
         self.outcome = store.outcome
         self.command = ""
         self.is_open = False
         self.is_write = False
         self.thread = 0  # in which the stage runs
         self.is_exact = True  # false below level 3, where commands act as in release 0.2
-        self.is_complete = False  # the cluster has reached rules.COMPLETE_VALUES
+        self.is_complete = True  # false below level 4, where values may depend on defaults
         # These remove what a command has left in a machine outside its state; see `_attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
@@ -83,7 +85,7 @@ class MachineTransaction:
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
-        self.in_direct_read: Callable[[], bool] = bool  # whether it runs in its caller's thread
+        self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
         """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
@@ -96,8 +98,9 @@ class MachineTransaction:
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
-        self.is_exact = level >= self._exact_level
-        self.is_complete = level >= self._complete_level
+        if level != self.level:
+            self._on_level(level)
+            self.level = level
         if self.resets and self.is_complete:
             for reset in self.resets.values():
                 reset()
@@ -217,6 +220,10 @@ class StoreView:
         """The type of an item."""
         raise NotImplementedError
 
+    def codec_of(self, name: str) -> ValueType:
+        """The type with which the running command decodes and encodes an item."""
+        raise NotImplementedError
+
     def before(self, name: str) -> Any:
         """An item's stored form before this command, or None."""
         return self.found(name)
@@ -304,14 +311,14 @@ class StoreView:
 
     def _decode(self, name: str, stored: Any) -> Any:
         """A private copy of a stored value. It is held if the command can change it in place."""
-        form = self.form_of(name)
+        form = self.codec_of(name)
         if self.is_incomplete and self.work.is_complete and self.overlay is None:
             gaps = form.generated_gaps
             if gaps is not None and gaps.in_stored(stored):
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
         try:
             if self.overlay is None or not form.classes:
-                value = form.fetch(stored, self.work.is_exact)
+                value = form.fetch(stored)
             else:
                 value = self._decode_on_stage(form, name, stored)
         except msgspec.ValidationError as error:
@@ -350,7 +357,7 @@ class StoreView:
     def assign(self, name: str, value: Any) -> None:
         """Set an item. Raises CommandError if the value cannot be stored."""
         self.check_write(name)
-        form = self.form_of(name)
+        form = self.codec_of(name)
         if self.removed and name in self.removed and self.changes.get(name, GONE) is None:
             del self.changes[name]  # it gets a new position
         if form.is_fixed:
@@ -388,7 +395,7 @@ class StoreView:
         Raises a CommandError that names the item.
         """
         try:
-            stored = form.keep(value, before, self.work.is_exact)
+            stored = form.keep(value, before)
             if form.has_rules and self.work.is_complete and self.work.is_write:
                 if before is None or stored != before:
                     stored = form.completed(stored)
@@ -408,7 +415,7 @@ class StoreView:
         for name, value in self.held.items():
             is_set = name in self.set_names
             before = None if is_set else self.before(name)
-            form = self.form_of(name)
+            form = self.codec_of(name)
             stored = self.kept(form, name, value, before)
             if is_set or stored != before:
                 self.changes[name] = stored

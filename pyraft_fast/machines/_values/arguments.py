@@ -26,7 +26,7 @@ class ArgumentIntake:
     def __init__(self, form: ValueType, annotated: Any, what: str) -> None:
         self._form = form
         self._what = what
-        self._read = reading(form, what)
+        self.read = reading(form, what)
         self._check = check_of(annotated, is_argument=True)
         records = [codec for codec in form.codec.walk(set()) if isinstance(codec, RecordCodec)]
         self._has_validators = any(isinstance(record, PydanticCodec) for record in records)
@@ -38,11 +38,11 @@ class ArgumentIntake:
             self._check or self._has_validators or self._has_hooks or form.has_zones
         )
 
-    def accept(self, word: Any, is_exact: bool, is_typed: bool) -> Any:
+    def accept(self, word: Any, is_typed: bool) -> Any:
         """The value in a new word, checked in every way. Raises CommandError."""
-        return self._accept(word, is_exact, is_typed)[0]
+        return self._accept(word, is_typed)[0]
 
-    def _accept(self, word: Any, is_exact: bool, is_typed: bool) -> tuple[Any, bool]:
+    def _accept(self, word: Any, is_typed: bool) -> tuple[Any, bool]:
         """Also returns whether a validator in `Annotated` has replaced the value."""
         form = self._form
         try:
@@ -51,7 +51,7 @@ class ArgumentIntake:
                 use = Purpose.NEW_ARGUMENT if is_call else Purpose.NEW_TEXT
                 value = form.codec.lift(form.data(word), use)
             else:
-                value = self._read(word, is_exact, is_typed)
+                value = self.read(word, is_typed)
             checked = value if self._check is None else self._check(value)
         except (msgspec.DecodeError, ValueError) as error:
             raise misfit(form, self._what, word, error) from None
@@ -67,7 +67,7 @@ class ArgumentIntake:
         names_zone = form.names_zone(word)
         if not (varies or names_zone or self._check or self._has_validators):
             return word
-        value, is_replaced = self._accept(word, True, is_typed)
+        value, is_replaced = self._accept(word, is_typed)
         if not (names_zone or varies or is_replaced or self._has_validators):
             return word
         try:

@@ -6,7 +6,7 @@ from pyraft_fast._native._keyspace cimport storable
 cdef class ValueType:
     cdef public object kind
     cdef public object codec
-    cdef public ValueType inexact
+    cdef public ValueType declared
     cdef public str title
     cdef public list classes
     cdef public bint is_simple
@@ -30,27 +30,28 @@ cdef class ValueType:
     cdef bint _lowers_answers
     cdef bint _has_json_keys
     cdef bint _has_bytes
-    cdef bint _has_bools
-    cdef bint _has_sets
-    cdef object _encode
-    cdef object _decode
+    cdef readonly bint _has_bools
+    cdef readonly bint _has_sets
+    cdef readonly object _encode
+    cdef readonly object _decode
     cdef object _fetch
     cdef object _verify
     cdef frozenset _records
     cdef bint _has_own_output
 
     @cython.locals(text=str, is_number=bint)
-    cpdef read(self, word, bint is_exact=*, bint is_typed=*)
+    cpdef read(self, word, bint is_typed=*)
     cpdef bint lacks_generated(self, word) except -1
     cpdef plain(self, value, bint has_zones=*)
-    cdef _builtins(self, value, bint str_keys)
-    cpdef answer(self, value, bint is_exact=*)
+    cpdef bint _is_lifted(self, bint is_typed) except -1
+    cpdef _builtins(self, value, bint str_keys)
+    cpdef answer(self, value)
     cpdef reply(self, value, bint is_typed)
     cpdef shown(self, value)
     cpdef take(self, answer)
-    cpdef keep(self, value, before=*, bint is_exact=*)
+    cpdef keep(self, value, before=*)
     @cython.locals(data=bytes)
     cpdef completed(self, stored)
     cdef _check(self, stored)
-    cpdef str name(self, key, bint is_exact=*)
-    cpdef fetch(self, stored, bint is_exact=*)
+    cpdef str name(self, key)
+    cpdef fetch(self, stored)

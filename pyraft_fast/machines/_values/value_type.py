@@ -6,8 +6,7 @@ callers never hold the stored object itself, and a value is checked against its 
 stored. Words and answers are plain data: a Redis client writes `3`, `2026-01-31T12:00:00Z`, or JSON
 for a value that has parts.
 
-msgspec converts wherever it is exact, and `codecs` does the rest. Below agreement level 3 the log
-must have the same effect as in release 0.2, which uses msgspec alone: `is_exact` is false then.
+msgspec converts wherever it is exact, and `codecs` does the rest.
 """
 
 from __future__ import annotations
@@ -92,8 +91,9 @@ def _title(kind: Any) -> str:
 
 
 class ValueType:
-    """One type. `where` names the place in the program that uses it, for errors.
+    """Reads, stores and answers the values of one type.
 
+    `where` names the place in the program that uses it, for errors.
     `declared` is the annotation in a generic base class, if `kind` fills in its type variables.
     `annotated` is `kind` with its constraints, for a type of the state.
     """
@@ -106,53 +106,69 @@ class ValueType:
             raise ConfigError(f"{where}: {error}") from None
         self.kind = kind
         self.title = _title(kind)
-        self.inexact = self if declared in (None, kind) else ValueType(declared, where)
+        self.declared = self if declared in (None, kind) else ValueType(declared, where)
         parts = list(self.codec.walk(set()))
-        records = [part for part in parts if isinstance(part, RecordCodec)]
         infos = {type(info) for part in parts if isinstance(part, Scalar) for info in part.infos}
-        self.is_simple: bool = self.inexact.kind in _SIMPLE
-        self.is_fixed: bool = self.inexact is self and not any(part.is_mutable for part in parts)
+        self._describe_values(parts, infos)
+        self._find_defaults()
+        self._make_msgpack_coders(parts)
+        self._choose_conversions(parts, infos)
+
+    def _describe_values(self, parts: list[Any], infos: set[Any]) -> None:
+        """Note what a value can hold. `infos` has msgspec's kinds of its scalars."""
+        self.is_simple: bool = self.declared.kind in _SIMPLE
+        self.is_fixed: bool = self.declared is self and not any(part.is_mutable for part in parts)
         # Changes inside such a value show only when it is encoded.
         self.is_opaque = any(isinstance(part, Foreign) and part.is_mutable for part in parts)
-        self.has_zones = kinds.DateTimeType in infos
         self.is_parted = not isinstance(self.codec, Scalar)
+        self.has_zones = kinds.DateTimeType in infos
         self.has_spellings = bool(infos & {kinds.DecimalType, kinds.DateTimeType, kinds.FloatType})
         self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
         self._has_bytes = kinds.BytesType in infos
         self._has_sets = any(
             isinstance(part, ItemsCodec) and part.cls in (set, frozenset) for part in parts
         )
-        self._encode = msgspec.msgpack.Encoder(enc_hook=_as_dict).encode
-        self._decode: Any = None
-        self.classes = [part.cls for part in records]
-        if not any(part.is_foreign for part in parts):
-            with contextlib.suppress(TypeError):  # a union of dataclasses
-                self._decode = msgspec.msgpack.Decoder(kind, strict=not self._has_sets).decode
-                known = _parts(kinds.type_info(kind), set())
-                self.classes = [part.cls for part in known if hasattr(part, "cls")]
-        self.needs_codec = self._decode is None
+        self._has_json_keys = any(
+            isinstance(part, MapCodec) and part.has_json_keys for part in parts
+        )
+        self.takes_bytes = any(
+            isinstance(part, Scalar) and part.allows(*_BYTES)
+            for part in getattr(self.codec, "members", [self.codec])
+        )
+
+    def _find_defaults(self) -> None:
+        """Prepare the checks for fields that a stored value lacks."""
         self.gaps = gaps_of(self.codec, is_generated=False)
         self.generated_gaps = gaps_of(self.codec, is_generated=True)
         self.has_rules = self.gaps is not None or self.check is not None
         self._complete_byte = -1 if self.gaps is None else self.gaps.first_byte
         self._screen: Any = None if self.gaps is None else self.gaps.screen_stored
-        self.takes_bytes = any(
-            isinstance(part, Scalar) and part.allows(*_BYTES)
-            for part in getattr(self.codec, "members", [self.codec])
-        )
-        self._has_json_keys = any(
-            isinstance(part, MapCodec) and part.has_json_keys for part in parts
-        )
-        is_unusual = self.needs_codec or self._has_json_keys
-        self._lifts = is_unusual or any(part.post_init for part in records)
-        self._lowers = self._lifts or self._has_sets or kinds.DateTimeType in infos
-        self._lowers_answers = is_unusual or self._has_sets or kinds.AnyType in infos
+
+    def _make_msgpack_coders(self, parts: list[Any]) -> None:
+        """Make msgspec's encoder, and its decoder if it supports the type."""
+        self._encode = msgspec.msgpack.Encoder(enc_hook=_as_dict).encode
+        self._decode: Any = None
+        self.classes = [part.cls for part in parts if isinstance(part, RecordCodec)]
+        if not any(part.is_foreign for part in parts):
+            with contextlib.suppress(TypeError):  # a union of dataclasses
+                self._decode = msgspec.msgpack.Decoder(self.kind, strict=not self._has_sets).decode
+                known = _parts(kinds.type_info(self.kind), set())
+                self.classes = [part.cls for part in known if hasattr(part, "cls")]
+        self.needs_codec = self._decode is None
         self._records = frozenset(self.classes)
+
+    def _choose_conversions(self, parts: list[Any], infos: set[Any]) -> None:
+        """Decide in which directions msgspec alone would change a value, so that the codec runs."""
+        is_unusual = self.needs_codec or self._has_json_keys
+        has_hooks = any(isinstance(part, RecordCodec) and part.post_init for part in parts)
+        self._lifts = is_unusual or has_hooks
+        self._lowers = self._lifts or self._has_sets or self.has_zones
+        self._lowers_answers = is_unusual or self._has_sets or kinds.AnyType in infos
         self._has_own_output = kinds.AnyType in infos or any(map(has_own_output, self.classes))
         # Whether `reply` may differ from `answer`.
         self.has_replies = self.needs_codec or self.has_zones or self._has_own_output
         self._fetch = self._verify = None if self._lifts else self._decode
-        self.fetch_known: Any = None  # see `_unknown_fields`
+        self.fetch_known: Any = None  # see `unknown_fields`
         if any(isinstance(part, Model) for part in parts):
             self._fetch = decoder_of(self.codec, Purpose.FETCH)
             self._verify = decoder_of(self.codec, Purpose.STORE)
@@ -160,10 +176,8 @@ class ValueType:
 
     # Words and answers
 
-    def read(self, word: Any, is_exact: bool = True, is_typed: bool = False) -> Any:
+    def read(self, word: Any, is_typed: bool = False) -> Any:
         """The value in a word; `is_typed` if a Python caller sent it. Raises ValidationError."""
-        if not is_exact and self.inexact is not self:
-            return self.inexact.read(word, False, False)
         if type(word) is self.kind and self.is_simple:
             return word
         if type(word) is str:
@@ -176,13 +190,16 @@ class ValueType:
         elif type(word) is bytes and self.is_prepared(word):
             return self.take(self.data(word))
         is_json = self.is_parted and type(word) is str and word[:1] in ("{", "[")
-        lifts = self._lifts and is_exact and (is_typed or self._has_json_keys)
-        if lifts or self.needs_codec:
+        if self._lifts and self._is_lifted(is_typed):
             data = msgspec.json.decode(word) if is_json else word
             return self.codec.lift(data, Purpose.ARGUMENT if is_typed else Purpose.TEXT)
         if is_json:
             return msgspec.json.decode(word, type=self.kind, strict=False)
         return msgspec.convert(word, self.kind, strict=False)
+
+    def _is_lifted(self, is_typed: bool) -> bool:
+        """Whether a word needs the codec, given that stored values do."""
+        return is_typed or self._has_json_keys or self.needs_codec
 
     def is_prepared(self, word: Any) -> bool:
         """Whether a word is the result of `prepared`."""
@@ -235,21 +252,16 @@ class ValueType:
             order="deterministic" if self._has_sets else None,
         )  # fmt: skip
 
-    def answer(self, value: Any, is_exact: bool = True) -> Any:
+    def answer(self, value: Any) -> Any:
         """A value as an answer, with 1 and 0 for True and False."""
         kind = type(value)
         if kind is str or kind is int or value is None:
             return value
-        if not (is_exact or self.needs_codec):
-            plain = self._builtins(value, False)  # an error undoes the write, so it must match too
-        else:
-            plain = _plain(
-                self.codec.lower(value, Purpose.ANSWER) if self._lowers_answers else value
-            )
-        return _numbers(plain, is_exact) if self._has_bools else plain
+        plain = _plain(self.codec.lower(value, Purpose.ANSWER) if self._lowers_answers else value)
+        return _numbers(plain) if self._has_bools else plain
 
     def reply(self, value: Any, is_typed: bool) -> Any:
-        """An answer from level 5 on.
+        """The answer for one kind of caller.
 
         A Python caller, who `is_typed`, gets the exact value. Others see a model as pydantic writes
         it, without its excluded fields.
@@ -261,7 +273,7 @@ class ValueType:
         else:
             plain = self.shown(value)
         has_bools = self._has_bools or (self._has_own_output and not is_typed)
-        return _numbers(plain, True) if has_bools else plain
+        return _numbers(plain) if has_bools else plain
 
     def shown(self, value: Any) -> Any:
         """A value as plain data for people and for Redis clients."""
@@ -287,17 +299,15 @@ class ValueType:
 
     # Keys of tables
 
-    def name(self, key: Any, is_exact: bool = True) -> str:
+    def name(self, key: Any) -> str:
         """The string under which a key is stored. Raises TypeError."""
-        if is_exact and type(key) is float and key - key != 0:  # JSON has only null for these
+        if type(key) is float and key - key != 0:  # JSON has only null for these
             if key != key:
                 raise TypeError("NaN cannot be a key, because it does not equal itself")
             return str(key)
         try:
             return _text(self._builtins(key, False))
         except TypeError:  # a set that msgspec cannot sort
-            if not is_exact:
-                raise
             return _text(self.plain(key, False))
 
     def canonical(self, key: Any) -> str:
@@ -305,17 +315,17 @@ class ValueType:
         if type(key) is int and self.kind is not int:
             key = msgspec.convert(key, self.kind)
         data = self.codec.lower(key, Purpose.KEY)
-        return self.name(data, True) if type(data) is float else _text(_plain(data))
+        return self.name(data) if type(data) is float else _text(_plain(data))
 
-    def key(self, name: str, is_exact: bool = True) -> Any:
+    def key(self, name: str) -> Any:
         """The key that is stored under a name."""
-        if is_exact and self.kind is bytes:
+        if self.kind is bytes:
             return msgspec.json.decode(name, type=bytes)
-        return self.read(name, is_exact, True)
+        return self.read(name, True)
 
     # Stored values
 
-    def keep(self, value: Any, before: Any = None, is_exact: bool = True) -> Any:
+    def keep(self, value: Any, before: Any = None) -> Any:
         """The stored form of a value. Raises ValidationError or TypeError for any other type.
 
         If the result equals `before`, the previously stored form, validation is skipped.
@@ -326,22 +336,12 @@ class ValueType:
             if not storable(value):
                 raise TypeError("neither a number past 64 bits nor half a character can be stored")
             return value
-        if not is_exact and self.inexact is not self:
-            return self.inexact.keep(value, before, False)
-        if not is_exact:
-            stored = self._encode(self._builtins(value, True) if self._has_sets else value)
-        else:
-            stored = self._encode(self.codec.lower(value, Purpose.STORE) if self._lowers else value)
+        stored = self._encode(self.codec.lower(value, Purpose.STORE) if self._lowers else value)
         if stored == before:
             return stored
         if len(stored) > ITEM_BYTES_MAX:
-            raise TypeError(
-                f"{len(stored)} bytes are too much for one item: declare it as a dict, so that "
-                "each entry is stored by itself"
-            )
-        if not is_exact:
-            self._decode(stored)
-        elif self._lowers:
+            raise too_large(stored)
+        if self._lowers:
             self._check(stored)
         elif not _equal(self._decode(stored), value):  # a subclass, a NaN, or a set in a list
             stored = self._encode(self.codec.lower(value, Purpose.STORE))
@@ -377,18 +377,24 @@ class ValueType:
                     raise
         self.codec.lift(msgspec.msgpack.decode(stored), Purpose.STORE)
 
-    def fetch(self, stored: Any, is_exact: bool = True) -> Any:
+    def fetch(self, stored: Any) -> Any:
         """The value that was stored, as a new object."""
         if self.is_simple:
             return stored
-        if not is_exact:
-            return self.inexact._decode(stored)
         if self._fetch is not None:
             try:
                 return self._fetch(stored)
             except msgspec.ValidationError:
                 pass  # a named time zone, or a number that a generic class stored as text
         return self.codec.lift(msgspec.msgpack.decode(stored), Purpose.FETCH)
+
+
+def too_large(stored: bytes) -> TypeError:
+    """The error for a value beyond ITEM_BYTES_MAX."""
+    return TypeError(
+        f"{len(stored)} bytes are too much for one item: declare it as a dict, so that each entry "
+        "is stored by itself"
+    )
 
 
 def _equal(one: Any, other: Any) -> bool:
@@ -406,15 +412,14 @@ def _text(plain: Any) -> str:
     return plain if type(plain) is str else msgspec.json.encode(plain).decode()
 
 
-def _numbers(value: Any, is_exact: bool) -> Any:
+def _numbers(value: Any) -> Any:
     """1 and 0 in place of True and False."""
     if isinstance(value, bool):
         return int(value)
     if isinstance(value, dict):
-        names = _numbers([*value], True) if is_exact else value
-        return dict(zip(names, _numbers([*value.values()], is_exact), strict=True))
-    if isinstance(value, list) or (is_exact and isinstance(value, tuple)):
-        return type(value)([_numbers(part, is_exact) for part in value])
+        return dict(zip(_numbers([*value]), _numbers([*value.values()]), strict=True))
+    if isinstance(value, list | tuple):
+        return type(value)([_numbers(part) for part in value])
     return value
 
 
@@ -435,9 +440,9 @@ def _words(found: re.Match[str]) -> list[str]:
 def reading(form: ValueType, what: str) -> Callable[..., Any]:
     """`form.read` with errors that name the parameter `what`."""
 
-    def read(word: Any, is_exact: bool = True, is_typed: bool = False) -> Any:
+    def read(word: Any, is_typed: bool = False) -> Any:
         try:
-            return form.read(word, is_exact, is_typed)
+            return form.read(word, is_typed)
         except (msgspec.DecodeError, ValueError) as error:
             raise misfit(form, what, word, None if form.is_simple else error) from None
 

@@ -6,9 +6,9 @@ from functools import cached_property
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES, Meaning
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
@@ -66,7 +66,6 @@ class Release:
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
         self._migrate_version: int = stated if is_own else 0
-        self.level = self.shape.level
         forms = {**self.shape.fields, **{name: table.form for name, table in self.tables.items()}}
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.gaps]
@@ -199,28 +198,21 @@ class Lineage:
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
     @property
-    def has_complete_values(self) -> bool:
-        """Whether the agreement level lets the catalog record labels and defaults."""
-        return self.work.store.level >= rules.COMPLETE_VALUES
-
-    @property
     def is_computed(self) -> bool:
         """Whether the agreement level has writes that only one node runs."""
         return self.work.store.level >= rules.COMPUTED_WRITES
 
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
+        self.follow_catalog()
+        entry, fields = self._entry, release.machine._fields
         found: dict[str, Any] = {"version": release.version, "schema": release.schema}
-        if self.has_complete_values:
-            self.follow_catalog()
-            fields = release.machine._fields
-            found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
-            found["defaults"] = {
-                name: packb(fields.forms[name].completed(stored))
-                for name, stored in fields.defaults.items()
-            }
-        entry = self._entry
-        if self.is_computed and entry.version == release.version and entry.schema:
+        found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
+        found["defaults"] = {
+            name: packb(fields.forms[name].completed(stored))
+            for name, stored in fields.defaults.items()
+        }
+        if entry.version == release.version and entry.schema:
             former = dict.fromkeys([*entry.former, catalog.checksum([entry.schema, entry.labels])])
             found["former"] = [*former][-FORMER_MAX:]
         return found
@@ -231,13 +223,11 @@ class Lineage:
         if (entry.version, entry.schema) != (release.version, release.schema):
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        return not self.has_complete_values or (has_defaults and entry.labels == release.labels)
+        return has_defaults and entry.labels == release.labels
 
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
-        complete = self.entry.complete
-        names = release.with_defaults if self.has_complete_values else ()
-        return [name for name in names if name not in complete]
+        return [name for name in release.with_defaults if name not in self.entry.complete]
 
     def overruled_defaults(self) -> list[str]:
         """The single values that were never set, and keep another default than their class has."""
@@ -369,33 +359,24 @@ class Lineage:
         return TryAgain(f"{text}; {reason}")
 
     def admit(self, release: Release, method: Method, called: str) -> bool:
-        """Raise unless a call may run `method` now; see `Run`.
+        """Raise unless a call may run `method` now; see `CommandRun`.
 
         For a write the verdict depends on replicated data alone, so all nodes reach the same one.
         """
-        if self.work.is_exact:
-            version = self.version or release.version
-            if version != release.version:
-                raise self.mismatch(method.name, release.version, version)
-            if method.is_write:
-                self.check_writable(method.name)
-        elif release.level >= rules.MACHINE_CATALOG and not (
-            method.is_write and self._can_replay(release)
-        ):
-            raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
+        version = self.version or release.version
+        if version != release.version:
+            raise self.mismatch(method.name, release.version, version)
+        if method.is_write:
+            self.check_writable(method.name)
+        return self.admit_pin(release, method, called)
+
+    def admit_pin(self, release: Release, method: Method, called: str) -> bool:
+        """The last part of `admit`: check the version in a pinned name, and stamp the state."""
         if "@" in called:
             wanted = int(called.partition("@")[2])
             if not method.since <= wanted <= release.version:
                 raise self.mismatch(method.name, wanted, release.version)
         return self.stamp(release)
-
-    def _can_replay(self, release: Release) -> bool:
-        """Whether a class that needs level 3 can run a write that was logged below it.
-
-        A class may gain an index and keep its version. Its earlier writes must still take effect.
-        """
-        converts = release.shape.steps or release.shape.kind.machine_drops
-        return not converts or self.version in (0, release.version)
 
     def check_writable(self, name: str) -> None:
         """Raise TryAgain while the leader migrates a copy of the state."""
@@ -408,19 +389,18 @@ class Lineage:
     def stamp(self, release: Release) -> bool:
         """Note the version among the fields of a machine that has no catalog entry.
 
-        Below agreement level 3 this also runs `migrate` as part of the command, as release 0.2
-        does. Returns whether anything changed.
+        Returns whether anything changed.
         """
         machine = release.machine
         fields, now = machine._fields, machine.machine_version
-        if not now or (self.work.is_exact and self.entry.version):
+        if not now or self.entry.version:
             return False
         before = fields.before(VERSION)
         if before is None:
             before = 1 if any(part.data for part in (fields, *release.tables.values())) else now
         elif before == now:
             return False
-        if before < now:
+        if before < now:  # only below level 3, where the first command migrates the state
             machine.migrate(before)
         fields.assign(VERSION, now)
         return True

@@ -193,7 +193,7 @@ class Migration:
         for name in self.converting:
             self.release.tables[name].conversion = self.conversions[name]
         work.begin(f"{self._lineage.name}.migrate", True, False)
-        work.is_exact, work.walk_max = True, items_max
+        work.walk_max = items_max
         try:
             self._change()
             if 0 < 3 * items_max < sum(len(part.changes) for part in work.parts):

@@ -7,7 +7,6 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.upgrades import (
@@ -18,6 +17,7 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._legacy.machines.steps import EarlierSteps
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction

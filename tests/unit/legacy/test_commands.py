@@ -52,8 +52,7 @@ def test_a_new_end_is_no_change_and_belongs_to_its_command_alone(run: Bench) -> 
     run("stock.forget", "pen", "10")
     run("stock.forget", "pen", "10")
     assert not notes.take_hits()
-    handler = run.node.get_handler_func("stock.put")
-    assert declared(handler).idle(run.node, ["stock.put", "ink", "0"]) == 1
+    assert run("stock.put", "ink", "0") == 1
     run.time_ms += 10_000
     assert run("stock.await_some", "ink", "0") == 1
     assert notes.take_hits(), "it came to its end"

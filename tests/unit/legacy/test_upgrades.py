@@ -8,8 +8,11 @@ import msgspec
 import pytest
 
 from pyraft_fast import Index, write
+from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.views import END
+from pyraft_fast.machines._versions.catalog import CatalogEntry
+from pyraft_fast.machines._versions.steps import step_words
 from tests.unit.machines.bench import Bench, machine
 from tests.unit.machines.migrations import filled, step, switch
 from tests.unit.machines.releases import account, release
@@ -43,12 +46,13 @@ def test_a_reply_that_undoes_a_write_in_the_previous_release_does_so_at_level_2(
 
 def test_values_from_level_3_are_completed_before_the_next_migration() -> None:
     first, second = account(), account(("currency", str, "EUR"))
-    old = Bench(machine({"t": dict[str, first]}), level=3).migrate()
+    old = Bench(machine({"t": dict[str, first]}), level=3)
     old(lambda m: m.t.update(a=first(5)))
-    old = Bench(machine({"t": dict[str, second]}), before=old, level=3).migrate()
+    old = Bench(machine({"t": dict[str, second]}), before=old, level=3)
     old(lambda m: setattr(m.t["a"], "cents", 6))
     assert msgspec.msgpack.decode(old(lambda m: m.t.data["a"])) == {"cents": 6}
-    assert msgspec.json.decode(old.lineage.entry.encode()).keys() == {"version", "schema", "serial"}
+    entry = CatalogEntry(1, old.lineage.newest.schema)  # level 3 records nothing else
+    old.versions.apply(old.node, step_words(old.lineage, MIGRATE, "note", entry.encode()))
     run = release(old, {"t": dict[str, account(("currency", str, "USD"))]}).migrate()
     assert run(lambda m: m.t["a"].currency) == "EUR"
 
