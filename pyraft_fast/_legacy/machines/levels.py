@@ -92,10 +92,8 @@ class EarlierLevels:
         for table in release.tables.values():
             self._replace(table, loops=COPYING_LOOPS)
         if level < rules.COMPLETE_VALUES:  # a collection without a default has no value
-            self._replace(
-                fields,
-                default_of=lambda name: None if name in empties else fields.defaults.get(name),
-            )
+            find = fields.default_of
+            self._replace(fields, default_of=lambda name: None if name in empties else find(name))
         if level < rules.MACHINE_CATALOG:
             codecs = {name: Level2ValueType(form) for name, form in fields.forms.items()}
             self._replace(fields, codecs=codecs, default_of=_defaults(release.shape, codecs).get)

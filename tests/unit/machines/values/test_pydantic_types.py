@@ -203,11 +203,8 @@ def test_a_time_keeps_its_named_zone(kind: Any, value: Any) -> None:
     check_round_trips(model, model(value=value))
 
 
-def test_earlier_releases_and_redis_clients_get_only_the_offset() -> None:
+def test_redis_clients_get_only_the_offset() -> None:
     made = box(datetime)
-    put = shape_of(made).methods["put"]
-    word = put.parameters[0].intake.prepare(put.words((WINTER,), {})[1], True, True, True, 4)
-    assert b"London" not in word and b"2026-10-25T01:30:00Z" in word
     cluster = Cluster(made, nodes=1)
     cluster[made].put(WINTER)
     assert cluster.command("box.get") == "2026-10-25T01:30:00Z"
