@@ -158,7 +158,7 @@ class Changes(Generic[M]):
             record = feed.get(self.number)
             if record is not None:
                 self.number += 1
-                if record.part.key == self._key and self._is_new(record):
+                if record.view.key == self._key and self._is_new(record):
                     return self._change(record)
             elif feed.next == self.number:
                 if feed.has_ended:
@@ -177,11 +177,11 @@ class Changes(Generic[M]):
         return at is None or (record.entry, record.place) > (at.entry, at.place)
 
     def _change(self, record: BufferedChange) -> Change:
-        part, name, stored = record.part, record.name, record.stored
-        value = None if stored is None else part.form_of(name).fetch(stored)
+        view, name, stored = record.view, record.name, record.stored
+        value = None if stored is None else view.form_of(name).fetch(stored)
         self.position = Position(self._feed.cluster(), record.entry, record.place)
         return Change(
-            self._kind, field_of(part, name), key_of(part, name), value, self.position,
+            self._kind, field_of(view, name), key_of(view, name), value, self.position,
             stored is None,
         )  # fmt: skip
 
@@ -220,13 +220,13 @@ def state_of(whole: StateCopy, is_lazy: bool) -> dict[str, Any]:
     """The values of all fields of a machine."""
     state: dict[str, Any] = {}
     for frozen in whole.parts:
-        part = frozen.part
-        if isinstance(part, StoredDict):
-            items = LazyItems(part, frozen) if is_lazy else frozen.decode(part.form)
-            state[field_of(part, "")] = items
-        elif isinstance(part, StoredFields):
-            stored = {**part.defaults, **frozen.by_key()}
-            forms = part.forms.items()
+        view = frozen.view
+        if isinstance(view, StoredDict):
+            items = LazyItems(view, frozen) if is_lazy else frozen.decode(view.form)
+            state[field_of(view, "")] = items
+        elif isinstance(view, StoredFields):
+            stored = {**view.defaults, **frozen.by_key()}
+            forms = view.forms.items()
             state.update(
                 (name, form.fetch(stored[name]))
                 for name, form in forms

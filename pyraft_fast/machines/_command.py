@@ -34,7 +34,7 @@ class MachineCommand:
         self._name = name
         self._lineage = lineage
         self._executor = executor
-        self._work = lineage.work
+        self._transaction = lineage.transaction
         self._methods = {
             version: release.methods[name]
             for version, release in lineage.releases.items()
@@ -80,7 +80,7 @@ class MachineCommand:
         release, form = lineage.releases[version], method.answer
         executor = self._executor if method.is_write else None
         run: CommandRun = CommandRun(
-            self._work, release.machine, method.name, method.positional,
+            self._transaction, release.machine, method.name, method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
             [_reader(method, parameter) for parameter in method.parameters],
             None if method.more is None else _reader(method, method.more),
@@ -95,16 +95,16 @@ class MachineCommand:
     def _handler(self, version: int) -> Handler:
         """A plain function, since the handler table reads a command's properties from it."""
         method, run, methods = self._methods[version], self.runs[version], self._methods.values()
-        release, work, find = self._lineage.releases[version], self._work, self.find
+        release, transaction, find = self._lineage.releases[version], self._transaction, self.find
 
         def write(node: Any, words: Words) -> Any:
-            if work.store.level < rules.DATABASES:  # machines have no stores yet
+            if transaction.store.level < rules.DATABASES:  # machines have no stores yet
                 raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:
-            if work.is_open and work.in_direct_read():
-                return _in_between(work, find(words), words)
+            if transaction.is_open and transaction.in_direct_read():
+                return _in_between(transaction, find(words), words)
             return find(words).read(words)
 
         handler = write if method.is_write else read
@@ -143,13 +143,13 @@ class MachineCommand:
         return None if screen is None else partial(screen.prepare, prepare)
 
 
-def _in_between(work: MachineTransaction, run: CommandRun, words: Words) -> Any:
+def _in_between(transaction: MachineTransaction, run: CommandRun, words: Words) -> Any:
     """Run a signal handler's read, and let the read that it has interrupted go on."""
-    command, is_write = work.command, work.is_write
+    command, is_write = transaction.command, transaction.is_write
     try:
         return run.read(words)
     finally:
-        work.command, work.is_write, work.is_open = command, is_write, True
+        transaction.command, transaction.is_write, transaction.is_open = command, is_write, True
 
 
 def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
@@ -177,13 +177,13 @@ def waiting(
     Identical writes, and writes in the same line, take turns. Each is tried on this node's data
     before it goes into the log. A read has no `executor`.
     """
-    work, is_write = run.work, executor is not None
-    if work.looks is None:
+    transaction, is_write = run.transaction, executor is not None
+    if transaction.looks is None:
         kind = "write" if is_write else "read"
         raise CommandError(f"{run.name} has to wait: mark it @{kind}(waits=True)")
-    keys = set(work.looks)
+    keys = set(transaction.looks)
     if len(keys) > WATCHED_MAX:
-        keys = {part.key for part in work.parts}
+        keys = {view.key for view in transaction.parts}
     if lineage.active < lineage.newest.version:
         keys.add(lineage.version_key)
     share = str(words) if nothing.line is None else (run.name, repr(nothing.line))

@@ -59,11 +59,13 @@ class Machines:
     ) -> None:
         self._node = node
         self._earlier_levels = EarlierLevels()
-        self._work = MachineTransaction(node.store, self._earlier_levels.enter, in_direct_read)
-        self.feed = Feed(self._work)
+        self._transaction = MachineTransaction(
+            node.store, self._earlier_levels.enter, in_direct_read
+        )
+        self.feed = Feed(self._transaction)
         node.store.changes.on_replaced = self.feed.replaced
-        self._executor = MachineExecutor(self._work, self._find_part)
-        self.versions = self._executor.steps = Registry(self._work, self._executor)
+        self._executor = MachineExecutor(self._transaction, self._find_part)
+        self.versions = self._executor.steps = Registry(self._transaction, self._executor)
         self._parts: dict[str, tuple[Lineage, dict[int, StoreView]]] = {}  # by title and version
         self._others: dict[int, Any] = {}  # by the id of each machine
         self._known: dict[type[Machine], Machine] = {}
@@ -93,7 +95,7 @@ class Machines:
 
     def _add(self, kind: type[Machine]) -> None:
         shapes = [shape_of(cls) for cls in classes_of(kind).values()]
-        lineage = Lineage(self._work, [self._make(shape) for shape in shapes])
+        lineage = Lineage(self._transaction, [self._make(shape) for shape in shapes])
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
         for name, method in lineage.newest.methods.items():
@@ -105,8 +107,8 @@ class Machines:
                 timer.name for timer in release.shape.timers.values()
             )
             self._others[id(release.machine)] = OtherMachine(release.machine)
-            for part in (release.machine._fields, *release.tables.values()):
-                self._parts.setdefault(part.title, (lineage, {}))[1][release.version] = part
+            for view in (release.machine._fields, *release.tables.values()):
+                self._parts.setdefault(view.title, (lineage, {}))[1][release.version] = view
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor)
@@ -118,30 +120,30 @@ class Machines:
 
     def _make(self, shape: Shape) -> Machine:
         """Create a machine and connect it to this node's stores."""
-        kind, work = shape.kind, self._work
+        kind, transaction = shape.kind, self._transaction
         machine = kind()
         title, key = kind.machine_name, changed_key(kind)
         fields = StoredFields(
-            title, work, {**shape.fields, **shape.implicit}, shape.defaults,
+            title, transaction, {**shape.fields, **shape.implicit}, shape.defaults,
         )  # fmt: skip
         tables = {
-            name: shape.table_classes[name](f"{title}.{name}", work, *forms)
+            name: shape.table_classes[name](f"{title}.{name}", transaction, *forms)
             for name, forms in shape.tables.items()
         }
-        for part in (fields, *tables.values()):
-            part.key = key
-            self._node.store.changes.on_expired[part.title] = part.expired
+        for view in (fields, *tables.values()):
+            view.key = key
+            self._node.store.changes.on_expired[view.title] = view.expired
         for name, index in shape.indexes.items():
             vars(machine)[name] = index.over(tables[index.table])
         vars(machine).update(
-            tables, _work=work, _fields=fields, _others=partial(self._other, title),
+            tables, _work=transaction, _fields=fields, _others=partial(self._other, title),
             _random=self._random,
         )  # fmt: skip
         reset_caches(machine)
         return machine
 
     def _random(self) -> random.Random:
-        return self._node.random if self._work.captured is None else self._executor.random
+        return self._node.random if self._transaction.captured is None else self._executor.random
 
     def _find_part(self, title: str) -> StoreView | None:
         """The part through which the class in charge sees a store."""
@@ -154,7 +156,7 @@ class Machines:
     def remove_items(self, title: str, names: list[str]) -> None:
         """Remove items of a table as a write would, with or without its class. Raises TryAgain."""
         machine = title.partition(".")[0]
-        if entry_of(self._work.databases, machine).is_frozen:
+        if entry_of(self._transaction.databases, machine).is_frozen:
             raise TryAgain(f"{machine} is read-only while it is migrated")
         self._executor.store([[title, dict.fromkeys(names), {}, []]])
 
@@ -170,9 +172,9 @@ class Machines:
 
     def _other(self, caller: str, kind: type[Machine]) -> Machine:
         """`Machine.other`: the class that is in charge of the other machine's state."""
-        work, lineages = self._work, self.versions.lineages
+        transaction, lineages = self._transaction, self.versions.lineages
         lineage = lineages.get(kind.machine_name)
-        if lineage is None or not work.is_exact:
+        if lineage is None or not transaction.is_exact:
             return self.find(kind)
         wanted, active = kind.machine_version or 1, lineage.active
         # While the other machine is rolled out, an unchanged caller names its new class on some
@@ -180,14 +182,14 @@ class Machines:
         least = min(wanted, lineages[caller].entry.needs.get(lineage.name, 1))
         if not least <= active <= wanted or active not in lineage.releases:
             raise TryAgain(
-                f"'{work.command}' was not executed: it calls version {wanted} of {lineage.name}, "
-                f"which has version {active}"
+                f"'{transaction.command}' was not executed: it calls version {wanted} of "
+                f"{lineage.name}, which has version {active}"
             )
-        if work.is_write:
-            lineage.check_writable(work.command)
+        if transaction.is_write:
+            lineage.check_writable(transaction.command)
             lineage.stamp(lineage.releases[active])
-        if lineage.conflict and (lineage.is_computed or not work.is_write):
-            raise TryAgain(f"'{work.command}' was not executed: {lineage.conflict}")
+        if lineage.conflict and (lineage.is_computed or not transaction.is_write):
+            raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
         machine = lineage.releases[active].machine
         return self._others[id(machine)] if lineage.is_computed else machine
 
@@ -217,7 +219,7 @@ class Machines:
             return lineage.stamp(release)
 
         run = CommandRun(
-            self._work, machine, look.__name__, look, [], [], None, lambda value: value,
+            self._transaction, machine, look.__name__, look, [], [], None, lambda value: value,
             lambda words, nothing: waiting(lineage, run, None, words, nothing), True, admit,
         )  # fmt: skip
         return lambda: run.read([look.__name__])

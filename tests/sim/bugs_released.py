@@ -67,7 +67,11 @@ RELEASED: Final[list[Bug]] = [
     bug(
         "key-set-in-a-write",
         "a machine's write may change the leader's `node.data`",
-        ("machines._execution.executor:MachineExecutor.run", "work.notes.seal(copied)", "pass"),
+        (
+            "machines._execution.executor:MachineExecutor.run",
+            "transaction.notes.seal(copied)",
+            "pass",
+        ),
         seeds=10,
     ),
     bug(

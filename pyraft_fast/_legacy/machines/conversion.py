@@ -34,7 +34,7 @@ class CursorConversion:
         self.cursor = 0
         self._table = table
         self._step = step
-        self._databases = table.work.databases
+        self._databases = table.transaction.databases
         self._ahead = self._databases.enter(f"{table.title}@ahead")
         self._order = HashOrder()
 
@@ -76,7 +76,7 @@ class CursorConversion:
             for name, stored in values.items():
                 data.keep(name, stored)
 
-        self._table.work.outcome.add_items(self._table.title, values, {})
+        self._table.transaction.outcome.add_items(self._table.title, values, {})
         self._databases.change(self._table.title, MIGRATE, put)
         self.cursor = max(self.cursor, cursor)
         if cursor == END and self._ahead.data:

@@ -64,7 +64,7 @@ class EarlierLevels:
         for version, run in runs.items():
             release = lineage.releases[version]
             self._commands.append((lineage, release, release.methods[name], run))
-        lineage.work.level = 0  # so that the next command calls `enter`
+        lineage.transaction.level = 0  # so that the next command calls `enter`
 
     def enter(self, level: int) -> None:
         """Choose the parts for a level."""
@@ -73,7 +73,7 @@ class EarlierLevels:
             return
         for lineage, release in dict.fromkeys(command[:2] for command in self._commands):
             is_exact, is_complete = level >= rules.MACHINE_CATALOG, level >= rules.COMPLETE_VALUES
-            self._replace(lineage.work, is_exact=is_exact, is_complete=is_complete)
+            self._replace(lineage.transaction, is_exact=is_exact, is_complete=is_complete)
             self._adapt_state(release, level)
         for lineage, release, method, run in self._commands:
             self._replace(run, answer=method.answer.answer)

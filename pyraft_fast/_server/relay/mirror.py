@@ -38,7 +38,7 @@ class Mirror:
         store = self._store
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()
-            lineage.work.end()  # we may have been forked in the middle of a command
+            lineage.transaction.end()  # we may have been forked in the middle of a command
         # They belong to a node that has run here before.
         store.agreed = store.background_jobs.wake = None
         store.clear()

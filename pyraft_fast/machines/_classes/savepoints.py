@@ -25,27 +25,27 @@ SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # no value owns th
 class Savepoint:
     """How to return to the moment at which an inner call began."""
 
-    def __init__(self, work: MachineTransaction) -> None:
-        self.outer: Savepoint | None = work.savepoint
+    def __init__(self, transaction: MachineTransaction) -> None:
+        self.outer: Savepoint | None = transaction.savepoint
         self._noted: set[tuple[int, str]] = set()
         self._objects: dict[int, Any] = {}
         self._steps: list[Callable[[], Any]] = [
-            partial(setattr, work, "assignments", work.assignments)
+            partial(setattr, transaction, "assignments", transaction.assignments)
         ]
-        if work.assignments is not None:
-            self._steps.append(work.assignments.checkpoint(self.keep))
+        if transaction.assignments is not None:
+            self._steps.append(transaction.assignments.checkpoint(self.keep))
 
-    def note(self, part: StoreView, name: str) -> None:
+    def note(self, view: StoreView, name: str) -> None:
         """An item is about to be fetched or changed."""
-        if (id(part), name) not in self._noted:
-            self._noted.add((id(part), name))
-            for items in (part.held, part.changes, part.deadlines):
+        if (id(view), name) not in self._noted:
+            self._noted.add((id(view), name))
+            for items in (view.held, view.changes, view.deadlines):
                 self._steps.append(partial(_put_back, items, name, items.get(name, GONE)))
-            for names in (part.set_names, part.removed, part.updated):
+            for names in (view.set_names, view.removed, view.updated):
                 self._steps.append(partial(names.add if name in names else names.discard, name))
-            self.keep(part.held.get(name))
+            self.keep(view.held.get(name))
             if self.outer is not None:
-                self.outer.note(part, name)
+                self.outer.note(view, name)
 
     def keep(self, value: Any) -> None:
         """Remember the contents of an object, and of all objects in it."""
@@ -66,10 +66,10 @@ class Savepoint:
                         todo.append(slot.__get__(one))
                         self._steps.append(partial(_set_slot, slot, one, todo[-1]))
 
-    def roll_back(self, work: MachineTransaction) -> None:
+    def roll_back(self, transaction: MachineTransaction) -> None:
         """Undo everything since the savepoint."""
-        if work.assignments is not None:
-            work.assignments.undo()
+        if transaction.assignments is not None:
+            transaction.assignments.undo()
         for step in reversed(self._steps):
             step()
 
@@ -127,16 +127,16 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
         if parameter is not None:
             check = partial(_checked, parameter)
             given[name] = tuple(map(check, value)) if parameter is method.more else check(value)
-    work = machine._work
-    savepoint = work.savepoint = Savepoint(work)
+    transaction = machine._work
+    savepoint = transaction.savepoint = Savepoint(transaction)
     try:
         savepoint.keep([*given.values()])
         return method.function(machine, *bound.args, **bound.kwargs)
     except BaseException:
-        savepoint.roll_back(work)
+        savepoint.roll_back(transaction)
         raise
     finally:
-        work.savepoint = savepoint.outer
+        transaction.savepoint = savepoint.outer
 
 
 def _checked(parameter: Parameter, value: Any) -> Any:

@@ -78,12 +78,12 @@ class TimerTable(StoredDict):
     def __init__(
         self,
         title: str,
-        work: MachineTransaction,
+        transaction: MachineTransaction,
         names: ValueType,
         form: ValueType,
         methods: Mapping[str, Any],
     ) -> None:
-        super().__init__(title, work, names, form)
+        super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._by_due: Index[Timer] = Index(title, "due").over(self)
         self._by_command: Index[Timer] = Index(title, "command", "failures").over(self)
@@ -96,11 +96,11 @@ class TimerTable(StoredDict):
     def touched(self, names: Any) -> None:
         """Also tell the leader, whose next timer may be another one now."""
         super().touched(names)
-        self.work.on_timers()
+        self.transaction.on_timers()
 
     @property
     def _now(self) -> datetime:
-        return EPOCH + self.work.store.wall_ms * MILLISECOND
+        return EPOCH + self.transaction.store.wall_ms * MILLISECOND
 
     # For the machine's writes
 
@@ -134,7 +134,7 @@ class TimerTable(StoredDict):
         """Timers of the same instant run in the order of their keys, so these keys grow."""
         while True:
             self._serial = (self._serial + 1) % 16**8
-            if (key := f"@{self.work.store.now_ms:x}{self._serial:08x}") not in self:
+            if (key := f"@{self.transaction.store.now_ms:x}{self._serial:08x}") not in self:
                 return key
 
     def _arguments(self, command: str, words: list[Any]) -> list[Any]:
@@ -156,7 +156,7 @@ class TimerTable(StoredDict):
     def fire(self, machine: Any, key: str, due_ms: int, error: str, command: str) -> bool:
         """Run a timer, or with `error`, note that this has failed. False if it may not run now."""
         timer = self.get(key)
-        if timer is None or _ms(timer.due) != due_ms or due_ms > self.work.store.wall_ms:
+        if timer is None or _ms(timer.due) != due_ms or due_ms > self.transaction.store.wall_ms:
             return False
         if command not in ("", timer.command) or self._is_held(key):
             return False
@@ -173,19 +173,19 @@ class TimerTable(StoredDict):
         return True
 
     def _is_held(self, key: str) -> bool:
-        holds = holds_of(self.work.databases)
+        holds = holds_of(self.transaction.databases)
         return ALL in holds or hold_name(self.title, key) in holds
 
     def earliest(self, now_ms: int, count: int) -> list[list[Any]]:
         """The arguments of the hidden write for up to `count` due timers, or else for the next."""
-        holds = holds_of(self.work.databases)
+        holds = holds_of(self.transaction.databases)
         if ALL in holds:
             return []
         for until, most in ((EPOCH + now_ms * MILLISECOND, count), (None, 1)):
             keys = self._by_due.keys(None, until, limit=most + len(holds))
             if keys := [key for key in keys if not self._is_held(key)][:most]:
                 break
-        end = None if self.work.store.level >= rules.NAMED_TIMERS else 2
+        end = None if self.transaction.store.level >= rules.NAMED_TIMERS else 2
         return [[key, _ms(self[key].due), "", self[key].command][:end] for key in keys]
 
     def _commands(self) -> Iterator[str]:
@@ -205,13 +205,13 @@ class TimerTable(StoredDict):
 
     def _held_keys(self) -> list[str]:
         """The keys with a hold of their own, which outlasts a timer that the program cancels."""
-        prefix, holds = hold_name(self.title, ""), holds_of(self.work.databases)
+        prefix, holds = hold_name(self.title, ""), holds_of(self.transaction.databases)
         return [name.removeprefix(prefix) for name in holds if name.startswith(prefix)]
 
     def counts(self) -> dict[str, Any]:
         """How many timers there are, how many have failed, and how many are held."""
         failing = sum(self._by_command.count((name, 1), name) for name in self._commands())
-        is_all = ALL in holds_of(self.work.databases)
+        is_all = ALL in holds_of(self.transaction.databases)
         return {
             "field": self.title, "waiting": len(self), "failing": failing,
             "held": len(self) if is_all else len(self._held_keys()), "all_held": int(is_all),

@@ -14,17 +14,17 @@ cdef class MachineExecutor(Executor):
     cdef readonly dict writes
     cdef readonly set idle
     cdef public object steps
-    cdef MachineTransaction _work
+    cdef MachineTransaction _transaction
     cdef object _find_part, _rng
     cdef long long _calls, _seeded
 
     cdef _add(self, list changes)
-    @cython.locals(work=MachineTransaction, overlay=Overlay)
+    @cython.locals(transaction=MachineTransaction, overlay=Overlay)
     cpdef tuple end(self)
-    @cython.locals(work=MachineTransaction, overlay=Overlay, deltas=list, size=Py_ssize_t)
+    @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list, size=Py_ssize_t)
     cpdef tuple run(self, words, failure)
     cdef bint _is_same(self, Overlay overlay, change) except -1
     @cython.locals(items=dict, logged=dict, moved=list)
     cdef list _delta(self, Overlay overlay, change)
-    @cython.locals(part=StoreView, items=dict)
+    @cython.locals(view=StoreView, items=dict)
     cpdef store(self, list deltas)

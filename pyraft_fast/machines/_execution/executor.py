@@ -41,10 +41,10 @@ class MachineExecutor(Executor):
     """See the base class. `find_part` gives the part that stands for a store now, if any."""
 
     def __init__(
-        self, work: MachineTransaction, find_part: Callable[[str], StoreView | None]
+        self, transaction: MachineTransaction, find_part: Callable[[str], StoreView | None]
     ) -> None:
         Executor.__init__(self)
-        self._work = work
+        self._transaction = transaction
         self._find_part = find_part
         self.writes: dict[str, Callable[[Any], Any]] = {}  # each finds its `CommandRun`
         self.steps: Any = None  # `Registry`
@@ -57,50 +57,50 @@ class MachineExecutor(Executor):
         """The random generator of the call that is being computed."""
         if self._seeded != self._calls:
             self._seeded = self._calls
-            self._rng.seed((self._work.store.now_ms << 20) + self._calls % (1 << 20))
+            self._rng.seed((self._transaction.store.now_ms << 20) + self._calls % (1 << 20))
         return self._rng
 
     # Computing
 
     def begin(self, in_flight: list[Any]) -> None:
-        self._work.overlays, self._work.thread = {}, get_ident()
+        self._transaction.overlays, self._transaction.thread = {}, get_ident()
         for changes in in_flight:
             self._add(changes)
 
     def _add(self, changes: list[Any]) -> None:
         for title, items, deadlines, removed in changes:
-            self._work.overlay_of(title).add(items, deadlines, removed)
+            self._transaction.overlay_of(title).add(items, deadlines, removed)
 
     def end(self) -> tuple[bool, int]:
-        work, is_timed, until_ms = self._work, False, 0
-        overlays, work.overlays = work.overlays or {}, None
+        transaction, is_timed, until_ms = self._transaction, False, 0
+        overlays, transaction.overlays = transaction.overlays or {}, None
         for title, overlay in overlays.items():
             is_timed = is_timed or overlay.is_timed
             until_ms = min(until_ms or overlay.until_ms, overlay.until_ms or until_ms)
             if overlay.indexed:
-                for view in work.views[title]:
-                    view.update(overlay.indexed)
+                for derived in transaction.views[title]:
+                    derived.update(overlay.indexed)
         return is_timed, until_ms
 
     def run(self, words: list[Any], failure: Callable[[str, BaseException], Any]) -> Result:
-        work, name = self._work, words[0]
-        work.captured = []
+        transaction, name = self._transaction, words[0]
+        transaction.captured = []
         self._calls += 1
         try:
             find = self.writes.get(name) or self.writes.get(unpinned(name.lower()))
-            work.notes.seal(copied)
+            transaction.notes.seal(copied)
             try:
                 if find is None:
                     answer = self.steps.compute_switch(words)
                 else:
                     answer = find(words).write(None, words)
             finally:
-                work.notes.unseal()
+                transaction.notes.unseal()
             if type(answer) is Wait:
                 return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
-            changes, deltas, size, kind = work.captured, [], 0, SAME
+            changes, deltas, size, kind = transaction.captured, [], 0, SAME
             for change in changes:
-                overlay = work.overlay_of(change[0])
+                overlay = transaction.overlay_of(change[0])
                 # A migration may rename tables, so its overlays do not show what it has changed.
                 is_short = find is not None
                 deltas.append(self._delta(overlay, change) if is_short else _in_full(*change))
@@ -120,19 +120,19 @@ class MachineExecutor(Executor):
             self._add(changes)
             return data, changes, size, answer
         finally:
-            work.captured = None
+            transaction.captured = None
         return _failed(error)
 
     def abort(self, error: Any) -> Result:
-        self._work.captured = None
-        self._work.end()  # the interruption may have struck while it cleaned up
+        self._transaction.captured = None
+        self._transaction.end()  # the interruption may have struck while it cleaned up
         with contextlib.suppress(RuntimeError):
-            self._work.notes.unseal()
+            self._transaction.notes.unseal()
         return _failed(error)
 
     def export(self, result: Result) -> bytes:
         data, changes, size, _ = result
-        overlays = self._work.overlays or {}
+        overlays = self._transaction.overlays or {}
         times = [
             [title, overlay.until_ms] for title, overlay in overlays.items() if overlay.is_timed
         ]
@@ -145,7 +145,7 @@ class MachineExecutor(Executor):
         self._calls += 1
         self._add(changes)
         for title, until_ms in times:
-            overlay = self._work.overlay_of(title)
+            overlay = self._transaction.overlay_of(title)
             overlay.is_timed, overlay.until_ms = True, until_ms
         kind, answer, _ = unpackb(data)
         if kind == ERROR:
@@ -206,32 +206,32 @@ class MachineExecutor(Executor):
 
     def store(self, deltas: list[Any]) -> None:
         """Store the changes of one call."""
-        databases = self._work.databases
+        databases = self._transaction.databases
         for title, items, deadlines, removed in deltas:
-            part = self._find_part(title)
-            if part is None:
-                part = StoreView(title, self._work)
+            view = self._find_part(title)
+            if view is None:
+                view = StoreView(title, self._transaction)
             try:
                 if removed is None:
-                    part.removed.update(part.data)
-                    part.changes.update(dict.fromkeys(filterfalse(items.__contains__, part.data)))
+                    view.removed.update(view.data)
+                    view.changes.update(dict.fromkeys(filterfalse(items.__contains__, view.data)))
                 elif removed:
-                    part.removed.update(removed)
+                    view.removed.update(removed)
                 for name, stored in items.items():
                     is_patch = type(stored) is list
-                    part.changes[name] = (
-                        apply_patch(get_untracked(part.data, name), stored) if is_patch else stored
+                    view.changes[name] = (
+                        apply_patch(get_untracked(view.data, name), stored) if is_patch else stored
                     )
                 if deadlines:
-                    part.deadlines.update(deadlines)
-                if deadlines or part.ends:
+                    view.deadlines.update(deadlines)
+                if deadlines or view.ends:
                     databases.enter(title)  # sets the store's clock to the entry's time
                 if databases.is_digesting:
-                    databases.change(title, "machines", part.take)
+                    databases.change(title, "machines", view.take)
                 else:
-                    part.take(part.store)
+                    view.take(view.store)
             finally:
-                part.forget()
+                view.forget()
 
     def _unpack_wait(self, packed: bytes, words: list[Any]) -> Wait:
         keys, seconds, otherwise, line = _unpack_answer(packed)

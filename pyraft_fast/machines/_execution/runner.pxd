@@ -14,7 +14,7 @@ cdef class GapScreen:
 
 
 cdef class CommandRun:
-    cdef public MachineTransaction work
+    cdef public MachineTransaction transaction
     cdef public object machine
     cdef public str name
     cdef public object function

@@ -61,7 +61,7 @@ class CommandRun:
 
     def __init__(
         self,
-        work: MachineTransaction,
+        transaction: MachineTransaction,
         machine: Machine,
         name: str,
         function: Callable[..., Any],
@@ -73,7 +73,7 @@ class CommandRun:
         may_wait: bool,
         admit: Callable[[str], bool],
     ) -> None:
-        self.work = work
+        self.transaction = transaction
         self.machine = machine
         self.name = name
         self.function = function
@@ -85,7 +85,7 @@ class CommandRun:
         self.may_wait = may_wait
         self.admit = admit
         self.title = machine.machine_name
-        self.catalog = work.databases.enter(MACHINES).data
+        self.catalog = transaction.databases.enter(MACHINES).data
         self.admitted_entry: Any = None
         self.admitted_name: Any = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
@@ -114,13 +114,13 @@ class CommandRun:
 
     def call(self, words: Any) -> Any:
         """Call the method, in a context that is the same in every thread."""
-        if self.screen is not None and self.work.captured is None:
+        if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words)
         return Context().run(self._call, words)
 
     def _call(self, words: Any) -> Any:
         """Up to three arguments are passed without building a list."""
-        setcontext(self.work.decimals.copy())
+        setcontext(self.transaction.decimals.copy())
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))
@@ -134,47 +134,47 @@ class CommandRun:
 
     def write(self, node: Any, words: Any) -> Any:
         """Run the command as a write: its changes are committed if it returns."""
-        work = self.work
-        work.begin(self.name, True, self.may_wait)
+        transaction = self.transaction
+        transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             value = self.call(words)
             if not (type(value) is str or value is None):
                 value = self.answer(value)
-            if work.settle():
-                work.commit()
+            if transaction.settle():
+                transaction.commit()
             return value
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            work.end()
+            transaction.end()
 
     def dry_run(self, words: Any) -> Any:
         """The answer of a write that changes nothing, or NotImplemented."""
-        work = self.work
-        work.begin(self.name, True, self.may_wait)
+        transaction = self.transaction
+        transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            work.notes.seal(copied)
+            transaction.notes.seal(copied)
             try:
                 value = self.answer(self.call(words))
             finally:
-                work.notes.unseal()
-            return value if work.is_noop() else NotImplemented
+                transaction.notes.unseal()
+            return value if transaction.is_noop() else NotImplemented
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            work.end()
+            transaction.end()
 
     def read(self, words: Any) -> Any:
         """Run the command as a read. What it does to its copies has no effect."""
-        work = self.work
-        work.begin(self.name, True, self.may_wait)
+        transaction = self.transaction
+        transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            work.is_write = False
+            transaction.is_write = False
             return self.answer(self.call(words))
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            work.end()
+            transaction.end()

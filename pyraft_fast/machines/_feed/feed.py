@@ -56,7 +56,7 @@ class BufferedChange(NamedTuple):
 
     entry: int
     place: int
-    part: StoreView
+    view: StoreView
     name: str
     stored: Any
 
@@ -80,8 +80,8 @@ class StateCopy:
 class FeedListener(Protocol):
     """Is told what the feed is told, in the thread that applies the log."""
 
-    def changed(self, part: StoreView) -> None: ...
-    def expired(self, part: StoreView, name: str) -> None: ...
+    def changed(self, view: StoreView) -> None: ...
+    def expired(self, view: StoreView, name: str) -> None: ...
     def replaced(self) -> None: ...
 
 
@@ -99,9 +99,9 @@ CHANGE_BYTES: Final = 256  # what a buffered change takes besides its value
 class Feed:
     """One node's changes. Only the thread that applies the log adds to it."""
 
-    def __init__(self, work: MachineTransaction) -> None:
-        self._work = work  # reports changes once there is a reader
-        self._store = work.store
+    def __init__(self, transaction: MachineTransaction) -> None:
+        self._transaction = transaction  # reports changes once there is a reader
+        self._store = transaction.store
         self.cluster: Callable[[], int] = lambda: 0  # the id of the node's cluster, once known
         self.make_future: Callable[[Any], Future] = Future  # a test cluster has its own kind
         self.listener: FeedListener | None = None
@@ -119,30 +119,30 @@ class Feed:
 
     # From the log
 
-    def changed(self, part: StoreView) -> None:
+    def changed(self, view: StoreView) -> None:
         """Record the items that a command changed."""
-        for name, stored in part.changes.items():
-            if name != VERSION or isinstance(part, StoredDict):
-                self._add(part, name, stored)
+        for name, stored in view.changes.items():
+            if name != VERSION or isinstance(view, StoredDict):
+                self._add(view, name, stored)
         if self.listener is not None:
-            self.listener.changed(part)
+            self.listener.changed(view)
         self._wake()
 
-    def expired(self, part: StoreView, name: str) -> None:
+    def expired(self, view: StoreView, name: str) -> None:
         """Record that an item expired."""
-        self._add(part, name, None)
+        self._add(view, name, None)
         if self.listener is not None:
-            self.listener.expired(part, name)
+            self.listener.expired(view, name)
         self._wake()
 
-    def _add(self, part: StoreView, name: str, stored: Any) -> None:
+    def _add(self, view: StoreView, name: str, stored: Any) -> None:
         if self._frozen:
-            self._frozen.pop(part.title, None)
+            self._frozen.pop(view.title, None)
         entry = self._store.version
         if entry != self._entry:
             self._entry, self._place = entry, 0
         self._place += 1
-        self._records[self.next] = BufferedChange(entry, self._place, part, name, stored)
+        self._records[self.next] = BufferedChange(entry, self._place, view, name, stored)
         self._bytes += _size(stored)
         self.next += 1
         while len(self._records) > FEED_CHANGES_MAX or self._bytes > FEED_BYTES_MAX:
@@ -218,7 +218,7 @@ class Feed:
 
     def keep(self) -> None:
         """Buffer changes as soon as the node starts."""
-        self._work.feed = self
+        self._transaction.feed = self
         self._store.changes.has_feed = True
 
     def whole(self, machine: Machine) -> StateCopy:
@@ -229,24 +229,24 @@ class Feed:
         self._switch_on()
         whole = StateCopy(self._store.version, self.next)
         fields = machine._fields
-        tables = [part for part in vars(machine).values() if isinstance(part, StoredDict)]
+        tables = [view for view in vars(machine).values() if isinstance(view, StoredDict)]
         if VERSION in fields.changes:
             names = [name for name in fields.forms if name != VERSION and hasattr(machine, name)]
             whole.values = {name: getattr(machine, name) for name in names}
-            whole.values.update((field_of(part, ""), part.copy()) for part in tables)
+            whole.values.update((field_of(view, ""), view.copy()) for view in tables)
         else:
-            whole.parts = [self._freeze(part) for part in (fields, *tables)]
+            whole.parts = [self._freeze(view) for view in (fields, *tables)]
         return whole
 
     def _switch_on(self) -> None:
-        if self._work.feed is None:  # safe, because we are between two entries
+        if self._transaction.feed is None:  # safe, because we are between two entries
             self.keep()
             self.replaced()
 
-    def _freeze(self, part: StoreView) -> FrozenItems:
-        frozen = self._frozen.get(part.title)
-        if frozen is None or frozen.part is not part:
-            frozen = self._frozen[part.title] = FrozenItems(part)
+    def _freeze(self, view: StoreView) -> FrozenItems:
+        frozen = self._frozen.get(view.title)
+        if frozen is None or frozen.view is not view:
+            frozen = self._frozen[view.title] = FrozenItems(view)
         return frozen
 
     # From readers, in any thread
@@ -258,7 +258,7 @@ class Feed:
     def find(self, since: Position) -> int | None:
         """The number of the first change after `since`, or None if changes were dropped."""
         at = since.entry, since.place
-        if self._work.feed is None or since.cluster != self.cluster():
+        if self._transaction.feed is None or since.cluster != self.cluster():
             return None
         low, high = self._first, self.next
         while low < high:
@@ -292,6 +292,6 @@ def _size(stored: Any) -> int:
     return len(stored) if isinstance(stored, (str, bytes)) else 0
 
 
-def field_of(part: StoreView, name: str) -> str:
+def field_of(view: StoreView, name: str) -> str:
     """The field of a machine that an item belongs to."""
-    return part.title.partition(".")[2] if isinstance(part, StoredDict) else name
+    return view.title.partition(".")[2] if isinstance(view, StoredDict) else name

@@ -23,18 +23,18 @@ _DECODING: Final = threading.RLock()
 class FrozenItems:
     """The items of a part as they are now. Create it in the serving thread, use it in any."""
 
-    def __init__(self, part: StoreView) -> None:
-        self.part = part
-        self._names = list(dict.keys(part.data))
-        self._stored = list(dict.values(part.data))
+    def __init__(self, view: StoreView) -> None:
+        self.view = view
+        self._names = list(dict.keys(view.data))
+        self._stored = list(dict.values(view.data))
         self._by_key: dict[Any, Any] | None = None
         self._shared_values: list[Any] | None = None
 
     def _keys(self) -> Iterator[Any]:
         # A generator, because a single call of dict() on lists would hold the interpreter lock.
-        part = self.part
-        is_plain = not isinstance(part, StoredDict) or part.has_texts
-        return (name if is_plain else key_of(part, name) for name in self._names)
+        view = self.view
+        is_plain = not isinstance(view, StoredDict) or view.has_texts
+        return (name if is_plain else key_of(view, name) for name in self._names)
 
     def _values(self) -> Iterator[Any]:
         # The store packs strings that have wide characters.
@@ -61,10 +61,10 @@ class FrozenItems:
 class LazyItems(Mapping[Any, Any]):
     """A read-only view of frozen items. Every access decodes a fresh copy of the value."""
 
-    def __init__(self, part: StoredDict, frozen: FrozenItems) -> None:
+    def __init__(self, view: StoredDict, frozen: FrozenItems) -> None:
         self._frozen = frozen  # keeps it available to other readers
         self._stored = frozen.by_key()
-        self._fetch = part.form.fetch
+        self._fetch = view.form.fetch
 
     def __getitem__(self, key: Any) -> Any:
         return self._fetch(self._stored[key])
@@ -82,8 +82,8 @@ class LazyItems(Mapping[Any, Any]):
         return f"<{len(self)} items of {self._frozen.part.title}>"
 
 
-def key_of(part: StoreView, name: str) -> Any:
+def key_of(view: StoreView, name: str) -> Any:
     """The key of an item in its dict, or None for a field that is not a dict."""
-    if not isinstance(part, StoredDict):
+    if not isinstance(view, StoredDict):
         return None
-    return part.key_of(name)
+    return view.key_of(name)

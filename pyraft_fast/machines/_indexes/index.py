@@ -158,7 +158,7 @@ class Query:
         self._indexer, self._order = indexer, order
         self._first, self._last = order.layout.bound(low), (*order.layout.bound(high), TOP)
         self._touched = {*table.held, *table.changes}
-        assignments = table.work.assignments
+        assignments = table.transaction.assignments
         assigned = table if assignments is None else assignments.value_of(table)
         if assigned is table:
             values = {name: table.fetch(name) for name in self._touched if table.has(name)}

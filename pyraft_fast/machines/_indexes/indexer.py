@@ -62,7 +62,7 @@ class Indexer(View):
             self.table.form, [column for order in self.orders for column in order.layout.columns]
         )
         table = self.table
-        is_plain = not (table.is_simple or table.conversion or table.work.overlays)
+        is_plain = not (table.is_simple or table.conversion or table.transaction.overlays)
         stored = [*dict.values(table.data)] if is_plain else []  # quicker than looking each up
         sample = self._read(names[:: STEP_ITEMS // SAMPLES])
         bounds = [sorted(self._entries(order, sample))[SAMPLES::SAMPLES] for order in self.orders]
@@ -150,7 +150,7 @@ class Indexer(View):
         """Make the indexes usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
-        if self._incomplete and table.work.is_complete and table.overlay is None:
+        if self._incomplete and table.transaction.is_complete and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
 
     def check(self) -> None:

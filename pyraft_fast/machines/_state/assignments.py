@@ -85,8 +85,8 @@ class Assignments:
         """Let a machine's attribute name another dict."""
         table = self._places.get(title, [attributes[name]])[0]
         table.walk()
-        if not table.work.is_write:
-            raise table.work.refuse(title)
+        if not table.transaction.is_write:
+            raise table.transaction.refuse(title)
         attributes[name] = _adopt(table, value)
         self._places[title] = table, attributes, name
 
@@ -107,8 +107,8 @@ class Assignments:
             owner = value if is_taken else owners.setdefault(id(_unwrapped(value)), table)
             if owner is not table:
                 raise CommandError(
-                    f"{table.work.command} makes {table.title} and {owner.title} the same dict, "
-                    "but they are stored apart: assign a .copy()"
+                    f"{table.transaction.command} makes {table.title} and {owner.title} the same "
+                    "dict, but they are stored apart: assign a .copy()"
                 )
             if value is not table:
                 contents.append((table, _encode(table, value)))
@@ -146,14 +146,14 @@ class Assignments:
 
 def assign_table(machine: Any, name: str, value: Any) -> None:
     """Run `machine.name = value` for a field that is a dict."""
-    work, attributes = machine._work, vars(machine)
-    if work.store.level < rules.PYTHON_DICTS:  # other names of the old dict lose its items
+    transaction, attributes = machine._work, vars(machine)
+    if transaction.store.level < rules.PYTHON_DICTS:  # other names of the old dict lose its items
         items = dict(value)
         attributes[name].clear()
         attributes[name].update(items)
     elif value is not attributes[name]:
-        work.assignments = work.assignments or Assignments()
-        work.assignments.assign(f"{machine.machine_name}.{name}", attributes, name, value)
+        transaction.assignments = transaction.assignments or Assignments()
+        transaction.assignments.assign(f"{machine.machine_name}.{name}", attributes, name, value)
 
 
 def _adopt(table: StoredDict, value: Any) -> Any:

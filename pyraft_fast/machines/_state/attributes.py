@@ -35,8 +35,8 @@ class ImplicitField:
         self.form = form
 
     def __get__(self, machine: Any, kind: Any) -> Any:
-        work = getattr(machine, "_work", None)
-        if work is None or not (work.is_open and work.is_complete):
+        transaction = getattr(machine, "_work", None)
+        if transaction is None or not (transaction.is_open and transaction.is_complete):
             return self.default
         value = machine._fields.fetch(self.name)
         return self.default if value is GONE else value
@@ -84,24 +84,24 @@ def _assigned_in(code: object) -> Iterator[str]:
 def assign_attribute(machine: Any, name: str, value: Any) -> None:
     """Set an attribute that the class has, but does not annotate. Raises CommandError."""
     own, declared = vars(machine), inspect.getattr_static(type(machine), name, None)
-    work = own.get("_work")
-    if work is None or not work.is_open or hasattr(declared, "__set__"):
+    transaction = own.get("_work")
+    if transaction is None or not transaction.is_open or hasattr(declared, "__set__"):
         object.__setattr__(machine, name, value)
         return
-    is_write = work.is_write and not isinstance(declared, functools.cached_property)
+    is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
     is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
-    if is_write and work.is_complete and is_field:
+    if is_write and transaction.is_complete and is_field:
         machine._fields.assign(name, value)
         return
     remedy = f"annotate it in the class, as in {name}: {type(value).__name__}"
     where = f"{type(machine).__name__}.{name}"
-    if is_write and work.is_complete and not name.startswith("_"):
-        raise CommandError(f"{work.command} sets {where}, which is not replicated: {remedy}")
+    if is_write and transaction.is_complete and not name.startswith("_"):
+        raise CommandError(f"{transaction.command} sets {where}, which is not replicated: {remedy}")
     key = id(machine), name
-    if key not in work.resets:
-        work.resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
+    if key not in transaction.resets:
+        transaction.resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
         logger.warning("%s sets %s, which is not replicated; if it is state, %s",
-                       work.command, where, remedy)  # fmt: skip
+                       transaction.command, where, remedy)  # fmt: skip
     own[name] = value
 
 

@@ -21,19 +21,19 @@ class DefaultTable(StoredDict):
     def __init__(
         self,
         title: str,
-        work: MachineTransaction,
+        transaction: MachineTransaction,
         names: ValueType,
         form: ValueType,
         factory: Callable[[], Any],
     ) -> None:
-        super().__init__(title, work, names, form)
+        super().__init__(title, transaction, names, form)
         self.default_factory = factory
 
     def __getitem__(self, key: Any) -> Any:
         if key in self:
             return super().__getitem__(key)
         value = self.default_factory()
-        if self.work.is_write:
+        if self.transaction.is_write:
             self[key] = value
         return value
 
@@ -109,19 +109,22 @@ class PausedTtlTable(StoredDict):
     def enter(self) -> None:
         """A read sees an item until the log removes it, since an outage may yet extend it."""
         super().enter()
-        if not self.work.is_write:
-            self.store.now_ms = self.work.store.entry_ms
+        if not self.transaction.is_write:
+            self.store.now_ms = self.transaction.store.entry_ms
 
     def capture(self, captured: list[Any]) -> None:
         """Also record that this table has TTLs to pause."""
-        if self.deadlines and self.title not in self.work.databases.enter(ttl_pause.TABLES).data:
+        if (
+            self.deadlines
+            and self.title not in self.transaction.databases.enter(ttl_pause.TABLES).data
+        ):
             captured.append((ttl_pause.TABLES, {self.title: True}, {}, ()))
         super().capture(captured)
 
     def put(self, store: Store) -> None:
         """The same for a write that has run on every node."""
-        if self.deadlines and self.work.store.level >= rules.LEASES:
-            ttl_pause.register(self.work.databases, self.title)
+        if self.deadlines and self.transaction.store.level >= rules.LEASES:
+            ttl_pause.register(self.transaction.databases, self.title)
         super().put(store)
 
 

@@ -57,10 +57,10 @@ class StoredFields(StoreView):
     """The fields of a machine that hold one value. One that was never set has its default."""
 
     def __init__(
-        self, title: str, work: MachineTransaction, forms: dict[str, ValueType],
+        self, title: str, transaction: MachineTransaction, forms: dict[str, ValueType],
         defaults: dict[str, Any],
     ) -> None:  # fmt: skip
-        super().__init__(title, work)
+        super().__init__(title, transaction)
         self.forms = self.codecs = forms
         self.defaults = defaults  # as they are stored
         self.default_of: Callable[[str], Any] = self._default_of
@@ -111,9 +111,9 @@ class StoredDict(StoreView):
     """The implementation of a machine's `dict` and `Table` fields."""
 
     def __init__(
-        self, title: str, work: MachineTransaction, names: ValueType, form: ValueType
+        self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType
     ) -> None:
-        super().__init__(title, work)
+        super().__init__(title, transaction)
         self.names = self.key_codec = names
         self.form = self.value_codec = form
         self.loops = LIVE_LOOPS
@@ -136,12 +136,13 @@ class StoredDict(StoreView):
         StoreView.check_write(self, name)
         if self.is_iterated and not self.has(name):
             self.resizes += 1
-        if self.names.check is not None and self.work.is_complete and not self.has(name):
+        if self.names.check is not None and self.transaction.is_complete and not self.has(name):
             try:
                 self.names.check(self.key_of(name))
             except msgspec.ValidationError as error:
                 raise CommandError(
-                    f"{self.work.command} cannot use {name!r} as a key of {self.title}: {error}"
+                    f"{self.transaction.command} cannot use {name!r} as a key of {self.title}: "
+                    f"{error}"
                 ) from None
 
     def remove(self, name: str) -> None:
@@ -167,12 +168,12 @@ class StoredDict(StoreView):
 
     def has(self, name: str) -> bool:
         """Whether an item exists, without decoding it."""
-        if not self.work.is_exact:
+        if not self.transaction.is_exact:
             return self.fetch(name) is not GONE
         if not self.is_used:
             self.enter()
-        if self.work.looks is not None:
-            self.work.looks.append((self.title, name))
+        if self.transaction.looks is not None:
+            self.transaction.looks.append((self.title, name))
         if self.held and name in self.held:
             return True
         if self.changes and name in self.changes:
@@ -207,7 +208,7 @@ class StoredDict(StoreView):
 
     def __setitem__(self, key: Any, value: Any) -> None:
         name = self.name_of(key)
-        if self.updated and name in self.updated and self.work.is_exact:
+        if self.updated and name in self.updated and self.transaction.is_exact:
             deadline = self.deadline_of(name)
             is_update = deadline is not None and _is_update(self.fetch(name), value)
             self.assign(name, value)
@@ -239,14 +240,14 @@ class StoredDict(StoreView):
         """Record that the command depends on all items."""
         if not self.is_used:
             self.enter()
-        if self.work.looks is not None:
-            self.work.looks.append(self.key)
+        if self.transaction.looks is not None:
+            self.transaction.looks.append(self.key)
         if self.overlay is not None:
             self.overlay.walk()
 
     def check_size(self) -> None:
         """Raise TooManyItems if a migration may not go through all items in one log entry."""
-        if self.work.walk_max and len(self.data) > self.work.walk_max:
+        if self.transaction.walk_max and len(self.data) > self.transaction.walk_max:
             raise TooManyItems
 
     def in_order(self, backwards: bool = False) -> Iterator[str]:
@@ -285,7 +286,7 @@ class StoredDict(StoreView):
             self.has_warned = True
             logger.warning(
                 "%s adds or removes keys of %s during a loop, which Python's dict does not allow; "
-                "loop over a list() of it", self.work.command, self.title,
+                "loop over a list() of it", self.transaction.command, self.title,
             )  # fmt: skip
 
     @property
@@ -295,7 +296,7 @@ class StoredDict(StoreView):
 
     def acts_like_dict(self) -> bool:
         """False below level 5, where a table has no operators."""
-        return bool(self.work.store.level >= rules.PYTHON_DICTS)
+        return bool(self.transaction.store.level >= rules.PYTHON_DICTS)
 
     def __iter__(self) -> Iterator[Any]:
         return self.loops.walk(self, self.keys_of(self.in_order()))
@@ -388,7 +389,7 @@ class StoredDict(StoreView):
         return self.copy() == (other.copy() if isinstance(other, StoredDict) else other)
 
     def __repr__(self) -> str:
-        return repr(self.copy()) if self.work.is_open else f"<{self.title}>"
+        return repr(self.copy()) if self.transaction.is_open else f"<{self.title}>"
 
     # Expiry
 
@@ -397,11 +398,11 @@ class StoredDict(StoreView):
         name = self.name_of(key)
         if not self.has(name):
             raise KeyError(key)
-        if not self.work.may_change():
-            raise self.work.refuse(f"the end of {self.title}[{name!r}]")
-        if self.work.savepoint is not None:
-            self.work.savepoint.note(self, name)
-        now_ms = self.work.store.now_ms
+        if not self.transaction.may_change():
+            raise self.transaction.refuse(f"the end of {self.title}[{name!r}]")
+        if self.transaction.savepoint is not None:
+            self.transaction.savepoint.note(self, name)
+        now_ms = self.transaction.store.now_ms
         self.deadlines[name] = None if seconds is None else now_ms + max(0, round(seconds * 1000))
 
     def seconds_left(self, key: Any) -> float | None:
@@ -410,7 +411,7 @@ class StoredDict(StoreView):
         if not self.has(name):
             raise KeyError(key)
         deadline = self.deadline_of(name)
-        return None if deadline is None else max(0, self.work.store.left_ms(deadline)) / 1000
+        return None if deadline is None else max(0, self.transaction.store.left_ms(deadline)) / 1000
 
     def deadline_of(self, name: str) -> int | None:
         """An item's deadline, including the running command's changes."""

@@ -37,14 +37,14 @@ cdef class MachineTransaction:
 
     @cython.locals(level=int)
     cpdef begin(self, str command, bint is_write, bint may_wait)
-    @cython.locals(part=StoreView)
+    @cython.locals(view=StoreView)
     cpdef end(self)
-    @cython.locals(part=StoreView)
+    @cython.locals(view=StoreView)
     cpdef bint settle(self) except -1
-    @cython.locals(part=StoreView)
+    @cython.locals(view=StoreView)
     cpdef bint is_noop(self) except -1
     cpdef bint may_change(self) except -1
-    @cython.locals(part=StoreView)
+    @cython.locals(view=StoreView)
     cpdef commit(self)
     @cython.locals(overlay=Overlay)
     cpdef Overlay overlay_of(self, str title)
@@ -52,7 +52,7 @@ cdef class MachineTransaction:
 
 cdef class StoreView:
     cdef public str title
-    cdef public MachineTransaction work
+    cdef public MachineTransaction transaction
     cdef public object store
     cdef public object data
     cdef public object ends

@@ -114,38 +114,38 @@ class MachineTransaction:
         if self.assignments is not None:
             self.assignments.undo()
             self.assignments = None
-        for part in self.parts:
-            part.forget()
+        for view in self.parts:
+            view.forget()
         self.parts = ()
 
     def settle(self) -> bool:
         """Encode the changes, and return whether there are any. Raises CommandError."""
         has_changes = False
-        for part in self.parts:
-            if part.held:
-                part.settle()
-            if part.changes or part.deadlines:
+        for view in self.parts:
+            if view.held:
+                view.settle()
+            if view.changes or view.deadlines:
                 has_changes = True
         if self.assignments is not None:
             self.assignments.settle()
-            for part in self.parts:
-                has_changes = has_changes or bool(part.changes)
-        for part in self.parts:
-            if part.views and part.changes:
-                for view in part.views:
-                    if view.table is part:
-                        view.check()
+            for view in self.parts:
+                has_changes = has_changes or bool(view.changes)
+        for view in self.parts:
+            if view.views and view.changes:
+                for derived in view.views:
+                    if derived.table is view:
+                        derived.check()
         return has_changes
 
     def is_noop(self) -> bool:
         """Whether the command changed nothing. Raises CommandError."""
         if not self.settle():
             return True
-        for part in self.parts:
-            for name, stored in part.changes.items():
-                if stored != part.before(name) or name in part.store.deadlines:
+        for view in self.parts:
+            for name, stored in view.changes.items():
+                if stored != view.before(name) or name in view.store.deadlines:
                     return False
-            if part.deadlines or part.removed:
+            if view.deadlines or view.removed:
                 return False
         return True
 
@@ -153,18 +153,18 @@ class MachineTransaction:
         """Store the changes that `settle` has validated."""
         databases = self.databases
         if self.captured is not None:
-            for part in self.parts:
-                if part.changes or part.deadlines:
-                    part.capture(self.captured)
+            for view in self.parts:
+                if view.changes or view.deadlines:
+                    view.capture(self.captured)
             return
         if self.store.level >= rules.COMPUTED_WRITES:  # a plain handler has called the write
             outdate(self.store)
-        for part in self.parts:
-            if part.changes or part.deadlines:
+        for view in self.parts:
+            if view.changes or view.deadlines:
                 if databases.is_digesting:
-                    databases.change(part.title, self.command, part.put)
+                    databases.change(view.title, self.command, view.put)
                 else:
-                    part.put(part.store)
+                    view.put(view.store)
 
     def overlay_of(self, title: str) -> Overlay:
         """A store with the changes in flight, as the calls on the stage see it."""
@@ -193,10 +193,10 @@ class MachineTransaction:
 class StoreView:
     """Shows the store called `title` to the running command, with that command's changes."""
 
-    def __init__(self, title: str, work: MachineTransaction) -> None:
+    def __init__(self, title: str, transaction: MachineTransaction) -> None:
         self.title = title
-        self.work = work
-        self.store = work.databases.enter(title)
+        self.transaction = transaction
+        self.store = transaction.databases.enter(title)
         self.data: Any = self.store.data
         self.ends: Any = self.store.deadlines
         self.is_simple = False  # all values are stored as they are
@@ -208,7 +208,7 @@ class StoreView:
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # if they are set again, they move to the end
         self.updated: set[str] = set()  # read first, so that setting them keeps their expiry
-        self.views = work.views.setdefault(title, [])
+        self.views = transaction.views.setdefault(title, [])
         self.conversion: Any = None  # while some items still have an earlier version's type
         # The items may lack a field whose default is generated; see `_versions.completion`.
         self.is_incomplete = False
@@ -241,7 +241,7 @@ class StoreView:
 
     def raw(self, name: str) -> Any:
         """Like `found`, for views: outside commands too, and also for an item that has expired."""
-        overlay = self.work.overlays.get(self.title) if self.work.overlays else None
+        overlay = self.transaction.overlays.get(self.title) if self.transaction.overlays else None
         if overlay is not None and name in overlay.items:
             return overlay.items[name]
         stored = get_untracked(self.data, name)
@@ -278,16 +278,16 @@ class StoreView:
 
     def enter(self) -> None:
         """Register this part with the running command."""
-        work = self.work
-        if not work.is_open:
+        transaction = self.transaction
+        if not transaction.is_open:
             raise RuntimeError(
                 f"{self.title} can be used by the commands of its machine alone, while they run"
             )
         if self.ends:
-            work.databases.enter(self.title)  # sets the store's clock to the command's time
-        if work.overlays is not None:
-            self.overlay = work.overlay_of(self.title)
-        work.parts += self.alone
+            transaction.databases.enter(self.title)  # sets the store's clock to the command's time
+        if transaction.overlays is not None:
+            self.overlay = transaction.overlay_of(self.title)
+        transaction.parts += self.alone
         self.is_used = True
 
     def fetch(self, name: str) -> Any:
@@ -304,15 +304,15 @@ class StoreView:
         """Record an item for a command that may wait for it, or may have to undo a change to it."""
         if not self.is_used:
             self.enter()
-        if self.work.looks is not None:
-            self.work.looks.append((self.title, name))
-        if self.work.savepoint is not None:
-            self.work.savepoint.note(self, name)
+        if self.transaction.looks is not None:
+            self.transaction.looks.append((self.title, name))
+        if self.transaction.savepoint is not None:
+            self.transaction.savepoint.note(self, name)
 
     def _decode(self, name: str, stored: Any) -> Any:
         """A private copy of a stored value. It is held if the command can change it in place."""
         form = self.codec_of(name)
-        if self.is_incomplete and self.work.is_complete and self.overlay is None:
+        if self.is_incomplete and self.transaction.is_complete and self.overlay is None:
             gaps = form.generated_gaps
             if gaps is not None and gaps.in_stored(stored):
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
@@ -333,25 +333,25 @@ class StoreView:
             return (form.fetch_known or known_fetcher(form))(stored)
         except msgspec.ValidationError:
             value = form.fetch(stored)
-            self.work.unknown.note((self.title, name), form, stored, value)
+            self.transaction.unknown.note((self.title, name), form, stored, value)
             return value
 
     def unreadable(self, name: str, error: Exception) -> Exception:
         """The error for a stored value that does not fit its type, such as a newer enum member."""
-        if self.work.store.level < rules.COMPUTED_WRITES:
+        if self.transaction.store.level < rules.COMPUTED_WRITES:
             return error
         return TryAgain(
-            f"'{self.work.command}' was not executed: {self.title}[{name!r}] has a value that only "
-            f"another release of this program can read ({explained(error)})"
+            f"'{self.transaction.command}' was not executed: {self.title}[{name!r}] has a value "
+            f"that only another release of this program can read ({explained(error)})"
         )
 
     def refuse_incomplete(self, item: str) -> None:
         """Raise TryAgain for an item to which each node would add another generated default."""
-        if self.work.walk_max:  # the leader fills in the defaults before it migrates a copy
+        if self.transaction.walk_max:  # the leader fills in the defaults before it migrates a copy
             raise TooManyItems
         raise TryAgain(
-            f"'{self.work.command}' was not executed: {item} is still waiting for the default of "
-            "a new field"
+            f"'{self.transaction.command}' was not executed: {item} is still waiting for the "
+            "default of a new field"
         )
 
     def assign(self, name: str, value: Any) -> None:
@@ -376,7 +376,7 @@ class StoreView:
         self.set_names.discard(name)
         self.deadlines.pop(name, None)
         self.changes[name] = None
-        if self.work.is_exact:
+        if self.transaction.is_exact:
             self.removed.add(name)
             self.updated.discard(name)
 
@@ -384,10 +384,10 @@ class StoreView:
         """Raise CommandError if the caller may not change the state."""
         if not self.is_used:
             self.enter()
-        if not self.work.may_change():
-            raise self.work.refuse(f"{self.title}[{name!r}]")
-        if self.work.savepoint is not None:
-            self.work.savepoint.note(self, name)
+        if not self.transaction.may_change():
+            raise self.transaction.refuse(f"{self.title}[{name!r}]")
+        if self.transaction.savepoint is not None:
+            self.transaction.savepoint.note(self, name)
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
         """Like `ValueType.keep`, but checks constraints and completes a new value.
@@ -396,17 +396,17 @@ class StoreView:
         """
         try:
             stored = form.keep(value, before)
-            if form.has_rules and self.work.is_complete and self.work.is_write:
+            if form.has_rules and self.transaction.is_complete and self.transaction.is_write:
                 if before is None or stored != before:
                     stored = form.completed(stored)
                 if form.check is not None and stored != before:
                     form.check(value)
-            if self.overlay is not None and form.classes and self.work.unknown:
-                return self.work.unknown.restore((self.title, name), form, stored, value)
+            if self.overlay is not None and form.classes and self.transaction.unknown:
+                return self.transaction.unknown.restore((self.title, name), form, stored, value)
             return stored
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:
             raise CommandError(
-                f"{self.work.command} cannot store {self.title}[{name!r}] as {form.title}: "
+                f"{self.transaction.command} cannot store {self.title}[{name!r}] as {form.title}: "
                 f"{explained(error)}"
             ) from None
 
@@ -442,7 +442,7 @@ class StoreView:
 
     def put(self, store: Store) -> None:
         """Store the changes of a command that has run on this node."""
-        self.work.outcome.add_items(self.title, self.changes, self.deadlines)
+        self.transaction.outcome.add_items(self.title, self.changes, self.deadlines)
         self._write(store)
         if self.conversion is not None:
             self.conversion.written(self.changes)
@@ -471,15 +471,17 @@ class StoreView:
 
     def _report(self) -> None:
         """Tell views, the change feed and blocked callers about the changes."""
-        for view in self.views:
-            view.update(self.changes)
-        if self.work.feed is not None and type(self) is not StoreView:  # a part without a class
-            self.work.feed.changed(self)
+        for derived in self.views:
+            derived.update(self.changes)
+        if (
+            self.transaction.feed is not None and type(self) is not StoreView
+        ):  # a part without a class
+            self.transaction.feed.changed(self)
         self.touched(self.changes)
 
     def touched(self, names: Iterable[str]) -> None:
         """Wake the callers that wait for these items."""
-        notes = self.work.notes
+        notes = self.transaction.notes
         if not asked(notes):
             return
         for name in names:
@@ -488,8 +490,8 @@ class StoreView:
 
     def expired(self, name: str) -> None:
         """Report an expired item to views, the change feed and blocked callers."""
-        for view in self.views:
-            view.update((name,))
-        if self.work.feed is not None:
-            self.work.feed.expired(self, name)
+        for derived in self.views:
+            derived.update((name,))
+        if self.transaction.feed is not None:
+            self.transaction.feed.expired(self, name)
         self.touched((name,))

@@ -101,11 +101,11 @@ class View:
         table, overlay = self.table, self.table.overlay
         table.check_size()
         if not self._is_started or self._steps is not None:
-            if table.work.in_direct_read():  # where a signal handler could interrupt a step
+            if table.transaction.in_direct_read():  # where a signal handler could interrupt a step
                 raise NeedsServingThread
             self.start()
             is_large = len(table.data) > READ_ITEMS_MAX
-            if is_large and not table.work.is_write and table.store.background_jobs.wake:
+            if is_large and not table.transaction.is_write and table.store.background_jobs.wake:
                 raise TryAgain(f"this node is still indexing {table.title}")
             while self._step():
                 continue
@@ -147,8 +147,8 @@ class Spellings(View):
         table = self.table
         canonical = table.names.canonical(key)
         self._complete()
-        if table.work.looks is not None:  # the item may arrive in any spelling
-            table.work.looks.append(table.key)
+        if table.transaction.looks is not None:  # the item may arrive in any spelling
+            table.transaction.looks.append(table.key)
         asked = self.asked.setdefault(canonical, {canonical})
         asked.add(name)
         return min(filter(table.has, asked.union(self._names.get(canonical, ()))), default=name)

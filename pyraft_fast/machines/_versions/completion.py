@@ -33,14 +33,14 @@ def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
 
     A page may be empty. The state may change between two pages.
     """
-    part = release.part_of(field)
+    view = release.part_of(field)
     items: list[Any] = []
     size = 0
-    names = list(dict.keys(part.data)) if field in release.tables else [field]
+    names = list(dict.keys(view.data)) if field in release.tables else [field]
     for count, name in enumerate(names, 1):
-        stored = part.data.get(name)
+        stored = view.data.get(name)
         try:
-            completed = stored and _completed(part.form_of(name), stored)
+            completed = stored and _completed(view.form_of(name), stored)
         except MemoryError:
             raise
         except Exception:  # commands that fetch this item report the error
@@ -49,5 +49,5 @@ def fills(release: Release, field: str) -> Iterator[tuple[str, list[Any]]]:
             items += [name, stored, completed]
             size += len(name) + len(stored) + len(completed)
         if count % PAGE_NAMES == 0 or size > PAGE_BYTES or count == len(names):
-            yield part.title, items
+            yield view.title, items
             items, size = [], 0

@@ -37,7 +37,7 @@ class Conversion:
     """A table after the switch, while some of its values are still in the spare store."""
 
     def __init__(self, table: StoredDict) -> None:
-        self.spare = table.work.databases.enter(table.title + SPARE)
+        self.spare = table.transaction.databases.enter(table.title + SPARE)
 
     def current(self, name: str, stored: Any) -> Any:
         """A stored value as the new version stores it."""
@@ -58,8 +58,8 @@ class Converter(Conversion):
     def __init__(self, table: StoredDict, step: FieldMigration, source: str) -> None:
         super().__init__(table)
         self._form, self._step, self._source = table.form, step, source
-        self._work = table.work
-        self._old = table.work.databases.enter(source).data
+        self._transaction = table.transaction
+        self._old = table.transaction.databases.enter(source).data
         self._todo: list[str] | None = None  # None until it follows the table
         self.dirty: dict[str, None] = {}  # written since their value was sent
         self.values: dict[str, Any] = {}  # that `migrate` has seen, and that are not sent
@@ -68,11 +68,11 @@ class Converter(Conversion):
     def follow(self) -> None:
         """Begin to convert ahead of the switch."""
         self._todo = list(dict.keys(self._old))
-        self._work.views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
+        self._transaction.views.setdefault(self._source, []).append(self)  # type: ignore[arg-type]
 
     def close(self) -> None:
         """The migration is over, or is given up."""
-        self._work.views[self._source].remove(self)  # type: ignore[arg-type]
+        self._transaction.views[self._source].remove(self)  # type: ignore[arg-type]
 
     def update(self, names: Iterable[str]) -> None:
         """See `View`."""
@@ -112,7 +112,7 @@ class Converter(Conversion):
         if self._todo is not None:
             return super().current(name, stored)
         value = self._convert(name, stored)
-        if self._work.is_open:
+        if self._transaction.is_open:
             self.values[name] = value
         return value
 

@@ -222,8 +222,10 @@ class MigrationDriver:
 
     def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
         def detached() -> Iterable[Any]:
-            work = self._lineage.work  # the child has no event loop and no readers to wake
-            work.store.background_jobs.wake = work.feed = None
+            transaction = (
+                self._lineage.transaction
+            )  # the child has no event loop and no readers to wake
+            transaction.store.background_jobs.wake = transaction.feed = None
             return function()
 
         return ForkedJob(detached, self._cluster.folder)

@@ -132,15 +132,15 @@ class Release:
 class Lineage:
     """All versions of one machine on one node."""
 
-    def __init__(self, work: MachineTransaction, machines: list[Machine]) -> None:
-        self.work = work
+    def __init__(self, transaction: MachineTransaction, machines: list[Machine]) -> None:
+        self.transaction = transaction
         self.releases = {release.version: release for release in map(Release, machines)}
         self.newest = self.releases[max(self.releases)]
         self.name = self.newest.machine.machine_name
         self.version_key = ("version", self.name)  # wakes callers who wait for a migration
         self.conflict = ""  # why this program cannot use the state; see `examine`
-        self._catalog = work.databases.enter(MACHINES).data
-        self._fields = work.databases.enter(self.name).data
+        self._catalog = transaction.databases.enter(MACHINES).data
+        self._fields = transaction.databases.enter(self.name).data
         self.migration: Any = None  # that this node has prepared as the leader
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
@@ -200,7 +200,7 @@ class Lineage:
     @property
     def is_computed(self) -> bool:
         """Whether the agreement level has writes that only one node runs."""
-        return self.work.store.level >= rules.COMPUTED_WRITES
+        return self.transaction.store.level >= rules.COMPUTED_WRITES
 
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
@@ -247,16 +247,16 @@ class Lineage:
         """The contents of the tables are being replaced."""
         for release in self.releases.values():
             for table in release.tables.values():
-                for view in table.views:
-                    view.stop()
+                for derived in table.views:
+                    derived.stop()
 
     def start_views(self) -> None:
         """Build the indexes of the class that is in charge."""
         release = self.releases.get(self.entry.version)
         for table in release.tables.values() if release and not self.conflict else ():
-            for view in table.views:
-                if view.table is table:
-                    view.start()
+            for derived in table.views:
+                if derived.table is table:
+                    derived.start()
 
     @property
     def version(self) -> int:
@@ -264,14 +264,14 @@ class Lineage:
         stated = self.entry.version or self._fields.get(VERSION)
         if stated or self._fields or any(table.data for table in self.newest.tables.values()):
             return stated or 1
-        return catalog.stored_version(self.work.databases, self.name)
+        return catalog.stored_version(self.transaction.databases, self.name)
 
     @property
     def active(self) -> int:
         """The version whose commands run now."""
         if self.newest.version == 1:
             return self.entry.version or self._fields.get(VERSION) or 1
-        version, store = self.version, self.work.store
+        version, store = self.version, self.transaction.store
         if version < self.newest.version and (not version or store.level < rules.MACHINE_CATALOG):
             names = (name for release in self.releases.values() for name in release.methods)
             agreed = map(store.agreement.commands.get, names)
@@ -304,7 +304,7 @@ class Lineage:
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
         if TABLE in schema[field]:
-            return bool(self.work.databases.enter(f"{self.name}.{field}").data)
+            return bool(self.transaction.databases.enter(f"{self.name}.{field}").data)
         return field in self._fields
 
     def examine(self) -> None:
@@ -397,7 +397,7 @@ class Lineage:
             return False
         before = fields.before(VERSION)
         if before is None:
-            before = 1 if any(part.data for part in (fields, *release.tables.values())) else now
+            before = 1 if any(view.data for view in (fields, *release.tables.values())) else now
         elif before == now:
             return False
         if before < now:  # only below level 3, where the first command migrates the state

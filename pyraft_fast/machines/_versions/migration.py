@@ -45,9 +45,9 @@ def size_of(stored: Any) -> int:
     return len(stored) if isinstance(stored, str | bytes) else 8
 
 
-def _is_replaced(part: StoreView, name: str) -> bool:
+def _is_replaced(view: StoreView, name: str) -> bool:
     """Whether an item was set or removed. Merely fetching it as a new type also changes it."""
-    return name in part.set_names or (name in part.changes and name not in part.held)
+    return name in view.set_names or (name in view.changes and name not in view.held)
 
 
 class Migration:
@@ -60,7 +60,7 @@ class Migration:
         self, lineage: Lineage, release: Release, stored: CatalogEntry | None = None
     ) -> None:
         self._lineage = lineage
-        self._work = lineage.work
+        self._transaction = lineage.transaction
         self._steps = release.shape.steps
         self._drops = release.shape.kind.machine_drops
         self._stored = lineage.described if stored is None else stored
@@ -100,7 +100,9 @@ class Migration:
     @property
     def is_small(self) -> bool:
         """Whether the whole migration fits into one log entry."""
-        tables = [store.data for store in stores_of(self._work.databases, self._lineage.name)]
+        tables = [
+            store.data for store in stores_of(self._transaction.databases, self._lineage.name)
+        ]
         if sum(map(len, tables)) > ITEMS_MAX:
             return False
         return sum(size_of(item) for data in tables for _, item in data.pairs()) <= SMALL_BYTES_MAX
@@ -113,7 +115,7 @@ class Migration:
         for name in self.converting:
             step, form = self._steps[name], self.release.tables[name].form
             title = self._title(step.source)
-            for key, stored in self._work.databases.enter(title).data.pairs():
+            for key, stored in self._transaction.databases.enter(title).data.pairs():
                 converted(step, form, stored, title, key)
         try:
             self.run(items_max, commits=False)
@@ -124,15 +126,15 @@ class Migration:
     def _check_limits(self) -> None:
         """Refuse a stricter `msgspec.Meta`, if stored values could not be read with it."""
         for field in self._kept_fields():
-            part = self.release.part_of(field)
-            form = part.form_of(field)
-            names = part.data if field in self.release.tables else {field} & part.data.keys()
+            view = self.release.part_of(field)
+            form = view.form_of(field)
+            names = view.data if field in self.release.tables else {field} & view.data.keys()
             for name in () if form.check is None else names:
                 try:
-                    form.fetch(part.data[name])
+                    form.fetch(view.data[name])
                 except ValidationError as error:
                     raise CommandError(
-                        f"{part.title}[{name!r}] does not fit {form.title}: {explained(error)}; "
+                        f"{view.title}[{name!r}] does not fit {form.title}: {explained(error)}; "
                         f"change it first, or convert {field} with @converts"
                     ) from None
 
@@ -188,26 +190,26 @@ class Migration:
         for name, step in self._steps.items():
             if step.source != name and self._holds(name):
                 raise CommandError(f"converting {step.source} would overwrite the data in {name}")
-        work, is_done = self._work, False
+        transaction, is_done = self._transaction, False
         self._rename()
         for name in self.converting:
             self.release.tables[name].conversion = self.conversions[name]
-        work.begin(f"{self._lineage.name}.migrate", True, False)
-        work.walk_max = items_max
+        transaction.begin(f"{self._lineage.name}.migrate", True, False)
+        transaction.walk_max = items_max
         try:
             self._change()
-            if 0 < 3 * items_max < sum(len(part.changes) for part in work.parts):
+            if 0 < 3 * items_max < sum(len(view.changes) for view in transaction.parts):
                 raise TooManyItems
             own = self.release.machine._fields.key
-            if is_alone and any(part.changes and part.key != own for part in work.parts):
+            if is_alone and any(view.changes and view.key != own for view in transaction.parts):
                 raise CommandError("`migrate` cannot walk a large table and change other machines")
             self._check_losses()  # every time: a table may have been empty at the rehearsal
             if commits:
-                work.commit()
-                is_done = work.captured is None
+                transaction.commit()
+                is_done = transaction.captured is None
         finally:
-            work.end()
-            work.walk_max = 0
+            transaction.end()
+            transaction.walk_max = 0
             if not is_done:
                 self._rename()
                 self._lineage.follow_catalog()
@@ -216,7 +218,7 @@ class Migration:
         """Move renamed tables to their new stores, or back again."""
         self._lineage.stop_views()
         for first, other in self.renames:
-            swap(self._work.databases, first, other)
+            swap(self._transaction.databases, first, other)
 
     def _change(self) -> None:
         machine = self.release.machine
@@ -237,7 +239,7 @@ class Migration:
             raise CommandError(f"`migrate` raised {type(error).__name__}: {error}") from None
         for name in self._drops:
             fields.remove(name)
-        self._work.settle()
+        self._transaction.settle()
 
     def _check_losses(self) -> None:
         """Refuse to leave data behind that the new class cannot read."""
@@ -276,7 +278,7 @@ class Migration:
         """Migrate everything, which only a forked copy may do, and yield the stores in chunks."""
         self.run(0, is_alone=True)
         conversions = {table.title: table.conversion for table in self.release.tables.values()}
-        for store in stores_of(self._work.databases, self._lineage.name):
+        for store in stores_of(self._transaction.databases, self._lineage.name):
             title, chunk, size = str(store.number), [], 0
             conversion = conversions.get(title)
             for name, stored in () if title in self.dropped else store.data.pairs():

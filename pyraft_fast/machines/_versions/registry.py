@@ -35,9 +35,9 @@ OURS: Final = ("leader-tasks",)  # machines that a node adds by itself, while it
 class Registry(MachineVersions):
     """See the base class for what its methods mean."""
 
-    def __init__(self, work: MachineTransaction, executor: Executor) -> None:
+    def __init__(self, transaction: MachineTransaction, executor: Executor) -> None:
         self.executor = executor
-        self._work = work
+        self._transaction = transaction
         self.lineages: dict[str, Lineage] = {}
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
@@ -50,7 +50,7 @@ class Registry(MachineVersions):
 
     def attach(self, cluster: MigrationHost) -> None:
         self.cluster = cluster
-        self._work.decimals = decimal.getcontext().copy()
+        self._transaction.decimals = decimal.getcontext().copy()
         self._drivers = {}
 
     def _driver(self, lineage: Lineage) -> MigrationDriver:
@@ -63,7 +63,7 @@ class Registry(MachineVersions):
         for lineage in self.lineages.values():
             lineage.examine()
             # The level is also that low while a snapshot is loaded.
-            if self._work.store.level < rules.MACHINE_CATALOG:
+            if self._transaction.store.level < rules.MACHINE_CATALOG:
                 lineage.stop_views()
             else:
                 lineage.start_views()
@@ -85,7 +85,7 @@ class Registry(MachineVersions):
         ]
 
     def warnings(self) -> list[str]:
-        databases = self._work.databases
+        databases = self._transaction.databases
         unclaimed = databases.enter(MACHINES).data.keys() - self.lineages.keys() - {*OURS}
         found = [
             f"this node holds the state of a machine {name!r}, which this program does not have; "
@@ -101,11 +101,11 @@ class Registry(MachineVersions):
         ]
 
     def watch_timers(self, changed: Callable[[], object]) -> None:
-        self._work.on_timers = changed
+        self._transaction.on_timers = changed
 
     def timers_changed(self) -> None:
         """Have the leader look for its next timer again."""
-        self._work.on_timers()
+        self._transaction.on_timers()
 
     def _read_timers(
         self, look: Callable[[Any], Iterable[Any]], is_strict: bool = False
@@ -124,14 +124,14 @@ class Registry(MachineVersions):
             if release is None:
                 continue
             for field, method in release.shape.timers.items():
-                self._work.begin(method.name, False, False)
+                self._transaction.begin(method.name, False, False)
                 try:
                     found += [(method.name, timer) for timer in look(release.tables[field])]
                 except TryAgain:  # they are still being indexed
                     if is_strict:
                         raise
                 finally:
-                    self._work.end()
+                    self._transaction.end()
         return found
 
     def earliest_timers(self, now_ms: int, count: int) -> list[list[Any]]:
@@ -164,7 +164,7 @@ class Registry(MachineVersions):
         return self._owners[command].name if command in self._owners else ""
 
     def stored_version(self, machine: str) -> int:
-        return catalog.stored_version(self._work.databases, machine)
+        return catalog.stored_version(self._transaction.databases, machine)
 
     def active_version(self, command: str) -> int:
         return self._owners[command].active
@@ -206,7 +206,7 @@ class Registry(MachineVersions):
 
     def apply(self, node: Any, words: list[Any]) -> None:
         """Apply one of the log entries of `steps`."""
-        level = self._work.store.level
+        level = self._transaction.store.level
         if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
             self.executor.begin([])
             data = self.executor.run(words, lambda name, error: CommandError(repr(error)))[0]
@@ -214,7 +214,7 @@ class Registry(MachineVersions):
             self.executor.apply(words, data, None, False)
         elif level >= rules.MACHINE_CATALOG:
             kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
-            kind(self._work, words[1], self.lineages).apply(*words[2:])
+            kind(self._transaction, words[1], self.lineages).apply(*words[2:])
 
     def compute_switch(self, words: list[Any]) -> dict[str, Any]:
         """Run the program's part of the step `switched`, unless another node has prepared it."""
@@ -226,7 +226,9 @@ class Registry(MachineVersions):
 
     def finish_switch(self, words: list[Any], values: Any, store_changes: Any) -> None:
         """Apply that step with its result."""
-        MigrationSteps(self._work, words[1], self.lineages).apply(*words[2:], values, store_changes)
+        MigrationSteps(self._transaction, words[1], self.lineages).apply(
+            *words[2:], values, store_changes
+        )
 
     def entries_at_once(self, lineage: Lineage) -> Iterator[list[Any]]:
         """The entries that bring a machine to its newest version, where pauses do not matter.
@@ -273,7 +275,7 @@ class Registry(MachineVersions):
 
     def report(self) -> dict[str, Any]:
         """The reply to RAFT.VERSIONS."""
-        databases, notes = self._work.databases, self.cluster.machine_offers()
+        databases, notes = self._transaction.databases, self.cluster.machine_offers()
         machines = {}
         for name in sorted(set(databases.enter(MACHINES).data).union(*notes.values())):
             entry, version = catalog.entry_of(databases, name), self.stored_version(name)

@@ -37,18 +37,18 @@ class MigrationSteps:
     """Applies one entry. Each step returns the new catalog entry."""
 
     def __init__(
-        self, work: MachineTransaction, machine: str, lineages: dict[str, Lineage]
+        self, transaction: MachineTransaction, machine: str, lineages: dict[str, Lineage]
     ) -> None:
-        self._work = work
-        self._databases = work.databases
+        self._transaction = transaction
+        self._databases = transaction.databases
         self._machine = machine
         self._lineages = lineages
-        self._entry = entry_of(work.databases, machine)
+        self._entry = entry_of(transaction.databases, machine)
         self._commands: dict[str, Any] | None = None  # their new meanings, after a switch
 
     def apply(self, serial: int, step: str, *arguments: Any) -> None:
         """Run a step, unless another one came first."""
-        before, store = self._entry, self._work.store
+        before, store = self._entry, self._transaction.store
         if serial != before.serial or not hasattr(self, step):  # or it was made for another level
             return
         if store.level >= rules.COMPUTED_WRITES:
@@ -65,8 +65,8 @@ class MigrationSteps:
             if lineage is not None:
                 lineage.stop_views()
                 store.tracker.touch(lineage.version_key)
-            if self._work.feed is not None:
-                self._work.feed.replaced()
+            if self._transaction.feed is not None:
+                self._transaction.feed.replaced()
             commands = {**store.agreement.commands}
             for name, meaning in self._commands.items():
                 commands.pop(name, None)
@@ -93,14 +93,14 @@ class MigrationSteps:
                     store.data.keep(name, new)
 
         self._databases.change(title, MIGRATE, put)
-        for view in self._work.views.get(title, ()):
+        for view in self._transaction.views.get(title, ()):
             view.update(items[::3])
         return self._entry
 
     def filled(self, field: str, has_generated: bool) -> CatalogEntry:
         """Record that a field is complete. Readers of changes have yet to see generated values."""
-        if has_generated and self._work.feed is not None:
-            self._work.feed.replaced()
+        if has_generated and self._transaction.feed is not None:
+            self._transaction.feed.replaced()
         return self._entry.but(complete=sorted({*self._entry.complete, field}))
 
     # Converting in place; see `conversion`

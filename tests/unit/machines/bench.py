@@ -63,15 +63,15 @@ class Bench:
 
     def directly(self, function: Callable[[Any], Any]) -> Any:
         """Run a function on the stored data, as reads do, and as writes did below level 5."""
-        work, release = self.lineage.work, self.lineage.releases[self.lineage.active]
-        work.begin("test", True, False)
+        transaction, release = self.lineage.transaction, self.lineage.releases[self.lineage.active]
+        transaction.begin("test", True, False)
         try:
             found = function(release.machine)
-            if work.settle():
-                work.commit()
+            if transaction.settle():
+                transaction.commit()
             return found
         finally:
-            work.end()
+            transaction.end()
 
     def command(self, *words: Any) -> Any:
         return self.node.worker.table.resolve(words[0]).function(self.node, [*words])

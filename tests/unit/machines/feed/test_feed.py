@@ -305,7 +305,7 @@ def test_a_state_of_an_earlier_version_is_reported_in_the_current_one(tmp_path: 
 
 def test_the_feed_records_nothing_without_readers(world: World) -> None:
     world("flags.set", "a")
-    assert world.node.machines._work.feed is None
+    assert world.node.machines._transaction.feed is None
     assert not world.feed._records
 
 
