@@ -68,6 +68,9 @@ class NothingYet(BaseException):
         self.line = line
 
 
+Work = MachineTransaction  # programs could import it from here up to release 0.5
+
+
 class _EarlyNothingYet(NothingYet, Exception):
     """Below agreement level 4 a write can catch it, and all nodes must act alike."""
 
