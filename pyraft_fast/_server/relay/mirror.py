@@ -16,7 +16,7 @@ from pyraft_fast._commands.state.store import Store
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast.machines._feed.feed import BufferedChange
 from pyraft_fast.machines._machines import Machines
-from pyraft_fast.machines._state.tables import StoreView
+from pyraft_fast.machines._state.transaction import StoreView
 
 
 class Mirror:
@@ -38,7 +38,7 @@ class Mirror:
         store = self._store
         for lineage in self._machines.versions.lineages.values():
             lineage.stop_views()
-            lineage.work.end()  # we may have been forked in the middle of a command
+            lineage.transaction.end()  # we may have been forked in the middle of a command
         # They belong to a node that has run here before.
         store.agreed = store.background_jobs.wake = None
         store.clear()

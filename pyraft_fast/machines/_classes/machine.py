@@ -35,12 +35,13 @@ from typing import (
     overload,
 )
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
 from pyraft_fast.machines._state.attributes import assign_attribute
-from pyraft_fast.machines._state.tables import Field, MachineTransaction, StoredFields
+from pyraft_fast.machines._state.tables import Field, StoredFields
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.table import Table
 
 if TYPE_CHECKING:
@@ -65,6 +66,9 @@ class NothingYet(BaseException):
         self.seconds = seconds
         self.otherwise = otherwise
         self.line = line
+
+
+Work = MachineTransaction  # programs could import it from here up to release 0.5
 
 
 class _EarlyNothingYet(NothingYet, Exception):

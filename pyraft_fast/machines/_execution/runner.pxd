@@ -2,7 +2,7 @@ cimport cython
 
 from pyraft_fast._native._keyspace cimport get_untracked
 from pyraft_fast.machines._values.value_type cimport ValueType
-from pyraft_fast.machines._state.tables cimport MachineTransaction
+from pyraft_fast.machines._state.transaction cimport MachineTransaction
 
 
 cdef class GapScreen:
@@ -14,7 +14,7 @@ cdef class GapScreen:
 
 
 cdef class CommandRun:
-    cdef public MachineTransaction work
+    cdef public MachineTransaction transaction
     cdef public object machine
     cdef public str name
     cdef public object function

@@ -18,7 +18,7 @@ from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
-from pyraft_fast.machines._state.tables import MachineTransaction
+from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
 
 
@@ -50,7 +50,7 @@ class GapScreen:
 
 
 class CommandRun:
-    """One command of one node's machine.
+    """Runs one version of a machine's command on one node.
 
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
     and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer.
@@ -61,19 +61,19 @@ class CommandRun:
 
     def __init__(
         self,
-        work: MachineTransaction,
+        transaction: MachineTransaction,
         machine: Machine,
         name: str,
         function: Callable[..., Any],
         kinds: Sequence[Any],
         readers: Sequence[Callable[..., Any]],
         more: Callable[..., Any] | None,
-        answer: Callable[[Any, bool], Any],
+        answer: Callable[[Any], Any],
         wait: Callable[[Any, NothingYet], Any],
         may_wait: bool,
         admit: Callable[[str], bool],
     ) -> None:
-        self.work = work
+        self.transaction = transaction
         self.machine = machine
         self.name = name
         self.function = function
@@ -85,7 +85,7 @@ class CommandRun:
         self.may_wait = may_wait
         self.admit = admit
         self.title = machine.machine_name
-        self.catalog = work.databases.enter(MACHINES).data
+        self.catalog = transaction.databases.enter(MACHINES).data
         self.admitted_entry: Any = None
         self.admitted_name: Any = None
         self.is_typed = False  # the name is pinned to a version, as Python callers send it
@@ -107,20 +107,20 @@ class CommandRun:
         if at > self.count:
             if self.more is None:
                 raise arity_error(self.name)
-            return self.more(word, self.work.is_exact, self.is_typed)
+            return self.more(word, self.is_typed)
         if type(word) is self.kinds[at - 1]:
             return word
-        return self.readers[at - 1](word, self.work.is_exact, self.is_typed)
+        return self.readers[at - 1](word, self.is_typed)
 
     def call(self, words: Any) -> Any:
         """Call the method, in a context that is the same in every thread."""
-        if self.screen is not None and self.work.captured is None and self.work.is_complete:
+        if self.screen is not None and self.transaction.captured is None:
             self.screen.refuse(self.name, words)
         return Context().run(self._call, words)
 
     def _call(self, words: Any) -> Any:
         """Up to three arguments are passed without building a list."""
-        setcontext(self.work.decimals.copy())
+        setcontext(self.transaction.decimals.copy())
         total = len(words)
         if total == 2:
             return self.function(self.machine, self.value(words, 1))
@@ -133,48 +133,48 @@ class CommandRun:
         return self.function(self.machine, *[self.value(words, at) for at in range(1, total)])
 
     def write(self, node: Any, words: Any) -> Any:
-        """Run the command as a write: on the stage, or from a log below level 5."""
-        work = self.work
-        work.begin(self.name, True, self.may_wait)
+        """Run the command as a write: its changes are committed if it returns."""
+        transaction = self.transaction
+        transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
             value = self.call(words)
             if not (type(value) is str or value is None):
-                value = self.answer(value, work.is_exact)
-            if work.settle():
-                work.commit()
+                value = self.answer(value)
+            if transaction.settle():
+                transaction.commit()
             return value
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            work.end()
+            transaction.end()
 
     def dry_run(self, words: Any) -> Any:
         """The answer of a write that changes nothing, or NotImplemented."""
-        work = self.work
-        work.begin(self.name, True, self.may_wait)
+        transaction = self.transaction
+        transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            work.notes.seal(copied)
+            transaction.notes.seal(copied)
             try:
-                value = self.answer(self.call(words), work.is_exact)
+                value = self.answer(self.call(words))
             finally:
-                work.notes.unseal()
-            return value if work.is_noop() else NotImplemented
+                transaction.notes.unseal()
+            return value if transaction.is_noop() else NotImplemented
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            work.end()
+            transaction.end()
 
     def read(self, words: Any) -> Any:
         """Run the command as a read. What it does to its copies has no effect."""
-        work = self.work
-        work.begin(self.name, True, self.may_wait)
+        transaction = self.transaction
+        transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            work.is_write = False
-            return self.answer(self.call(words), work.is_exact)
+            transaction.is_write = False
+            return self.answer(self.call(words))
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            work.end()
+            transaction.end()

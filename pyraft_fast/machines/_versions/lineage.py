@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import ast
 from functools import cached_property
 from typing import Any, Final
 
-from pyraft_fast._commands.fingerprint import fingerprint, module_tree
-from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.state.agreement import MACHINES, Meaning
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._legacy.machines import rules
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._classes.shape import VERSION, Method, shape_of
-from pyraft_fast.machines._state.tables import MachineTransaction, StoredDict, StoreView
+from pyraft_fast.machines._state.tables import StoredDict
+from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._versions import catalog
 from pyraft_fast.machines._versions.conversion import Conversion
 from pyraft_fast.machines._versions.schema import (
@@ -66,7 +66,6 @@ class Release:
         stated = owner.get("machine_version", 0)
         is_own = owner.get("machine_name") == machine.machine_name and stated > 1
         self._migrate_version: int = stated if is_own else 0
-        self.level = self.shape.level
         forms = {**self.shape.fields, **{name: table.form for name, table in self.tables.items()}}
         # The fields whose values may lack a default, and those where it is a generated one.
         self.with_defaults = [name for name, form in forms.items() if form.gaps]
@@ -129,29 +128,19 @@ class Release:
             for name, method in self.methods.items()
         }  # fmt: skip
 
-    @cached_property
-    def may_call_others(self) -> bool:
-        """Whether `self.other` may be used, judging by the modules that define the class."""
-        bases = [cls for cls in self.shape.kind.__mro__ if issubclass(cls, Machine)]
-        trees = [module_tree(base.__module__) for base in bases if base is not Machine]
-        return any(
-            tree is None or any(getattr(node, "attr", "") == "other" for node in ast.walk(tree))
-            for tree in trees
-        )
-
 
 class Lineage:
     """All versions of one machine on one node."""
 
-    def __init__(self, work: MachineTransaction, machines: list[Machine]) -> None:
-        self.work = work
+    def __init__(self, transaction: MachineTransaction, machines: list[Machine]) -> None:
+        self.transaction = transaction
         self.releases = {release.version: release for release in map(Release, machines)}
         self.newest = self.releases[max(self.releases)]
         self.name = self.newest.machine.machine_name
         self.version_key = ("version", self.name)  # wakes callers who wait for a migration
         self.conflict = ""  # why this program cannot use the state; see `examine`
-        self._catalog = work.databases.enter(MACHINES).data
-        self._fields = work.databases.enter(self.name).data
+        self._catalog = transaction.databases.enter(MACHINES).data
+        self._fields = transaction.databases.enter(self.name).data
         self.migration: Any = None  # that this node has prepared as the leader
         self._stored: bytes | None = None
         self._entry = catalog.CatalogEntry()
@@ -209,28 +198,21 @@ class Lineage:
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
     @property
-    def has_complete_values(self) -> bool:
-        """Whether the agreement level lets the catalog record labels and defaults."""
-        return self.work.store.level >= rules.COMPLETE_VALUES
-
-    @property
     def is_computed(self) -> bool:
         """Whether the agreement level has writes that only one node runs."""
-        return self.work.store.level >= rules.COMPUTED_WRITES
+        return self.transaction.store.level >= rules.COMPUTED_WRITES
 
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
+        self.follow_catalog()
+        entry, fields = self._entry, release.machine._fields
         found: dict[str, Any] = {"version": release.version, "schema": release.schema}
-        if self.has_complete_values:
-            self.follow_catalog()
-            fields = release.machine._fields
-            found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
-            found["defaults"] = {
-                name: packb(fields.forms[name].completed(stored))
-                for name, stored in fields.defaults.items()
-            }
-        entry = self._entry
-        if self.is_computed and entry.version == release.version and entry.schema:
+        found["labels"], found["complete"] = release.labels, sorted(self._complete(release))
+        found["defaults"] = {
+            name: packb(fields.forms[name].completed(stored))
+            for name, stored in fields.defaults.items()
+        }
+        if entry.version == release.version and entry.schema:
             former = dict.fromkeys([*entry.former, catalog.checksum([entry.schema, entry.labels])])
             found["former"] = [*former][-FORMER_MAX:]
         return found
@@ -241,13 +223,11 @@ class Lineage:
         if (entry.version, entry.schema) != (release.version, release.schema):
             return False
         has_defaults = entry.defaults.keys() >= release.shape.defaults.keys()
-        return not self.has_complete_values or (has_defaults and entry.labels == release.labels)
+        return has_defaults and entry.labels == release.labels
 
     def incomplete(self, release: Release) -> list[str]:
         """The fields that are due to be completed for the class in charge; see `completion`."""
-        complete = self.entry.complete
-        names = release.with_defaults if self.has_complete_values else ()
-        return [name for name in names if name not in complete]
+        return [name for name in release.with_defaults if name not in self.entry.complete]
 
     def overruled_defaults(self) -> list[str]:
         """The single values that were never set, and keep another default than their class has."""
@@ -267,16 +247,16 @@ class Lineage:
         """The contents of the tables are being replaced."""
         for release in self.releases.values():
             for table in release.tables.values():
-                for view in table.views:
-                    view.stop()
+                for derived in table.views:
+                    derived.stop()
 
     def start_views(self) -> None:
         """Build the indexes of the class that is in charge."""
         release = self.releases.get(self.entry.version)
         for table in release.tables.values() if release and not self.conflict else ():
-            for view in table.views:
-                if view.table is table:
-                    view.start()
+            for derived in table.views:
+                if derived.table is table:
+                    derived.start()
 
     @property
     def version(self) -> int:
@@ -284,14 +264,14 @@ class Lineage:
         stated = self.entry.version or self._fields.get(VERSION)
         if stated or self._fields or any(table.data for table in self.newest.tables.values()):
             return stated or 1
-        return catalog.stored_version(self.work.databases, self.name)
+        return catalog.stored_version(self.transaction.databases, self.name)
 
     @property
     def active(self) -> int:
         """The version whose commands run now."""
         if self.newest.version == 1:
             return self.entry.version or self._fields.get(VERSION) or 1
-        version, store = self.version, self.work.store
+        version, store = self.version, self.transaction.store
         if version < self.newest.version and (not version or store.level < rules.MACHINE_CATALOG):
             names = (name for release in self.releases.values() for name in release.methods)
             agreed = map(store.agreement.commands.get, names)
@@ -324,7 +304,7 @@ class Lineage:
     def holds(self, field: str, schema: Schema) -> bool:
         """Whether anything is stored for a field of the schema."""
         if TABLE in schema[field]:
-            return bool(self.work.databases.enter(f"{self.name}.{field}").data)
+            return bool(self.transaction.databases.enter(f"{self.name}.{field}").data)
         return field in self._fields
 
     def examine(self) -> None:
@@ -379,33 +359,24 @@ class Lineage:
         return TryAgain(f"{text}; {reason}")
 
     def admit(self, release: Release, method: Method, called: str) -> bool:
-        """Raise unless a call may run `method` now; see `Run`.
+        """Raise unless a call may run `method` now; see `CommandRun`.
 
         For a write the verdict depends on replicated data alone, so all nodes reach the same one.
         """
-        if self.work.is_exact:
-            version = self.version or release.version
-            if version != release.version:
-                raise self.mismatch(method.name, release.version, version)
-            if method.is_write:
-                self.check_writable(method.name)
-        elif release.level >= rules.MACHINE_CATALOG and not (
-            method.is_write and self._can_replay(release)
-        ):
-            raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
+        version = self.version or release.version
+        if version != release.version:
+            raise self.mismatch(method.name, release.version, version)
+        if method.is_write:
+            self.check_writable(method.name)
+        return self.admit_pin(release, method, called)
+
+    def admit_pin(self, release: Release, method: Method, called: str) -> bool:
+        """The last part of `admit`: check the version in a pinned name, and stamp the state."""
         if "@" in called:
             wanted = int(called.partition("@")[2])
             if not method.since <= wanted <= release.version:
                 raise self.mismatch(method.name, wanted, release.version)
         return self.stamp(release)
-
-    def _can_replay(self, release: Release) -> bool:
-        """Whether a class that needs level 3 can run a write that was logged below it.
-
-        A class may gain an index and keep its version. Its earlier writes must still take effect.
-        """
-        converts = release.shape.steps or release.shape.kind.machine_drops
-        return not converts or self.version in (0, release.version)
 
     def check_writable(self, name: str) -> None:
         """Raise TryAgain while the leader migrates a copy of the state."""
@@ -418,19 +389,18 @@ class Lineage:
     def stamp(self, release: Release) -> bool:
         """Note the version among the fields of a machine that has no catalog entry.
 
-        Below agreement level 3 this also runs `migrate` as part of the command, as release 0.2
-        does. Returns whether anything changed.
+        Returns whether anything changed.
         """
         machine = release.machine
         fields, now = machine._fields, machine.machine_version
-        if not now or (self.work.is_exact and self.entry.version):
+        if not now or self.entry.version:
             return False
         before = fields.before(VERSION)
         if before is None:
-            before = 1 if any(part.data for part in (fields, *release.tables.values())) else now
+            before = 1 if any(view.data for view in (fields, *release.tables.values())) else now
         elif before == now:
             return False
-        if before < now:
+        if before < now:  # only below level 3, where the first command migrates the state
             machine.migrate(before)
         fields.assign(VERSION, now)
         return True
