@@ -62,7 +62,7 @@ cdef class Loop:
         self.classes = None if records is None else (*models, *CONTAINERS, *records)
         for at in range(RECENT):
             self.recent[at].classes, self.recent[at].models = <PyObject *>self.classes, len(models)
-        self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.work.looks
+        self.fetch, self.resizes, self.looks = table.fetch, table.resizes, table.transaction.looks
         self.held, self.changes, self.assigned = table.held, table.changes, table.set_names
 
     def __dealloc__(self):

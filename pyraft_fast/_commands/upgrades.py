@@ -123,10 +123,6 @@ class MachineVersions:
         """The version in which a command of this program's machines runs now."""
         return 1
 
-    def is_built_in(self, command: str) -> bool:
-        """Whether a machine's command comes with this package."""
-        return False
-
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
         """Why the stored state keeps this node from running a command, if it does."""
         return None

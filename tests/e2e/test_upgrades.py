@@ -10,9 +10,7 @@ import pytest
 import redis
 
 from tests.e2e.cluster import PATIENT, WAIT_SECONDS, Cluster, Node, cluster, eventually
-from tests.e2e.released import released
 from tests.e2e.writer import Writer
-from tests.support.samples import sample
 
 FIRST = """
 from pyraft_fast import raft
@@ -214,101 +212,6 @@ def held(node: Node, keys: list[str]) -> list[Any]:
             else:
                 pipe.get(key)
         return pipe.execute()
-
-
-@pytest.fixture
-def of_release(tmp_path: Path) -> Iterator[Callable[[str], Cluster]]:
-    """A factory for three nodes of the released version, optionally with a custom program."""
-    made: list[Cluster] = []
-
-    def start(program: str) -> Cluster:
-        path = tmp_path / "program.py"
-        path.write_text(program)
-        made.append(Cluster(tmp_path, 3, [str(path)] if program else ["-m", "pyraft_fast"]))
-        for node in made[0].nodes:
-            node.env = released()
-        made[0].start(*PATIENT)
-        assert "raft_level" not in made[0].nodes[0].info(), "it is the released version"
-        return made[0]
-
-    yield start
-    for cluster_ in made:
-        cluster_.cleanup()
-
-
-@pytest.mark.timeout(600)  # the release may have to be built first
-@pytest.mark.parametrize("program", sample(1, [THEIRS, ""]), ids=["program", "plain"])
-def test_the_released_version_is_upgraded_node_by_node_and_back(
-    of_release: Callable[[str], Cluster], program: str
-) -> None:
-    nodes = of_release(program).nodes
-    writer = Writer(nodes, *PLAIN, *(["stamp stamp:#", "take list:#"] if program else []))
-    try:
-        for env, level in ((TODAY, "1"), (released(), None)):
-            for node in nodes:
-                swap(node, env)
-                writer.wait_for("set", len(nodes))  # each mix of versions takes writes
-            assert {node.info().get("raft_level") for node in nodes} == {level}
-    finally:
-        writer.stop()
-    for node in nodes:
-        assert "[ERROR]" not in node.text()
-        assert "Traceback" not in node.text()
-    assert not [name for name in writer.done if writer.refusals(name)], "every node has these"
-    check_writes(nodes, writer)
-
-
-@pytest.mark.timeout(600)
-@pytest.mark.parametrize("leader", sample(1, [1, 0]), ids=["todays leads", "released leads"])
-def test_a_member_of_another_version_than_the_leader_is_removed(
-    of_release: Callable[[str], Cluster], leader: int
-) -> None:
-    made = of_release("")
-    nodes = made.nodes
-    for node in nodes[1:]:
-        swap(node, TODAY)
-    leaving, staying = nodes[1 - leader], nodes[2]
-
-    if made.leader() is not nodes[leader]:
-        for node in nodes[1:]:  # a restarted node cannot vote or take over at once
-            eventually(node.is_ready, what=made.tails)
-        with staying.client() as client:
-            assert client.execute_command("raft", "transfer", nodes[leader].nid)
-        eventually(lambda: made.leader() is nodes[leader], what=made.tails)
-    writer = Writer([leaving], "incr sum")
-    try:
-        writer.wait_for("incr", 20)
-        with staying.client() as client:
-            assert client.execute_command("del_node", leaving.nid)
-        eventually(lambda: leaving.info()["raft_role"] == "removed", what=made.tails)
-    finally:
-        writer.stop()
-    with staying.client() as client:
-        total = int(client.get("sum"))
-    assert writer.done["incr"] <= total <= writer.done["incr"] + writer.unknown["incr"]
-
-
-@pytest.mark.timeout(600)
-def test_a_new_command_raises_the_level_and_the_old_release_explains_why_it_stops(
-    of_release: Callable[[str], Cluster], tmp_path: Path
-) -> None:
-    made = of_release(THEIRS)
-    first, *others = made.nodes
-    for node in made.nodes:
-        swap(node, TODAY)
-    later = tmp_path / "later.py"
-    later.write_text(THEIRS.replace('["take"]', '["pick"]'))
-    first.program = [str(later)]
-    swap(first, TODAY)
-    for node in made.nodes:
-        eventually(lambda node=node: node.info()["raft_level"] == "2", what=node.text)
-    with others[0].client() as client, pytest.raises(redis.ResponseError, match="node 1"):
-        client.execute_command("take", "list")
-    assert first.stop() == 0
-    first.env = released()
-    assert first.start().process.wait(WAIT_SECONDS) == 1
-    assert "this needs a newer release" in first.text()
-    assert made.running() == others
 
 
 def check_writes(nodes: list[Node], writer: Writer) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
-from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.digests.outcomes import SYNC_SECONDS
 from pyraft_fast.future import Future
@@ -134,7 +134,7 @@ class Diverging:
 
     def _upgrade(self) -> None:
         def is_upgraded() -> bool:
-            return all(one.host.store.level >= rules.REPAIRS for one in self.members)
+            return all(one.host.store.level >= LEVEL_MIN for one in self.members)
 
         for _ in range(int(WAIT_SECONDS)):
             self._call(self.members[0], "raft.upgrade")

@@ -29,8 +29,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import INDIRECT, SPECS, WRITE, Commands
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import Agreement, unpinned
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement, unpinned
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words, arity_error, integer, positive
 from pyraft_fast._limits import ANSWER_BYTES_MAX, ANSWERS_BYTES_MAX, MIB, SESSIONS_MAX
@@ -222,7 +221,7 @@ def is_programs(agreement: Agreement, name: str) -> bool:
     """Whether a name in the log may be one of the program's writes, whatever this node runs."""
     if name in agreement.commands:
         return True
-    return agreement.level >= rules.COMPUTED_WRITES and "." in name and name not in SPECS
+    return agreement.level >= LEVEL_MIN and "." in name and name not in SPECS
 
 
 def _record(name: str, number: int, until_ms: int, sessions: Store) -> None:

@@ -19,8 +19,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import MACHINES, Agreement, Meaning
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, MACHINES, Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN
 
 Item = tuple[Any, int, Any, int | None]  # key, type code, value, deadline
@@ -102,7 +101,7 @@ KINDS: Final = (
 
 def advance_counters(items: Iterable[Item], agreement: Agreement, floor: int) -> Iterator[Item]:
     """Yield a snapshot's items with the built-in machines' counters at `floor` or above."""
-    commands, by_catalog = agreement.commands, agreement.level >= rules.COMPUTED_WRITES
+    commands, by_catalog = agreement.commands, agreement.level >= LEVEL_MIN
     kinds = {
         machine: kind
         for machine in sorted({command.partition(".")[0] for command in commands})

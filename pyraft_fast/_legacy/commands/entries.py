@@ -11,11 +11,11 @@ from pyraft_fast._commands.acl.run_as import AS, do_as, run_as
 from pyraft_fast._commands.admin.shared_settings import do_share
 from pyraft_fast._commands.data.once import WRAPPED_AT, do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
-from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.spec import CommandSpec, Source
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.repairs import do_repair
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.upgrades import early_pin
+from pyraft_fast._commands.upgrades import MIGRATE, early_pin
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy import rules
 from pyraft_fast.errors import TryAgain
@@ -28,9 +28,15 @@ FIRST_LEVELS: Final[list[tuple[Any, int]]] = [
 ]
 
 
-def as_replayed(spec: CommandSpec, level: int) -> CommandSpec:
-    """The spec of a logged command at a level."""
+def as_replayed(spec: CommandSpec, level: int, offset: int, name: str) -> CommandSpec:
+    """The spec at a level of a command that the log has under this name."""
     function = spec.function
+    if level < rules.MACHINE_CATALOG and spec.name != name.lower():  # digests cover the name
+        spec = replace(spec, name=name.lower())
+    if offset < 0 and level < rules.AGREEMENTS:
+        return replace(spec, function=_refuse, applied=None)
+    if offset == SYSTEM_OFFSET and name.startswith(MIGRATE) and level < LEVEL_MIN:
+        return replace(spec, source=Source.MACHINE)  # every node runs the program's code
     if any(function is handler and level < first for handler, first in FIRST_LEVELS):
         return replace(spec, function=_refuse)
     if function is do_once and level < rules.MACHINE_CATALOG:

@@ -15,8 +15,8 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._ipc.system import OS, System
+from pyraft_fast._legacy.rules import AGREEMENTS
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.upgrades.peers import REPORT_SECONDS
@@ -68,6 +68,11 @@ class Clocks:
         self._steady_to_log_ms: int | None = None
         self._warned_at: dict[str, float] = {}
 
+    @property
+    def _follows_wall(self) -> bool:
+        """Until its first agreement, the log has no clock of its own."""
+        return self._host.store.level < AGREEMENTS
+
     def now_ms(self) -> int:
         """Estimate the current time of the log's clock."""
         if self._steady_to_log_ms is None:
@@ -80,7 +85,7 @@ class Clocks:
         self._leads = leads
         if not serves:
             self.is_settled = False
-        elif self._host.store.level < rules.STEADY_CLOCK or not leads:
+        elif self._follows_wall or not leads:
             self._settle(0)
         elif began or not self.is_settled:
             self._since = self._loop.time()
@@ -89,12 +94,12 @@ class Clocks:
     def agreed(self) -> None:
         """Tell consensus which clock to use under a new agreement level."""
         if self.is_settled:
-            self._link.set_clock(self._host.store.level < rules.STEADY_CLOCK, 0)
+            self._link.set_clock(self._follows_wall, 0)
             if self._leads:
                 self._link.ask_status(self.update_status)  # the stage reads that clock
 
     def _settle(self, advance_ms: int) -> None:
-        self._link.set_clock(self._host.store.level < rules.STEADY_CLOCK, advance_ms)
+        self._link.set_clock(self._follows_wall, advance_ms)
         if self._steady_to_log_ms is not None:
             self._steady_to_log_ms += advance_ms
         if not self.is_settled:
@@ -108,7 +113,7 @@ class Clocks:
         self.shift_ms = status["clock_shift_ms"]
         self._steady_to_log_ms = status["clock_ms"] - status["steady_ms"]
         self._is_sure = status["clock_is_sure"]
-        if self._host.store.level >= rules.STEADY_CLOCK:
+        if not self._follows_wall:
             if self._leads:
                 self._judge()
             self._warn_about_skew()

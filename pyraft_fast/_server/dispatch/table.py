@@ -14,14 +14,14 @@ from typing import Any, Final, TypeVar
 from pyraft_fast._commands.data.once import do_once
 from pyraft_fast._commands.growth import may_grow
 from pyraft_fast._commands.spec import LOCAL, WRITE, Commands, CommandSpec, Source, spec_for
-from pyraft_fast._commands.state import agreement, rules
+from pyraft_fast._commands.state import agreement
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, unpinned
 from pyraft_fast._commands.state.databases import database_at, name_in, within
 from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
-from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_replayed
+from pyraft_fast._legacy.rules import AGREEMENTS
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -53,7 +53,7 @@ class DispatchTable:
         self._versions = versions
         self.waits: Any = None  # `Waits`
         self.executor = versions.executor
-        self.computed: Handler = partial(fail, too_early())  # the applier's, for machines' writes
+        self.computed: Handler = partial(fail, TryAgain("the node is starting"))  # see Applier
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
         self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its rows
@@ -183,21 +183,17 @@ class DispatchTable:
             return None
         if offset < 0 and (known := self._logged_inside.get((offset, name))) is not None:
             return known
-        version, level = self.version, self._host.store.level
+        version = self.version
         spec = self._logged_spec(max(0, offset), name)
         if spec is None:
             return None
-        spec = as_replayed(spec, level)
-        if offset < 0 and level < rules.DATABASES:
-            return self._refusing(name, too_early())
+        spec = as_replayed(spec, self._host.store.level, offset, name)
         if spec.source is Source.HANDLER and (
             refusal := self._host.store.databases.repairs.refusal(spec.name)
         ):
             return self._refusing(name, refusal)
         # Digests include the name that is shown.
-        shown = spec.name if level >= rules.MACHINE_CATALOG else name.lower()
-        if offset < 0:
-            shown = name_in(name.lower(), database_at(offset))
+        shown = name_in(name.lower(), database_at(offset)) if offset < 0 else spec.name
         if offset == SYSTEM_OFFSET or (
             offset < 0 and spec.source is not Source.BUILT_IN
         ):  # its EXEC has commands, which are observed
@@ -228,9 +224,7 @@ class DispatchTable:
         function = self._versions.logged(offset, name, None if spec is None else spec.function)
         if offset == SYSTEM_OFFSET:
             function = slot_checked_entry(self.router, name, function)
-            runs_code = name.startswith(MIGRATE) and self._host.store.level < rules.COMPUTED_WRITES
-            source = Source.MACHINE if runs_code else Source.BUILT_IN
-            return function and CommandSpec(name.lower(), function, WRITE, source=source)
+            return function and CommandSpec(name.lower(), function, WRITE, source=Source.BUILT_IN)
         if function is None:
             return None
         if spec is not None and spec.function is function:
@@ -303,7 +297,7 @@ class DispatchTable:
 
     def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
-        if spec.applied is not None and self._host.store.level >= rules.DATABASES:
+        if spec.applied is not None and self._host.store.level >= AGREEMENTS:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function
@@ -351,8 +345,3 @@ def nowhere() -> CommandError:
         "the last SELECT was refused, so this was not executed: it may not be meant for database "
         "0; SELECT one first"
     )
-
-
-def too_early() -> TryAgain:
-    """The error for a command that some nodes may not understand."""
-    return TryAgain("other databases came into the log before all nodes knew them; try again")

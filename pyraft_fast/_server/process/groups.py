@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Protocol
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.table import unknown_command
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
@@ -42,7 +41,7 @@ class GroupHost(Protocol):
     waits: Waits
     status: dict[str, Any]
 
-    def propose(self, level: int, words: Words) -> Future: ...
+    def propose(self, words: Words) -> Future: ...
 
 
 class GroupReplica(Replica):
@@ -142,9 +141,9 @@ class GroupReplica(Replica):
                 waits.dismiss(waiter, router.topology.redirect(slot))
         subscriptions.end_sharded(self.host, lambda name: router.table[slot_of(name)] >= ARRIVING)
 
-    def share(self, level: int, words: Words) -> Future:
+    def share(self, words: Words) -> Future:
         """Change users or settings: in all groups, if there are several."""
-        return self.agent.change(words) if self.agent else self._service.propose(level, words)
+        return self.agent.change(words) if self.agent else self._service.propose(words)
 
     def figures(self) -> dict[str, object]:
         """The figures for monitoring."""
@@ -190,8 +189,8 @@ class GroupReplica(Replica):
     def why_not_ready(self) -> str:
         return self._service.readiness.why_not()
 
-    def propose(self, words: Words, level: int = rules.GROUPS) -> Future:
-        return self._service.propose(level, words)
+    def propose(self, words: Words) -> Future:
+        return self._service.propose(words)
 
     def write(self, words: Words, offset: int) -> Future:
         call, row = Call(words, offset, Future(words)), self._shard.rows.find_at(offset, words[0])

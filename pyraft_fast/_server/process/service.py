@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any, Final
 
 from pyraft_fast._commands.admin import shared_settings
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
@@ -93,7 +92,7 @@ class NodeService:
         self.grouping = GroupReplica(self)
         store = host.store
         users, channels, changes = store.databases.users, store.channels, store.changes
-        users.propose = partial(self.grouping.share, rules.USERS)
+        users.propose = self.grouping.share
         users.catch_up = shard.reader.catch_up
         channels.broadcaster = Fanout(front, shard.applier)
         changes.tracking = TrackingTable(front, shard.applier, changes.switched)
@@ -250,23 +249,20 @@ class NodeService:
         self._arm.from_any_thread()  # a sweep that begins after this sees the batch
         return True
 
-    def propose(self, level: int, words: Words) -> Future:
-        """Propose a system command. It is refused unless all nodes support `level`."""
+    def propose(self, words: Words) -> Future:
+        """Propose a system command."""
         call = Call(words, SYSTEM_OFFSET, Future(words))
         row = BoundCommand(words[0], fail, 1, UNLIMITED, {})
         row.write, row.offset = True, SYSTEM_OFFSET
-        row.refusal = self.front.gate.unavailable() or self.shard.versions.need(level, words[0])
+        row.refusal = self.front.gate.unavailable()
         self.front.calls.resume(call, row)
         return call.future
 
     def _share(self, values: dict[str, str]) -> Future | None:
         """Change settings on all nodes. None: for now they can be changed only on this one."""
-        shard, level = self.shard, rules.SHARED_SETTINGS
-        if not (shard.reader.alone and self.availability.is_current) or shard.versions.need(
-            level, "config"
-        ):
+        if not (self.shard.reader.alone and self.availability.is_current):
             return None
-        return self.grouping.share(level, [shared_settings.SHARE, values])
+        return self.grouping.share([shared_settings.SHARE, values])
 
     # Every second
 

@@ -123,7 +123,7 @@ class Journal:
                 items = zip(names, values, strict=True)
                 for piece in _pieces([name, ends.get(name), value] for name, value in items):
                     yield frame("items", title, piece)
-            rows = ([r.entry, r.place, r.part.title, r.name, r.stored] for r in records)
+            rows = ([r.entry, r.place, r.view.title, r.name, r.stored] for r in records)
             for piece in _pieces(rows):
                 yield frame("history", piece)
             yield loaded

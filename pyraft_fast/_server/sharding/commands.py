@@ -8,7 +8,6 @@ from typing import Any, Final
 from pyraft_fast._commands.admin.cluster import replicas_in
 from pyraft_fast._commands.data.functions import do_function
 from pyraft_fast._commands.spec import Commands
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import (
     Handler,
@@ -186,7 +185,7 @@ class GroupCommands:
         check_end(self._router.joined)
         if self._replica.settings.group_number is not None:
             raise CommandError("first restart every node without --groups and --group")
-        return self._confirm(self._replica.propose, [ENTRY, END, encode([])], rules.GROUP_END)
+        return self._confirm(self._replica.propose, [ENTRY, END, encode([])])
 
     def _forget(self, words: Words) -> object:
         return self._confirm(self._agent.links.call, FIRST, "forget", self._group_of(words[2]))

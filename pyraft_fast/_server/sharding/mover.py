@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import SESSIONS
-from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._routing import keys_in
@@ -120,7 +120,7 @@ class Transfer:
         """Move the slots. Raises RaftException, and then the attempt has yet to be ended."""
         replica, attempt, move = self._replica, self._attempt, self._attempt.move
         level = await self._links.call(move.target, "level", kind=int)
-        if level < rules.FIELD_EDITS:
+        if level < LEVEL_MIN:
             raise CommandError(f"finish the upgrade of group {move.target} with RAFT.UPGRADE")
         if level == self._router.store.level:  # or else an edit might mean something else there
             self._touched = self._editor

@@ -7,7 +7,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._commands.words import Words
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
@@ -52,7 +51,7 @@ class Replica(ABC):
         """Why this node is not ready, or an empty string."""
 
     @abstractmethod
-    def propose(self, words: Words, level: int = rules.GROUPS) -> Future:
+    def propose(self, words: Words) -> Future:
         """Write an entry of the system's own. The future has its result once it is applied here."""
 
     @abstractmethod

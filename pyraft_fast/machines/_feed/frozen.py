@@ -79,7 +79,7 @@ class LazyItems(Mapping[Any, Any]):
         return len(self._stored)
 
     def __repr__(self) -> str:
-        return f"<{len(self)} items of {self._frozen.part.title}>"
+        return f"<{len(self)} items of {self._frozen.view.title}>"
 
 
 def key_of(view: StoreView, name: str) -> Any:

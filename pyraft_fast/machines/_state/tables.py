@@ -245,11 +245,6 @@ class StoredDict(StoreView):
         if self.overlay is not None:
             self.overlay.walk()
 
-    @property
-    def work(self) -> MachineTransaction:
-        """The transaction, by the name that `_native._borrow.Loop` uses."""
-        return self.transaction
-
     def check_size(self) -> None:
         """Raise TooManyItems if a migration may not go through all items in one log entry."""
         if self.transaction.walk_max and len(self.data) > self.transaction.walk_max:

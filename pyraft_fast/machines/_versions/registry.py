@@ -169,11 +169,6 @@ class Registry(MachineVersions):
     def active_version(self, command: str) -> int:
         return self._owners[command].active
 
-    def is_built_in(self, command: str) -> bool:
-        lineage = self._owners.get(command)
-        method = lineage.newest.methods.get(command) if lineage else None
-        return method is not None and method.function.__module__.startswith("pyraft_fast.")
-
     def refusal(self, command: str, version: int = 0) -> RaftException | None:
         lineage = self._owners.get(command)
         return None if lineage is None else lineage.refusal(command, version)

@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from pyraft_fast._commands.lua import engine
-from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from tests import ROOT
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode, shown
@@ -73,7 +73,7 @@ def results(level: int, steps: list[str], history: int) -> list[str]:
 
 
 def digest(history: int) -> str:
-    found = results(rules.ISOLATED_SCRIPTS, PLAIN + WITH_OBJECTS, history)
+    found = results(LEVEL_MIN, PLAIN + WITH_OBJECTS, history)
     assert sum(text.startswith("-ERR") for text in found) < len(SEEDS) / 4
     return hashlib.sha256(repr(found).encode()).hexdigest()[:16]
 
@@ -93,6 +93,6 @@ def test_scripts_do_the_same_after_any_history_in_any_process() -> None:
 def test_a_stopped_script_leaves_nothing_behind(node: FakeNode, monkeypatch) -> None:
     monkeypatch.setattr(engine, "SCRIPT_STEPS_MAX", 100_000)
     renew_engines(monkeypatch)
-    node.store.agree(node.store.agreement._replace(level=rules.ISOLATED_SCRIPTS))
+    node.store.agree(node.store.agreement._replace(level=LEVEL_MIN))
     assert "ended after" in str(node.ask("eval", "while true do end", "0"))
     assert node.run("eval", "return cjson.encode(_G['cmsg' .. 'pack'].unpack('a'))", "0") == "97"

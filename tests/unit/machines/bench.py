@@ -7,8 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyraft_fast import Machine, RaftNode, read
-from pyraft_fast._commands.state import rules
-from pyraft_fast._commands.state.agreement import LEVEL, Agreement
+from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN, Agreement
 from pyraft_fast.testing._programs import BuiltIn
 from pyraft_fast.worker.worker import MergedWorker
 
@@ -42,7 +41,7 @@ class Bench:
 
         From level 5 on, its changes are computed and packed as on the stage, and then applied.
         """
-        if self.store.level < rules.COMPUTED_WRITES:
+        if self.store.level < LEVEL_MIN:
             return self.directly(function)
         executor, answers, errors = self.versions.executor, [], []
 

@@ -14,8 +14,8 @@ import redis
 
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.spec import CommandSpec
-from pyraft_fast._commands.state import rules, watches
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Agreement, Meaning
+from pyraft_fast._commands.state import watches
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, SYSTEM_OFFSET, Agreement, Meaning
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._legacy.commands.entries import as_replayed
@@ -292,5 +292,5 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     with pytest.raises(TryAgain):
         early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1)
         early.function(node, [watches.WATCH, [1, 1, 1], ["key"], True])
-    node.store.agree(Agreement(level=rules.WATCHES))
+    node.store.agree(Agreement(level=LEVEL_MIN))
     assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pyraft_fast import Machine, Table, read, write
-from pyraft_fast._commands.state import rules
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._ipc.call_mark import RunningCall, map_mark, read_mark
 from pyraft_fast._server.stage import suspects, watchdog
 from pyraft_fast.machines._machines import Machines
@@ -69,7 +69,7 @@ def node(tmp_path, monkeypatch):
     made.machines = Machines(made)
     made.machines.add(Photos)
     made.engine.start()
-    eventually(lambda: made.store.level >= rules.COMPUTED_WRITES)
+    eventually(lambda: made.store.level >= LEVEL_MIN)
     yield made
     ANSWER.set()
     made.engine.stop()
