@@ -18,8 +18,7 @@ import pytest
 
 from tests.e2e.cluster import ROOT
 
-RELEASED: Final = "02851c3"  # agreement level 1
-PREVIOUS: Final = {2: "147e794", 3: "ea84eec", 4: "48f8801", 5: "24f33f1"}  # by level
+PREVIOUS: Final = {1: "02851c3", 2: "147e794", 3: "ea84eec", 4: "48f8801", 5: "24f33f1"}  # by level
 PARTS: Final = ("pyraft_fast", "ext")
 BUILD: Final = """
 import glob, os
@@ -50,7 +49,7 @@ setup(
 """
 
 
-def released(commit: str = RELEASED) -> dict[str, str]:
+def released(commit: str) -> dict[str, str]:
     """The environment in which nodes run that release. Skips the test if it is unavailable."""
     if not hasattr(os, "memfd_create"):
         pytest.skip("earlier releases do not run on this build of Python")

@@ -5,15 +5,13 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
 import redis
 
 from pyraft_fast._limits import MIB
-from tests.e2e.cluster import PATIENT, Cluster, Node, cluster, eventually
-from tests.e2e.released import released
+from tests.e2e.cluster import Cluster, Node, cluster, eventually
 
 FULL = (redis.OutOfMemoryError,)  # until a node has measured its memory again
 VALUE = "v" * 1000
@@ -130,37 +128,3 @@ def test_a_limit_below_the_used_memory_refuses_writes_or_evicts_keys(three: Clus
         eventually(lambda: 1000 < client.dbsize() < 9000)
         eventually(lambda: client.set("k", VALUE), ignoring=FULL)
         eventually(equal(three))
-
-
-@pytest.mark.timeout(600)  # the release may have to be built first
-def test_a_node_of_the_last_release_removes_the_same_keys(tmp_path: Path) -> None:
-    made = Cluster(tmp_path, 3)
-    first, second, old = made.nodes
-    for node in made.nodes:
-        node.env = released()
-    try:
-        made.start(*PATIENT)
-        for node in (first, second):  # a cluster of current nodes would not admit an old one
-            assert node.stop() == 0, node.text()
-            node.env = {}
-            node.start()
-            made.wait_ready()
-        with old.client() as client, first.client() as other:
-            if made.leader() is old:
-                # A transfer that timed out may still succeed, and then another one is refused.
-                transfer = partial(other.execute_command, "RAFT", "TRANSFER", "1")
-                eventually(lambda: made.leader() is not old or transfer(), what=made.tails)
-                eventually(lambda: made.leader() is not old)
-            for turn in range(10):
-                client.mset({f"{turn}:{at}": VALUE for at in range(1000)})
-            assert other.dbsize() == 10_000  # so the first node is measured with all the data
-            most = int(first.info("memory")["used_memory"]) - 5 * MIB
-            for node in made.nodes[:2]:
-                with node.client() as one:
-                    one.config_set("maxmemory", most)
-                    one.config_set("maxmemory-policy", "allkeys-random")
-            eventually(lambda: 1000 < client.dbsize() < 9000, what=made.tails)
-            assert first.info()["raft_level"] == "1", "it may still go back"
-            eventually(equal(made))
-    finally:
-        made.cleanup()

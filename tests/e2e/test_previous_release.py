@@ -1,4 +1,4 @@
-"""A cluster of an earlier release is upgraded node by node, with typed machines in use."""
+"""The release before is upgraded node by node, and older ones all at once."""
 
 from __future__ import annotations
 
@@ -6,25 +6,34 @@ from pathlib import Path
 
 import pytest
 
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast.client import Client
 from tests.e2e.cluster import PATIENT, ROOT, Cluster, Node, eventually
 from tests.e2e.commands import ask, refusal
 from tests.e2e.released import PREVIOUS, released
 from tests.e2e.writer import Writer
-from tests.support.samples import IS_LONG
 from tests.unit.machines.journal import Journal
 
 SCRIPT = "eval return(redis.call('incr','scripted')) 0"
+JOURNAL = [str(ROOT / "tests/unit/machines/journal.py")]
+
+
+def restart_all(made: Cluster, env: dict[str, str]) -> None:
+    for node in made.running():
+        assert node.stop() == 0
+    for node in made.nodes:
+        node.env = env
+        node.start()
+    made.wait_ready()
 
 
 @pytest.mark.timeout(600)  # the release may have to be built first
-@pytest.mark.parametrize("level", PREVIOUS)
+@pytest.mark.parametrize("level", [LEVEL_MIN, LEVEL_MIN - 1])
 def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
     tmp_path: Path, level: int
 ) -> None:
-    made = Cluster(tmp_path, 3, [str(ROOT / "tests/unit/machines/journal.py")])
-    old = released(PREVIOUS[level])
+    """A cluster that has never finished its last upgrade begins at a lower `level`."""
+    made, old = Cluster(tmp_path, 3, JOURNAL), released(PREVIOUS[LEVEL_MIN])
 
     def swap(node: Node, env: dict[str, str]) -> None:
         assert node.stop() == 0
@@ -38,16 +47,19 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
 
     try:
         for node in made.nodes:
-            node.env = old
+            node.env = released(PREVIOUS[level])
         first, second, third = made.start("--digests", "all", *PATIENT).nodes
+        eventually(lambda: ask(first, "journal.note", "first") == 1, what=made.tails)
+        restart_all(made, old)
+        assert first.info()["raft_level"] == str(level)
         writer = Writer(made.nodes, "journal.note raw", "incr sum", "hset hash:# a b", SCRIPT)
         try:
             swap(first, {})
             eventually(lambda: "older release (2, 3)" in refusal(first, "RAFT.UPGRADE"))
-            for env in ({}, old, {}) if IS_LONG or level == max(PREVIOUS) else ({},):
+            for env in ({}, old, {}):
                 swap(second, env)
                 swap(third, env)
-            assert {node.info()["raft_level"] for node in made.nodes} == {str(level)}
+            assert {node.info()["raft_level"] for node in made.nodes} == {str(LEVEL_MIN)}
             assert eventually(lambda: ask(first, "RAFT.UPGRADE")) == LEVEL
             swap(first, {})
         finally:
@@ -61,5 +73,33 @@ def test_nodes_of_both_releases_store_the_same_until_the_upgrade_is_final(
             assert "[ERROR]" not in node.text()
             assert "other code" not in node.text()
         assert not writer.refusals("journal.note")
+    finally:
+        made.cleanup()
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("level", range(1, LEVEL_MIN))
+def test_an_older_release_is_not_joined_but_its_files_open(tmp_path: Path, level: int) -> None:
+    made = Cluster(tmp_path, 3, JOURNAL) if level > 1 else Cluster(tmp_path, 3)
+    write, old = ("journal.note" if level > 1 else "incr", "key"), released(PREVIOUS[level])
+    try:
+        for node in made.nodes:
+            node.env = old
+        first, second, _ = made.start(*PATIENT).nodes
+        assert eventually(lambda: ask(second, *write), what=made.tails) == 1
+        assert first.stop() == 0
+        first.env = {}
+        first.start()
+        eventually(lambda: "stop them all and start them with this release" in first.text())
+        made.leader()
+        assert eventually(lambda: ask(second, *write), what=made.tails) == 2
+        assert first.stop() == 0
+        first.env = old
+        first.start()
+        assert eventually(lambda: ask(first, *write), what=made.tails) == 3, "nothing has changed"
+
+        restart_all(made, {})
+        assert eventually(lambda: ask(first, *write), what=made.tails) == 4
+        assert first.info()["raft_level"] == str(LEVEL_MIN)
     finally:
         made.cleanup()

@@ -16,7 +16,6 @@ import redis
 
 from pyraft_fast.client import AsyncClient, Client
 from tests.e2e.cluster import PATIENT, Cluster, Node, connect, eventually, free_port
-from tests.e2e.released import released
 from tests.support.certificates import Authority
 
 SECRET = "the first secret of this cluster"
@@ -69,28 +68,6 @@ def test_a_cluster_gets_a_secret_while_it_serves(tmp_path: Path) -> None:
         for node in made.nodes:
             info = node.info()
             assert (info["raft_links"], info["raft_links_unproven"]) == ("secret", "")
-    finally:
-        made.cleanup()
-
-
-def test_nodes_of_the_last_release_get_a_secret_with_the_new_one(tmp_path: Path) -> None:
-    """Old nodes cannot prove a secret, so upgraded nodes accept them until all are upgraded."""
-    old = released()
-    secret = tmp_path / "secret"
-    secret.write_text(SECRET)
-    made = Cluster(tmp_path, 3)
-    try:
-        made.start(*PATIENT, env=old)
-        for count, node in enumerate(made.nodes, 1):
-            assert node.stop() == 0
-            node.start("--cluster-secret-file", str(secret), "--accept-unproven", *PATIENT)
-            made.wait_ready()
-            for other in made.nodes:
-                with other.client() as client:
-                    assert client.incr("count")
-            left = ",".join(other.nid for other in made.nodes[count:])
-            for other in made.nodes[:count]:
-                eventually(lambda o=other, n=left: o.info()["raft_links_unproven"] == n)
     finally:
         made.cleanup()
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 import redis
@@ -146,82 +145,3 @@ def test_a_node_alone_says_what_its_changed_program_lacks_and_may_go_on_anyway(
     node.start()
     with node.client() as client:
         assert eventually(lambda: client.get("tea"), what=node.text) == "120"
-
-
-# A program written according to the released version's documentation.
-THEIRS = """
-import argparse
-
-from pyraft_fast import raft
-from pyraft_fast.worker.idle import idle
-
-
-def stamp(node, words):
-    log = node.data.setdefault("log", [])
-    log.append([node.now(), node.random.random()])
-    del log[:-20]
-    node.data[words[1]] = str(node.random.randint(1, 1000))
-    node.set_ttl(words[1], node.now() + 1000)
-    return node.data[words[1]]
-
-
-def nothing_to_take(node, words):
-    return NotImplemented if node.data.get(words[1]) else None
-
-
-@idle(nothing_to_take)
-def take(node, words):
-    queue = node.data.get(words[1])
-    return queue.pop(0) if queue else None
-
-
-parser = argparse.ArgumentParser()
-parser.add_argument("--every", type=float, default=5.0)
-args = raft.parse_default_args(parser)
-node = raft.RaftNode(args.nid, args.addr, args.ensemble_map, **raft.settings_of(args))
-node.worker.handler["stamp"] = [stamp, "we", 1, 1]
-node.worker.handler["take"] = [take, "we", 1, 1]
-raise SystemExit(node.run())
-"""
-TODAY: dict[str, str] = {}  # the environment of this version
-# Built-in commands that create new values. The released version's handlers run from source here, so
-# their digests see more in-place changes than those of compiled handlers.
-PLAIN = ("set text:# a", "incr sum", "rpush list:# a b", "sadd set:# a b", "zadd rank:# 1 a 2 b")
-
-
-def swap(node: Node, env: dict[str, str]) -> None:
-    """Stop a node cleanly, and restart it with another version of pyraft-fast."""
-    assert node.stop() == 0, node.text()
-    node.env = env
-    node.start()
-    eventually(lambda: node.info()["raft_role"] in ("leader", "follower"), what=node.text)
-    with node.client() as client:
-        eventually(lambda: client.incr("others"), what=node.text)
-
-
-def held(node: Node, keys: list[str]) -> list[Any]:
-    """Read these keys from a node, whatever their types."""
-    with node.client() as client, client.pipeline(transaction=False) as pipe:
-        for key in keys:
-            kind = key.partition(":")[0]
-            read = {"list": pipe.lrange, "rank": pipe.zrange}.get(kind)
-            if read is not None:
-                read(key, 0, -1)
-            elif kind == "set":
-                pipe.smembers(key)
-            else:
-                pipe.get(key)
-        return pipe.execute()
-
-
-def check_writes(nodes: list[Node], writer: Writer) -> None:
-    """Assert that all nodes have the same data, including every acknowledged write."""
-    keys = list(writer.answers)
-    one, *others = (held(node, keys) for node in nodes)
-    assert all(other == one for other in others)
-    for key, value in zip(keys, one, strict=True):
-        kind = key.partition(":")[0]
-        wanted = {"text": "a", "stamp": writer.answers[key], "set": {"a", "b"}, "rank": ["a", "b"]}
-        assert value == wanted.get(kind, value), key
-    total = int(one[keys.index("sum")])
-    assert 0 <= total - writer.done["incr"] <= writer.unknown["incr"]

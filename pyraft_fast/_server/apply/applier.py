@@ -13,7 +13,13 @@ from typing import Any, Final
 from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import is_programs
 from pyraft_fast._commands.state import ttl_pause
-from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, read_agreement, unpinned
+from pyraft_fast._commands.state.agreement import (
+    SYSTEM_OFFSET,
+    Agreement,
+    Meaning,
+    read_agreement,
+    unpinned,
+)
 from pyraft_fast._commands.state.codes import DATABASE, PLAIN, SCRIPT, thaw_in_steps
 from pyraft_fast._commands.state.computed import SIGNATURE, ResultHeader
 from pyraft_fast._commands.state.rng import SeededRandom
@@ -570,5 +576,5 @@ class Applier:
             sessions=self.sessions.copy(),
             keys=store.databases.count_keys(),
             digests=self._track.saved(),
-            agreement=store.agreement.encode(),
+            agreement=store.agreement.encode() if store.agreement != Agreement() else b"",
         )

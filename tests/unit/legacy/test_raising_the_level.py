@@ -1,0 +1,62 @@
+"""A log of an old level takes no writes until it has risen to that of the release before."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
+from pyraft_fast._consensus.transport.identity import Hello, Identity, judge_hello, read_hello
+from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._server.upgrades.agreement import Program, encode
+from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
+from tests.unit.server.fake_peers import of_three
+
+
+def old_log() -> FakeLog:
+    log = FakeLog()
+    log.level = 1
+    of_three(log)
+    log.append_commands(["set", "key", "old"])
+    return log
+
+
+def announce(node: FakeNode, nid: str, level: int) -> None:
+    node.in_loop(lambda: node.consensus().events.digests(nid, encode(Program(level, {}))))
+
+
+def test_writes_wait_until_every_member_has_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    time_out_after(monkeypatch, 0.2)
+    log = old_log()
+    with running(tmp_path, log) as node, node.client() as client:
+        assert client.ask("GET key") == "old"
+        announce(node, "2", LEVEL)
+        refusal = client.ask("SET key new")
+        assert refusal.startswith("-TRYAGAIN") and "some nodes (3) have not reported" in refusal
+        assert node.in_loop(service(node).readiness.why_not) in refusal
+        assert (len(log.records), node.store.level) == (2, 1)
+        announce(node, "3", LEVEL)
+        eventually(lambda: client.ask("SET key new") == "OK")
+        assert node.store.level == LEVEL_MIN, "the way back stays open"
+
+
+def test_a_follower_raises_the_level_for_a_leader_of_the_release_before(tmp_path: Path) -> None:
+    log = old_log()
+    log.role = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
+    with running(tmp_path, log) as node:
+        eventually(lambda: service(node).availability.is_current)
+        for nid in "23":
+            announce(node, nid, LEVEL_MIN)
+        eventually(lambda: node.store.level == LEVEL_MIN)
+
+
+def test_a_node_of_an_older_release_gets_no_link() -> None:
+    me = Identity(9, "1", "127.0.0.1:1", 11)
+    greeting = Hello(Identity(9, "2", "127.0.0.1:2", 22), "1", 11).header()
+    assert judge_hello(me, read_hello(greeting), ()) is None
+    del greeting["commits_alone"]
+    refusal = judge_hello(me, read_hello(greeting), ())
+    assert refusal is not None and "node 2 runs a release before 0.5" in refusal.reason
