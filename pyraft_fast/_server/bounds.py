@@ -6,6 +6,9 @@ from typing import Final
 
 from pyraft_fast import _limits
 
+SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
+ANSWER_SECONDS: Final = _limits.ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
+
 
 class Bounds:
     """Limits per batch and per client."""

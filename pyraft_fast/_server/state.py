@@ -1,33 +1,51 @@
-"""Whether a shard has started, is stopping, or has failed."""
+"""The condition of a shard, which all its parts share."""
 
 from __future__ import annotations
 
-from pyraft_fast._commands.gate import Gate
+from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 
 
-class Lifecycle:
-    """Loop thread only. Other threads may read its attributes, and ask `is_ending`."""
+class ShardState:
+    """Whether a shard runs, and whether its data can be trusted. Any thread may read it.
 
-    def __init__(self, host: Host, gate: Gate, turn: Turn) -> None:
+    `is_stopping`, `has_failed` and `is_halted` are final. After either of the last two, nothing is
+    applied, answered or saved.
+    """
+
+    def __init__(self, host: Host) -> None:
         self._host = host
-        self._gate = gate
-        self._turn = turn
         self.started = Future(("start",))
+        self.consensus: Consensus | None = None  # while that process runs
         self.is_stopping = False
+        self.has_failed = False  # the node is stopping with an error
+        self.is_halted = False  # its data differ from the others', and it is going to stop
+        self.is_loading = False  # a snapshot
+        self.is_inside_entry = False  # it stands still with part of an entry applied
+
+    def is_sound(self) -> bool:
+        """Whether no error is stopping the node."""
+        return not (self.has_failed or self.is_halted)
+
+    def is_whole(self) -> bool:
+        """Whether the data are complete and correct as of some entry."""
+        return self.is_sound() and not self.is_loading
+
+    def is_partial(self) -> bool:
+        """Whether the data hold only part of a snapshot or of an entry."""
+        return self.is_loading or self.is_inside_entry
 
     def is_ending(self) -> bool:
         """Whether no more commands are taken."""
-        return self.is_stopping or not self._turn.is_sound()
+        return self.is_stopping or not self.is_sound()
 
     def fail(self, text: str, status: int) -> None:
         """Stop the node with an error. Only the first call counts."""
-        if self._turn.has_failed:
+        if self.has_failed:
             return
-        self._turn.has_failed = self._gate.loading = True
+        self.has_failed = self._host.store.databases.gate.loading = True
         if self.is_stopping:  # it stops anyway, but must apply and save nothing more
             self._host.log_error(text)
         elif not self.started.done():

@@ -21,6 +21,7 @@ from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
 from pyraft_fast._native._entry import header
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.connection_commands import COMMANDS
 from pyraft_fast._server.clients.front import Front
@@ -37,7 +38,7 @@ from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.stage.stage import Stage
 from pyraft_fast._server.stage.timers import TimerDriver
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
-from pyraft_fast._server.writes.propose import SWEEP_SECONDS, Proposer
+from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast._storage.disk import OsDisk
 from pyraft_fast._storage.snapshot import write_snapshot
 from pyraft_fast._tools.replay.tracer import Tracer
@@ -347,7 +348,8 @@ class InProcessReplica:
         self.rows = ReportingRows(node, versions, COMMANDS)
         self.rows.history = history
         self.proposer = Proposer(loop, self.dirty, lambda: self.front.resume(), self._arm)
-        self.read_queue = ReadQueue(loop, self, self.dirty, node.settings.reads, self._arm)
+        self.read_queue = ReadQueue(loop, self.dirty, node.settings.reads, self._arm)
+        self.read_queue.sink = self
         self.applier = Applier(
             node, self.rows, self.proposer, self.read_queue, self.dirty, lambda: None,
             Tracer(node.store, Recorder(node.store, history, where, done)),

@@ -72,6 +72,15 @@ LAYERS: dict[str, set[str]] = {
     "__init__": {"_commands", "_server.tasks", "machines", "node", "raft", "resp"},
 }
 
+# Within these packages, a folder or module imports only those before it.
+ORDERS = {
+    "machines": "_values _state _indexes _classes _execution _feed _versions",
+    "_server": (
+        "host callbacks deferred_call bounds consensus state link upgrades sharding dispatch "
+        "writes digests reads memory apply snapshots cluster repair stage shard clients process"
+    ),
+}
+
 # The standard modules that the core may import. It must have no I/O, clock or randomness.
 CORE_STDLIB = {
     "__future__", "bisect", "collections", "dataclasses", "enum", "heapq", "itertools",
@@ -168,6 +177,24 @@ def test_modules_import_in_one_direction() -> None:
         TopologicalSorter(graph).prepare()
     except CycleError as error:
         pytest.fail("they import each other: " + " <- ".join(error.args[1]))
+
+
+@pytest.mark.parametrize("package", ORDERS)
+def test_each_folder_imports_only_those_before_it(package: str) -> None:
+    order = ORDERS[package].split()
+
+    def rank(module: str) -> int:
+        """Modules that are not listed come last."""
+        name = f"{module}.".split(".")[1]
+        return order.index(name) if name in order else len(order)
+
+    wrong = [
+        f"{path}:{line} imports {target}"
+        for path in (PACKAGE / package).rglob("*.py")
+        for target, line in arrows(path)
+        if target.startswith(f"{package}.") and rank(target) > rank(name_of(path))
+    ]
+    assert not wrong
 
 
 def test_a_shard_knows_neither_its_front_nor_sockets() -> None:

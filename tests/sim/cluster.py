@@ -23,8 +23,8 @@ from typing import Any, Final, TypeVar
 from pyraft_fast import _limits
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.driver import TAIL_ENTRIES
+from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast._server.process.engine import CHILD_STOP_SHARE, STOP_SECONDS
-from pyraft_fast._server.writes.propose import ANSWER_SECONDS
 from pyraft_fast.errors import ReplyError
 from pyraft_fast.future import Future
 from pyraft_fast.node import RaftNode

@@ -434,7 +434,7 @@ class Machine:
         self.service = service
         host.attach(service)
         service.stopped.add_done_callback(self.world.aloud(lambda _: self._stopped()))
-        service.shard.lifecycle.started.add_done_callback(self.world.aloud(self._started))
+        service.shard.state.started.add_done_callback(self.world.aloud(self._started))
         service.start((self.host_ip, self.port))  # type: ignore[arg-type]
 
     def _started(self, done: Any) -> None:
@@ -500,7 +500,7 @@ class Machine:
             self.log_event("a write makes it %s", how)
             self.simulation.count(f"write that makes its node {how}")
             self.service.shard.supervisor.close()  # the mark stays as it is
-            self.service.shard.turn.consensus = None
+            self.service.shard.state.consensus = None
             if how == "hang":
                 self.serving.stop()
                 self.serving.is_hung = True

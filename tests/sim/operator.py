@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._raft.work import Role
-from pyraft_fast._server.link.interface import ConsensusRequest
+from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast.future import Future
 from tests.unit.raft.invariants import require
 
@@ -202,7 +202,7 @@ class Operator:
                 return f"node {machine.nid} needs data of others"
             if machine.is_hung or machine.service.shard.guard.is_undecided:
                 return f"node {machine.nid} hangs, or holds its clients"
-            if machine.service.shard.lifecycle.is_stopping:
+            if machine.service.shard.state.is_stopping:
                 return f"node {machine.nid} is about to stop"
             if not machine.service.shard.role.serving:
                 return f"node {machine.nid} does not serve ({machine.service.shard.role})"

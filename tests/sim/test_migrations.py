@@ -54,7 +54,7 @@ def test_every_acknowledged_write_survives(seed: int) -> None:
         def work(count: int) -> None:
             for _ in range(count):
                 node, version = rng.choice(nodes), rng.choice([*RELEASES])
-                if node.service is not None and node.service.shard.lifecycle.started.done():
+                if node.service is not None and node.service.shard.state.started.done():
                     seat = f"s{rng.randrange(SEATS)}"
                     calls.append(call(node, f"seats.add@{version}", seat, EURO[version]))
                 world.run(world.now + 0.02, lambda: False)

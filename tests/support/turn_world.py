@@ -25,9 +25,9 @@ from pyraft_fast._server.clients.transactions import Transaction, discard
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
 from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.reads.rounds import ReadMode, Rounds, read_group
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future

@@ -39,7 +39,10 @@ class Poll(NamedTuple):
 
 
 class Census:
-    """Loop thread only. `peers` names the nodes to ask, and `send` sends a note to one."""
+    """Counts subscribers on all nodes. Loop thread only.
+
+    `peers` names the nodes to ask, and `send` sends a note to one.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, channels: Channels,

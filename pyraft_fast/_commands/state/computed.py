@@ -26,7 +26,7 @@ ID: Final = "id"
 
 
 class ResultHeader(NamedTuple):
-    """The first command of a computed entry. Without a term, it returns the batch to its node."""
+    """The first command of a computed entry."""
 
     id: bytes
     base: bytes = b""  # the id of the state that it was computed from
@@ -36,6 +36,11 @@ class ResultHeader(NamedTuple):
     changing: int = 0  # how many calls change something
     parts: int = 0  # earlier commands that hold the beginning of `results`
     results: bytes = b""  # msgpack: the result of each call, by its position in the batch
+
+    @property
+    def is_returned(self) -> bool:
+        """Whether the leader leaves the batch to its own node."""
+        return not self.term
 
     def encode(self) -> bytes:
         """As the beginning of an entry's payload."""

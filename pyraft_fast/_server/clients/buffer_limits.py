@@ -20,7 +20,7 @@ DEFAULTS: Final = output_limits_of("")
 
 
 class BufferLimits:
-    """Loop thread only."""
+    """Disconnects clients whose buffers grow too large. Loop thread only."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

@@ -34,7 +34,7 @@ from pyraft_fast._server.clients.client_memory import unsent_bytes
 from pyraft_fast._server.clients.connection import MUTE, SKIP, SPEAK, Connection
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import NOWHERE
-from pyraft_fast._server.reads.rounds import ReadMode
+from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.sharding.commands import COMMANDS as LINKS
 from pyraft_fast.errors import CommandError, ConfigError, RaftException
 from pyraft_fast.protocol.replies import NO_REPLY, Map, Status, Verbatim

@@ -1,7 +1,7 @@
 cimport cython
 
 from pyraft_fast._server.clients.front cimport Front
-from pyraft_fast._server.reads.rounds cimport ReadMode
+from pyraft_fast._server.dispatch.rounds cimport ReadMode
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller, Gate
 
@@ -12,7 +12,7 @@ cdef class DirectRead:
 
 
 cdef class DirectReads:
-    cdef object _rows, _lifecycle
+    cdef object _rows, _state
     cdef Front _front
     cdef object _host
     cdef Gate _gate

@@ -23,7 +23,7 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.reads.rounds import ReadMode
+from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast.errors import InvariantError, NeedsServingThread, RaftException
 from pyraft_fast.future import CompletedFuture, Future
@@ -54,7 +54,7 @@ class DirectReads:
     """The reads of one node that run in their callers' threads. Any thread may use it."""
 
     def __init__(self, shard: Shard, front: Front) -> None:
-        self._rows, self._lifecycle = shard.rows, shard.lifecycle
+        self._rows, self._state = shard.rows, shard.state
         self._front = front
         self._host = front.host
         self._gate = front.gate
@@ -130,10 +130,10 @@ class DirectReads:
 
     def _admits(self, level: ReadMode, read: DirectRead, words: Words) -> bool:
         """Whether the data may be read now, and are as current as the level requires."""
-        lifecycle = self._lifecycle
+        state = self._state
         if self._rows.version != self._rows_version or self._reads.get(words[0]) is not read:
             return False  # an entry has changed what the name means
-        if lifecycle.is_ending() or not lifecycle.started.done() or self._front.calls.held:
+        if state.is_ending() or not state.started.done() or self._front.calls.held:
             return False
         gate = self._gate
         if gate.router is not None or gate.admit(self._caller, read.row, words) is not None:

@@ -8,7 +8,7 @@ from pyraft_fast._server.clients.transactions cimport Transaction
 from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.reader cimport Reader
-from pyraft_fast._server.reads.rounds cimport ReadGroup
+from pyraft_fast._server.dispatch.rounds cimport ReadGroup
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 
 cdef Bounds bounds

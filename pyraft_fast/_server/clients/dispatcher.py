@@ -12,14 +12,13 @@ from typing import Any
 from pyraft_fast._commands.gate import WAIT
 from pyraft_fast._commands.table import http_error, is_http
 from pyraft_fast._native._resp import Parser
-from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.bounds import SWEEP_SECONDS, bounds
 from pyraft_fast._server.clients import monitor, transactions
 from pyraft_fast._server.clients.connection import Connection
 from pyraft_fast._server.clients.long_reads import in_steps
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.reads.rounds import ReadGroup
-from pyraft_fast._server.writes.propose import SWEEP_SECONDS
+from pyraft_fast._server.dispatch.rounds import ReadGroup
 from pyraft_fast.errors import CommandError, ProtocolError, RaftException
 
 TAKE_MAX = 1024  # commands taken from the parser at a time

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._limits import CLIENTS_MAX, OUTPUT_BYTES_MAX, SUBSCRIBER_BYTES_MAX
+from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.buffer_limits import BufferLimits
 from pyraft_fast._server.clients.calls import CallQueue
@@ -18,7 +19,6 @@ from pyraft_fast._server.clients.slow_log import SlowLog
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.writes.propose import SWEEP_SECONDS
 from pyraft_fast.errors import CommandError, RaftException, Uncertain
 
 if TYPE_CHECKING:
@@ -48,7 +48,10 @@ class Stats:
 
 
 class Front:
-    """Loop thread only. `flush_soon` settles the dirty origins at the end of the turn."""
+    """What all clients share. Loop thread only.
+
+    `flush_soon` settles the dirty origins at the end of the turn.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, rows: DispatchTable, reader: Reader,

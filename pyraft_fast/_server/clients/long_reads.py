@@ -10,7 +10,7 @@ from pyraft_fast._commands.state.store import Context
 from pyraft_fast._commands.words import Words
 from pyraft_fast._server.clients.calls import Call, CallQueue
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
-from pyraft_fast._server.reads.rounds import ReadMode
+from pyraft_fast._server.dispatch.rounds import ReadMode
 from pyraft_fast.future import Future
 
 

@@ -10,10 +10,9 @@ from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.dispatch.rounds import Barrier
 from pyraft_fast._server.reads.reader import Reader
-from pyraft_fast._server.reads.rounds import Barrier
-from pyraft_fast._server.shard.turn import Turn
-from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast.future import Future
@@ -27,22 +26,19 @@ class AvailabilityOwner(Protocol):
 
 
 class Availability:
-    """Loop thread only. Other threads may read `is_current`."""
+    """Opens and closes the paths of reads and writes. Other threads may only read `is_current`."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, turn: Turn, lifecycle: Lifecycle, roles: Roles,
+        self, loop: asyncio.AbstractEventLoop, state: ShardState, roles: Roles,
         versions: Versions, clocks: Clocks, guard: Guard, stall: ApplyStall, reader: Reader,
-        arm: Callable[[], None], owner: AvailabilityOwner,
+        arm: Callable[[], None], owner: AvailabilityOwner, on_update: Callable[[], None],
     ) -> None:  # fmt: skip
         self._loop, self._arm, self._owner = loop, arm, owner
-        self._turn, self._lifecycle, self._roles = turn, lifecycle, roles
+        self._state, self._roles, self._on_update = state, roles, on_update
         self._versions, self._clocks, self._guard, self._stall = versions, clocks, guard, stall
         self._reader, self._read_queue, self._proposer = reader, reader.read_queue, reader.proposer
         self.is_current = False  # it has caught up with the log since its data were replaced
         self._barrier: Barrier | None = None
-        self.on_update: Callable[[], None] = lambda: None
-        clocks.on_settled = self.update_serving
-        guard.on_hold_changed = self.update_loading
 
     def role_changed(self) -> None:
         self.update_serving()
@@ -68,14 +64,14 @@ class Availability:
     def begin_load(self) -> None:
         """Hold clients, because a snapshot is about to replace the data."""
         self._set_current(False)
-        self._turn.is_loading = True
+        self._state.is_loading = True
         self._hold()
 
     def may_compute(self) -> bool:
         """Whether the stage may run the writes of machines."""
         roles = self._roles
         is_settled = self._clocks.is_settled and roles.current.role == roles.reported.role
-        is_sound = self._turn.is_whole() and not (self._is_blocked() or self._guard.is_undecided)
+        is_sound = self._state.is_whole() and not (self._is_blocked() or self._guard.is_undecided)
         return is_settled and is_sound and self._proposer.start != 0
 
     def _hold(self) -> None:
@@ -83,7 +79,7 @@ class Availability:
         self._arm()
 
     def _holds_clients(self) -> bool:
-        return self._is_blocked() or self._guard.is_undecided or not self._turn.is_whole()
+        return self._is_blocked() or self._guard.is_undecided or not self._state.is_whole()
 
     def _is_blocked(self) -> bool:
         """Whether the log contains, or may soon contain, commands that this program cannot run.
@@ -101,7 +97,7 @@ class Availability:
         """
         role = self._roles.current
         serving = role.serving and self._clocks.is_settled
-        may_catch_up = self._turn.is_whole() and not self._lifecycle.is_stopping
+        may_catch_up = self._state.is_whole() and not self._state.is_stopping
         if serving and may_catch_up and not self.is_current:
             if role.role == "leader":  # it has applied an entry of its own term
                 self._set_current(True)
@@ -114,11 +110,11 @@ class Availability:
         self._proposer.set_serving(
             serving and may_answer and not (is_too_old or self._is_blocked())
         )
-        self.on_update()
+        self._on_update()
 
     def _barrier_passed(self, done: Future) -> None:
         self._barrier = None
-        if done.value is True and self._turn.is_whole():
+        if done.value is True and self._state.is_whole():
             self._set_current(True)
         self._loop.call_soon(self._let_write)
 

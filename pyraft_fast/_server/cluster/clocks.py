@@ -45,19 +45,15 @@ class Clocks:
     """This node's view of the cluster's time. Loop thread only."""
 
     def __init__(
-        self,
-        host: Host,
-        loop: asyncio.AbstractEventLoop,
-        link: Link,
-        versions: Versions,
-        system: System = OS,
-    ) -> None:
+        self, host: Host, loop: asyncio.AbstractEventLoop, link: Link, versions: Versions,
+        on_settled: Callable[[], None], system: System = OS,
+    ) -> None:  # fmt: skip
         self._steady_ms = system.steady_ms
         self._host = host
         self._loop = loop
         self._link = link
         self._versions = versions
-        self.on_settled: Callable[[], None] = lambda: None
+        self._on_settled = on_settled
         self.is_settled = False
         self.shift_ms: int | None = None  # of this machine, as consensus last said
         self.voters = 1
@@ -104,7 +100,7 @@ class Clocks:
             self._steady_to_log_ms += advance_ms
         if not self.is_settled:
             self.is_settled = True
-            self.on_settled()
+            self._on_settled()
 
     def update_status(self, status: dict[str, Any]) -> None:
         """Read the clock from a status of consensus. Called about every second."""

@@ -16,7 +16,7 @@ RECENT_MAX: Final = 50
 
 
 class Events:
-    """Loop thread only."""
+    """A shard's recent events and its callbacks. Loop thread only."""
 
     def __init__(self, host: Host, callbacks: Callbacks, system: System) -> None:
         self._host = host

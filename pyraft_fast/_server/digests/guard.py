@@ -28,7 +28,7 @@ from pyraft_fast._server.digests.running_digest import ALL, Track
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.link.members import Members
-from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast.errors import ProtocolError
 
@@ -45,11 +45,12 @@ CURE: Final = (
 
 
 class Guard:
-    """Loop thread only. `halted` from the moment this node is going to stop."""
+    """Compares this node with the others, and holds its clients. Loop thread only."""
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, disk: Disk,
-        link: Link, lifecycle: Lifecycle, is_partial: Callable[[], bool], arm: Callable[[], None],
+        link: Link, state: ShardState, arm: Callable[[], None], on_wrong: Callable[[], None],
+        on_hold_changed: Callable[[], None],
     ) -> None:  # fmt: skip
         mode = settings.digests
         self.track = Track(mode, host.store)
@@ -57,9 +58,8 @@ class Guard:
         self.search = CulpritSearch(self.track, link.send_note)
         self.peers = Peers(loop.time)
         self.on_difference: Callable[[], None] = lambda: None
-        self.on_wrong: Callable[[], None] = lambda: None  # no answer that is under way may leave
-        self.on_hold_changed: Callable[[], None] = lambda: None  # see `is_undecided`
-        self.halted = False
+        self._on_wrong = on_wrong  # no answer that is under way may leave
+        self._on_hold_changed = on_hold_changed  # see `is_undecided`
         self.is_undecided = False  # clients are held, because this node may be wrong
         self.agreed = 0  # in mode `all`: the highest index a majority is known to agree up to
         self.holder: HeldReplies | None = None
@@ -67,7 +67,7 @@ class Guard:
             self.holder = HeldReplies(loop, lambda: self.track.index, lambda: self.agreed, arm)
         self._host = host
         self._loop = loop
-        self._link, self._lifecycle, self._is_partial = link, lifecycle, is_partial
+        self._link, self._state = link, state
         self._folder, self._disk = settings.folder, disk
         self._reported_at = 0.0  # loop time of the last note about this node
         self._will_report = False
@@ -87,7 +87,7 @@ class Guard:
     def turn(self) -> None:
         """Compare and report newly applied entries, before any reply is sent."""
         track, judge = self.track, self.judge
-        if track.every and track.index != self._judged and not self.halted:
+        if track.every and track.index != self._judged and not self._state.is_halted:
             self._judged = track.index
             waited = judge.waits
             if waited:
@@ -113,7 +113,7 @@ class Guard:
 
     def tick(self) -> None:
         """Repeat our report and our questions about once a second, since notes can be lost."""
-        if not self.halted:
+        if not self._state.is_halted:
             self._send_report()
         for nid, peer in self.judge.differing().items() if not self.search.names else ():
             self.search.begin(nid, peer)
@@ -122,7 +122,7 @@ class Guard:
         self._reported_at = self._loop.time()
         if self.judge.alone:
             self.track.take_fresh(0)
-        elif not self._is_partial():
+        elif not self._state.is_partial():
             self._link.send_note("", encode(self.judge.report()))
 
     def receive(self, nid: str, data: bytes) -> None:
@@ -137,7 +137,7 @@ class Guard:
             return
         if isinstance(note, DigestReport):
             self.peers.reported(nid, note.index)
-            if not self.halted:
+            if not self._state.is_halted:
                 self.judge.receive(nid, note)
                 self.track.needs_guard = bool(self.track.every)
                 self._changed()
@@ -149,7 +149,7 @@ class Guard:
     def _changed(self) -> None:
         """Act on new information: warn of a difference, or release clients and replies."""
         judge = self.judge
-        if self.halted or self._is_partial():
+        if self._state.is_halted or self._state.is_partial():
             return
         if self.track.mode == ALL:
             self.agreed = judge.agreed()
@@ -165,7 +165,7 @@ class Guard:
         if self.is_undecided and judge.agreed() >= self._awaited and not judge.is_undecided():
             self.is_undecided = self._has_dropped = False
             self._host.log_info("a majority has confirmed this node's data; serving clients again")
-            self.on_hold_changed()
+            self._on_hold_changed()
         if self.holder is not None:
             self.holder.release()
 
@@ -183,10 +183,10 @@ class Guard:
         self._awaited = self.track.index
         if is_wrong and not self._has_dropped:
             self._has_dropped = True
-            self.on_wrong()
+            self._on_wrong()
         if not self.is_undecided:
             self.is_undecided = True
-            self.on_hold_changed()
+            self._on_hold_changed()
 
     def forget(self) -> None:
         """Compare afresh from this entry on, because some node's data are being replaced."""
@@ -201,10 +201,10 @@ class Guard:
         def stop() -> None:
             advice = way_on(self._folder, self._host.nid)
             reason = f"this node's {text}: {describe()}. {CURE}. {advice}"
-            self._lifecycle.fail(reason, EXIT_DIVERGED)
+            self._state.fail(reason, EXIT_DIVERGED)
 
         self.hold(is_wrong=True)
-        self.halted = True
+        self._state.is_halted = True
         self._host.log_error(f"{text}; no longer serving clients")
         try:
             mark_diverged(self._folder, self._host.nid, text, self._disk)

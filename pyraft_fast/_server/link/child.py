@@ -21,9 +21,8 @@ from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.os_threads import has_greenlets
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
-from pyraft_fast._server.link.interface import ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest, Shortcut
 from pyraft_fast._server.link.link import Spawn
-from pyraft_fast._server.writes.propose import Shortcut
 from pyraft_fast.errors import ProtocolError
 
 logger = logging.getLogger(__name__)

@@ -9,11 +9,10 @@ from typing import Any, TypeAlias
 from pyraft_fast._commands.state.computed import system_command
 from pyraft_fast._ipc.pipe import Computed
 from pyraft_fast._ipc.readiness import KEEP_LEAD
-from pyraft_fast._server.link.interface import Consensus, ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.consensus import Consensus, ConsensusEvents, ConsensusRequest
 from pyraft_fast._server.link.requests import Requests
 from pyraft_fast._server.link.restarts import Restarts
-from pyraft_fast._server.shard.turn import Turn
-from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.state import ShardState
 from pyraft_fast.errors import ClusterDown, RaftException, TryAgain
 from pyraft_fast.future import Future
 
@@ -26,13 +25,12 @@ class Link:
     _events: ConsensusEvents
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, spawn: Spawn, turn: Turn, lifecycle: Lifecycle,
+        self, loop: asyncio.AbstractEventLoop, spawn: Spawn, state: ShardState,
         arm: Callable[[], None],
     ) -> None:  # fmt: skip
         self._loop = loop
         self._spawn = spawn
-        self._turn = turn  # it holds the process, which it needs for every entry
-        self._lifecycle = lifecycle
+        self._state = state
         self.requests = Requests(loop, arm)
         self.restarts = Restarts(loop, self._start)
         self.cluster = 0  # its id, as consensus reported it
@@ -40,7 +38,7 @@ class Link:
     @property
     def process(self) -> Consensus | None:
         """The consensus process, while it runs."""
-        return self._turn.consensus
+        return self._state.consensus
 
     def begin(self, events: ConsensusEvents) -> None:
         """Start the first process. It and its successors report to `events`."""
@@ -49,13 +47,13 @@ class Link:
 
     def _start(self) -> None:
         try:
-            self._turn.consensus = self._spawn(self._loop, self._events)
+            self._state.consensus = self._spawn(self._loop, self._events)
         except (OSError, RaftException) as error:
-            self._lifecycle.fail(f"the consensus process cannot be started: {error}", 1)
+            self._state.fail(f"the consensus process cannot be started: {error}", 1)
 
     def ask(self, future: Future, request: ConsensusRequest) -> None:
         """Pass a request on to consensus."""
-        if self._lifecycle.is_stopping:
+        if self._state.is_stopping:
             future.set(TryAgain("the node is stopping; nothing was done"))
         elif self.process is None:
             future.set(ClusterDown("the consensus process is not running; nothing was done"))
@@ -79,7 +77,7 @@ class Link:
 
         It may be lost or repeated. The caller must check for its effect.
         """
-        if (process := self._turn.consensus) is not None:
+        if (process := self._state.consensus) is not None:
             process.pass_on(Computed(0, 0, 0, 1, 0, system_command(words)))
 
     def choose_leader(self, future: Future, nid: str) -> None:
@@ -91,7 +89,7 @@ class Link:
 
     def send_note(self, nid: str, note: bytes) -> None:
         """Send a note to the serving side of node `nid`, or of all nodes. It may be lost."""
-        if (process := self._turn.consensus) is not None:
+        if (process := self._state.consensus) is not None:
             process.digests(nid, note)
 
     def set_clock(self, follows_wall: bool, advance_ms: int) -> None:
@@ -103,4 +101,3 @@ class Link:
         """Fetch a snapshot with entry `index` from `nid`. With this node's id, go on without."""
         if self.process is not None:
             self.process.fetch(index, nid)
-        self._turn.drain_soon()  # entries are skipped until it arrives

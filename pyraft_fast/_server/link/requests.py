@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from pyraft_fast import errors
-from pyraft_fast._server.writes.propose import ANSWER_SECONDS
+from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast.errors import RaftException, Uncertain
 from pyraft_fast.future import Future
 

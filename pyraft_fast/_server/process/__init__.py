@@ -1,1 +1,1 @@
-"""The lifecycle of the serving process: start, status, signals, stop and the consensus child."""
+"""The state of the serving process: start, status, signals, stop and the consensus child."""

@@ -38,11 +38,11 @@ from pyraft_fast._security.files import check_files
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call, too_many_calls
 from pyraft_fast._server.cluster.roles import NO_ROLE
+from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.digests.marker import refuse_diverged
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link import child
-from pyraft_fast._server.link.interface import ConsensusRequest
 from pyraft_fast._server.link.link import Spawn
 from pyraft_fast._server.link.members import NOBODY, Members
 from pyraft_fast._server.process import forks, node_status, startup, usage
@@ -226,7 +226,7 @@ class Engine:
     def knows_users(self) -> bool:
         """Whether the node knows enough of the users to say who may see its status."""
         service = self._service
-        if service is None or not service.lifecycle.started.done():
+        if service is None or not service.state.started.done():
             return False
         return service.availability.is_current or (
             service.startup_access.has_copy and service.startup_access.allows(["info"])
@@ -278,7 +278,7 @@ class Engine:
         service = self._service
         try:
             if service is not None:
-                service.lifecycle.started.get()
+                service.state.started.get()
                 self._host.log_info(f"serves clients at {self.where}")
         except RaftException as error:
             self.stop(0.5)

@@ -13,8 +13,8 @@ from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._server.clients.calls import Call
 from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.waiters import Waits
+from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.link.interface import ConsensusRequest
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
 from pyraft_fast._server.sharding.agent import Agent
@@ -45,14 +45,14 @@ class GroupHost(Protocol):
 
 
 class GroupReplica(Replica):
-    """Loop thread only."""
+    """This node's group, as the code for several groups sees it. Loop thread only."""
 
     def __init__(self, service: GroupHost) -> None:
         shard = self._shard = service.shard
         super().__init__(service.host, service.settings, service.loop, shard.rows.router)
         self.agent: Agent | None = None
         self._service, self._gate, self._link = service, shard.reader.gate, shard.link
-        self._availability, self._lifecycle = shard.availability, shard.lifecycle
+        self._availability, self._state = shard.availability, shard.state
         self._has_joined = self._is_grouped = False
         self._owned = self._served = NONE
         self.router.on_change = self._changed
@@ -106,7 +106,7 @@ class GroupReplica(Replica):
             try:
                 self._begin()
             except ConfigError as error:
-                self._lifecycle.fail(str(error), 1)
+                self._state.fail(str(error), 1)
             for client in list(front.clients.values()):
                 if client.waiting or client.caller.is_queueing:  # its commands have no slot checks
                     client.lapse(RaftException("the cluster is being divided into groups"))

@@ -66,11 +66,7 @@ class NodeService:
             host, settings, callbacks, loop, spawn, commands, self, system,
             system.make_snapshot_writer,
         )  # fmt: skip
-        self.lifecycle, self.link, self.availability = (
-            shard.lifecycle,
-            shard.link,
-            shard.availability,
-        )
+        self.state, self.link, self.availability = shard.state, shard.link, shard.availability
         self.saving, self._arm = shard.saving, shard.housekeeping.arm
         front = self.front = Front(loop, shard.rows, shard.reader, shard.turn.settle_soon)
         self.direct = DirectReads(shard, front)
@@ -130,7 +126,7 @@ class NodeService:
 
     def crash(self, error: BaseException) -> None:
         """Stop because of an unexpected exception. Nothing more is proposed or answered."""
-        self.lifecycle.fail(f"the serving thread has failed: {error!r}", 1)
+        self.state.fail(f"the serving thread has failed: {error!r}", 1)
         self.front.halt("the node has failed")
         self.shard.drop_consensus()
         if self._stop is not None:
@@ -165,9 +161,9 @@ class NodeService:
                 self.system.make_client_port,
             )  # fmt: skip
         except ConfigError as error:  # a file has changed since the node began to start
-            self.lifecycle.fail(str(error), 1)
+            self.state.fail(str(error), 1)
         else:
-            self.lifecycle.started.set(True)
+            self.state.started.set(True)
         self.refresh_status()
 
     def role_changed(self) -> None:
@@ -179,7 +175,7 @@ class NodeService:
         self._check_outage()
 
     def _check_outage(self) -> None:
-        if not (self._is_removed or self.lifecycle.is_stopping):
+        if not (self._is_removed or self.state.is_stopping):
             self._outage.check(self.shard.role.serving, self.loop.time())
 
     def _send_away(self) -> None:
@@ -201,7 +197,7 @@ class NodeService:
         is_applied = shard.applier.incarnation in shard.applier.members.removed
         self._is_removed = not self._is_removed
         if not self._is_removed:
-            self.front.gate.closed = refusal() if self.lifecycle.is_stopping else None
+            self.front.gate.closed = refusal() if self.state.is_stopping else None
             return
         error = ClusterDown(f"{out}; the command was not executed, ask another node")
         sent: RaftException = Uncertain(f"{out}; the write may have happened before")
@@ -235,7 +231,7 @@ class NodeService:
 
     def call(self, call: Call) -> None:
         """Run an in-process command."""
-        if self.lifecycle.is_ending():
+        if self.state.is_ending():
             call.finish(refusal())
         else:
             self.front.stats.commands += 1
@@ -268,7 +264,7 @@ class NodeService:
 
     def refresh_status(self) -> None:
         """Keep the status that INFO shows no older than a second."""
-        if self.lifecycle.is_stopping:
+        if self.state.is_stopping:
             return
         if self.link.process is not None:
             self.link.ask_status(self._status_received)
@@ -291,8 +287,8 @@ class NodeService:
 
     def stop(self, seconds: float) -> None:
         """Shut down within about `seconds`, then set `stopped`. See `shutdown`."""
-        if not self.lifecycle.is_stopping:
-            self.lifecycle.is_stopping = True
+        if not self.state.is_stopping:
+            self.state.is_stopping = True
             self.startup_access.save()
             self._stop = ShutdownSequence(self, self.ports)
             self._stop.begin(seconds)

@@ -20,7 +20,7 @@ from pyraft_fast._server.clients.front import Front
 from pyraft_fast._server.clients.ports import Ports
 from pyraft_fast._server.clients.waiters import Waits
 from pyraft_fast._server.cluster.roles import NO_ROLE
-from pyraft_fast._server.link.interface import ConsensusRequest
+from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.groups import GroupReplica
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
@@ -61,7 +61,7 @@ class ShutdownSequence:
         self._service = service
         self._ports, self._front = ports, service.front
         shard = self._shard = service.shard
-        self._link, self._lifecycle, self._turn = shard.link, shard.lifecycle, shard.turn
+        self._link, self._state, self._turn = shard.link, shard.state, shard.turn
         self._proposer, self._applier, self._saving = shard.proposer, shard.applier, shard.saving
         self._until = 0.0  # deadline for commands in flight, in loop time
         self._silent_at = 0.0  # when idle connections are closed
@@ -93,7 +93,7 @@ class ShutdownSequence:
             return
         if not (self._shard.role.serving or self._proposer.is_awaited_sent):
             self._refuse_rest()  # there is no leader to send it to
-        can_answer = self._link.process is not None and self._turn.is_sound()
+        can_answer = self._link.process is not None and self._state.is_sound()
         may_wait = can_answer and service.loop.time() < self._until
         if may_wait and not self._is_finished():
             service.loop.call_later(POLL_SECONDS, self._finish)
@@ -153,7 +153,7 @@ class ShutdownSequence:
     def _write_last(self) -> None:
         """Write a last snapshot if needed, so that a newer program replays no old commands."""
         service, shard = self._service, self._shard
-        is_needed = bool(shard.versions.used) and self._turn.is_whole() and not shard.stall
+        is_needed = bool(shard.versions.used) and self._state.is_whole() and not shard.stall
         service.writes_last = is_needed and self._link.process is not None
         if not service.writes_last:
             self._end()
@@ -202,6 +202,6 @@ class ShutdownSequence:
             return
         if self._ports is not None:
             self._ports.close()
-        if not self._lifecycle.started.done():
-            self._lifecycle.started.set(RaftException("the node was stopped while it started"))
+        if not self._state.started.done():
+            self._state.started.set(RaftException("the node was stopped while it started"))
         service.stopped.set(True)

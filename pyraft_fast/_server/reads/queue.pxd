@@ -1,6 +1,6 @@
 cimport cython
 
-from pyraft_fast._server.reads.rounds cimport ReadGroup, ReadMode, Rounds, read_group
+from pyraft_fast._server.dispatch.rounds cimport ReadGroup, ReadMode, Rounds, read_group
 
 cdef str LEASE
 cdef long long NS_PER_MS, SOLE_VOTER, TIMED_ONE_IN
@@ -9,11 +9,11 @@ cdef long long NS_PER_MS, SOLE_VOTER, TIMED_ONE_IN
 cdef class ReadQueue:
     cdef public Rounds linearizable, lease
     cdef public ReadMode strict, leased, local, default
-    cdef public object lock, round_times, steady_ns
+    cdef public object sink, lock, round_times, steady_ns
     cdef public long long clock_ms, fresh_ns
     cdef public list behind
     cdef public bint serving
-    cdef readonly object _loop, _time, _sink, _arm
+    cdef readonly object _loop, _time, _arm
     cdef list _dirty, _held
     cdef readonly dict _at_once, _asked
     cdef readonly long long _contexts

@@ -25,10 +25,11 @@ from typing import Final, Protocol
 
 from pyraft_fast._ipc.ring import SOLE_VOTER
 from pyraft_fast._ipc.system import OS, System
+from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast._server.dispatch.command_stats import Times
 from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast._server.reads.rounds import ReadGroup, ReadMode, Rounds, read_group
-from pyraft_fast._server.writes.propose import ANSWER_SECONDS, GATHER_SECONDS, timeout_clock
+from pyraft_fast._server.dispatch.rounds import ReadGroup, ReadMode, Rounds, read_group
+from pyraft_fast._server.writes.propose import GATHER_SECONDS, timeout_clock
 from pyraft_fast.errors import ClusterDown, RaftException
 from pyraft_fast.read_level import (
     LEASE,
@@ -72,14 +73,13 @@ class ReadQueue:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        sink: ReadSink,
         dirty: list[Origin],
         default: str,
         arm: Callable[[], None],
         system: System = OS,
     ) -> None:
         self._loop, self._time = loop, loop.time
-        self._sink = sink
+        self.sink: ReadSink  # it needs the applier, which is built from this queue
         self._dirty = dirty
         self._arm = arm  # schedules `sweep`
         self._contexts = 0
@@ -132,12 +132,12 @@ class ReadQueue:
 
     def is_leased(self) -> bool:
         """Whether a read that has arrived may run under the lease."""
-        shown = self._sink.lease() if self.serving else None
+        shown = self.sink.lease() if self.serving else None
         return shown is not None and self._use_lease(shown[0], shown[1] % SOLE_VOTER)
 
     def is_sole_voter(self) -> bool:
         """Whether a linearizable read that has arrived may run, because no other node can lead."""
-        shown = self._sink.lease() if self.serving else None
+        shown = self.sink.lease() if self.serving else None
         if shown is None or shown[1] < SOLE_VOTER:
             return False
         return self._use_lease(shown[0], shown[1] - SOLE_VOTER)
@@ -185,7 +185,7 @@ class ReadQueue:
         group.context = self._contexts
         group.asked_ns = self.steady_ns()
         self._asked[group.context] = group
-        self._sink.read(group.context, group.level is LEASE)
+        self.sink.read(group.context, group.level is LEASE)
 
     def set_serving(self, serving: bool) -> None:
         """Record whether a leader is known, and start the rounds that waited for one."""

@@ -7,7 +7,7 @@ from pyraft_fast._server.bounds cimport Bounds
 from pyraft_fast._server.dispatch.origin cimport Origin
 from pyraft_fast._server.writes.propose cimport Proposer
 from pyraft_fast._server.reads.queue cimport ReadQueue
-from pyraft_fast._server.reads.rounds cimport ReadMode, ReadGroup, Rounds, read_group
+from pyraft_fast._server.dispatch.rounds cimport ReadMode, ReadGroup, Rounds, read_group
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._server.dispatch.command_stats cimport Stopwatch, CommandStats
 from pyraft_fast._commands.gate cimport Gate

@@ -21,9 +21,9 @@ from pyraft_fast._server.digests.held_replies import HeldReplies
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import Stopwatch
 from pyraft_fast._server.dispatch.origin import Origin
+from pyraft_fast._server.dispatch.rounds import Barrier, ReadGroup, ReadMode, Rounds, read_group
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.queue import ReadQueue
-from pyraft_fast._server.reads.rounds import Barrier, ReadGroup, ReadMode, Rounds, read_group
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future

@@ -1,4 +1,4 @@
-"""The lifecycle of a shared node in one process: as a client, as the owner, or each in turn.
+"""The state of a shared node in one process: as a client, as the owner, or each in turn.
 
 Two threads do the work. One runs an event loop for the sockets. In a client, the other waits for
 the owner to end, and then races the other clients for the folder's lock.

@@ -1,6 +1,6 @@
-"""Gets a node that stands still (`upgrades.apply_stall`) the data of another node.
+"""Fetches a snapshot for a stalled node (`upgrades.apply_stall`).
 
-If no node has them, waiting would never end. So the nodes tell each other where they stand, and
+If no node has the data, waiting would never end. So the nodes compare their positions, and
 choose the one that got furthest. It goes on with its own data, and the others load those:
 
 - by itself, if a repair declared the data of a node that has since lost them;
@@ -25,13 +25,11 @@ from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
-from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
-from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import Versions
-from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import CommandError
 
 POLL_SECONDS: Final = 0.1
@@ -48,8 +46,7 @@ class Overruled(CannotApply):
 class Replica(Protocol):
     """The parts of a shard that repairs use."""
 
-    turn: Turn
-    lifecycle: Lifecycle
+    state: ShardState
     link: Link
     events: Events
     roles: Roles
@@ -57,9 +54,11 @@ class Replica(Protocol):
     guard: Guard
     stall: ApplyStall
     versions: Versions
-    proposer: Proposer
     clocks: Clocks
     saving: SnapshotScheduler
+
+    def resume_log(self) -> None:
+        """Look at the ring again."""
 
 
 def nodes(nids: Iterable[str]) -> str:
@@ -69,15 +68,15 @@ def nodes(nids: Iterable[str]) -> str:
 
 
 class Reload:
-    """Loop thread only."""
+    """Chooses where a stalled node gets its data, and fetches them. Loop thread only."""
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
     ) -> None:
         self._host, self._loop, self._settings = host, loop, settings
-        self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
+        self._link, self._state, self._roles = shard.link, shard.state, shard.roles
         self._availability, self._stall = shard.availability, shard.stall
-        self._versions = shard.versions
+        self._versions, self._resume_log = shard.versions, shard.resume_log
         self._peers = shard.guard.peers
         self._error: CannotApply | None = None
         self._since = self._ask_at = 0.0
@@ -89,7 +88,7 @@ class Reload:
     def poll(self, error: CannotApply) -> None:
         """Called many times a second while this node stands still."""
         now = self._loop.time()
-        if self._lifecycle.is_ending():
+        if self._state.is_ending():
             return
         if error is not self._error:
             self._error, self._since, self._ask_at, self._asks = error, now, now, 0
@@ -105,6 +104,7 @@ class Reload:
             if self._roles.reported.role == "leader" and source != self._host.nid:
                 self._link.transfer("")
             self._link.fetch(error.index, source)
+            self._resume_log()  # entries are skipped until the snapshot arrives
             self._ask_at, self._asks = now + ASK_SECONDS, self._asks + 1
         elif not sources:
             self._link.ask_status(self._take_voters)

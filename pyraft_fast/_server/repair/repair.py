@@ -39,16 +39,25 @@ LOSS: Final = "Results that some node acknowledged just before may have been dis
 
 
 class Repair:
-    """One node's part in repairs. Loop thread only."""
+    """One node's part in repairs. Loop thread only.
+
+        agreeing ─► differing ─► due ─► declared ─► agreeing, or stalled until `reload` is done
+
+    - *Differing:* `_check` runs ten times a second. `_undecided_at` is set while no majority is on
+      this node's side, and clients are then held.
+    - *Due:* this node could declare since `_due_at`. It repeats that until some entry applies.
+    - A declaration counts only with the next number and before its deadline, so just one applies.
+    - A node answers no client from data that a declaration has overruled.
+    """
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Replica
     ) -> None:
         self._host, self._loop, self._settings = host, loop, settings
-        self._link, self._lifecycle, self._roles = shard.link, shard.lifecycle, shard.roles
+        self._link, self._state, self._roles = shard.link, shard.state, shard.roles
         self._availability, self._stall = shard.availability, shard.stall
         self._versions, self._clocks = shard.versions, shard.clocks
-        self._turn, self._events, self._saving = shard.turn, shard.events, shard.saving
+        self._events, self._saving = shard.events, shard.saving
         self._guard, self._judge = shard.guard, shard.guard.judge
         self._repairs = host.store.databases.repairs
         self.reload = Reload(host, loop, settings, shard)
@@ -105,13 +114,13 @@ class Repair:
         """Runs ten times a second while a node differs, or clients are held."""
         guard, judge = self._guard, self._judge
         differing, now = judge.differing(), self._loop.time()
-        self._will_check = bool(differing or guard.is_undecided) and not self._lifecycle.is_ending()
+        self._will_check = bool(differing or guard.is_undecided) and not self._state.is_ending()
         if self._will_check:
             self._loop.call_later(POLL_SECONDS, self._check)
         if guard.is_undecided:
             guard.tick()
         is_active = (
-            self._will_check and bool(differing) and not (self._stall or self._turn.is_partial())
+            self._will_check and bool(differing) and not (self._stall or self._state.is_partial())
         )
         if is_active and judge.is_undecided():
             self._undecided_at = now if self._undecided_at is None else self._undecided_at

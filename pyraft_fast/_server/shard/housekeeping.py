@@ -20,6 +20,7 @@ from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
 from pyraft_fast._server.stage.takeover import Takeover
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.versions import Versions
 from pyraft_fast._server.writes.propose import Proposer
 
@@ -29,6 +30,7 @@ JOB_PAUSE_SECONDS: Final = 0.005  # between steps, about as long as one takes
 class TimedParts(Protocol):
     """The parts of a shard that have timed work."""
 
+    state: ShardState
     turn: Turn
     link: Link
     versions: Versions
@@ -44,7 +46,7 @@ class TimedParts(Protocol):
 
 
 class Housekeeping:
-    """Loop thread only. `arm` asks for a `sweep`."""
+    """Tells the parts that time has passed. Loop thread only. `arm` asks for a `sweep`."""
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, parts: TimedParts, takeover: Takeover,
@@ -69,7 +71,7 @@ class Housekeeping:
         requests.sweep(now)
         parts.reader.sweep(now)
         parts.turn.settle()
-        held = parts.guard.sweep(now) or parts.turn.is_loading
+        held = parts.guard.sweep(now) or parts.state.is_loading
         if held or not (parts.proposer.idle and parts.read_queue.idle and requests.idle):
             self.arm()
 
@@ -77,7 +79,7 @@ class Housekeeping:
         parts = self._parts
         parts.guard.tick()
         self._repair.second_passed()
-        if parts.turn.is_whole():
+        if parts.state.is_whole():
             parts.outcomes.tick(parts.applier.index, parts.applier.term)
         parts.memory.second_passed()
         parts.saving.check_at_bytes = 0  # the settings may have changed

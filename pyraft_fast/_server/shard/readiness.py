@@ -22,13 +22,16 @@ PROGRESS_SECONDS: Final = 5.0  # between log lines during a replay
 
 
 class Readiness:
-    """Loop thread only, except for `why_not` and `info`."""
+    """Decides and reports whether the node is ready. Loop thread only.
+
+    except for `why_not` and `info`.
+    """
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, shard: Shard
     ) -> None:
         self._host, self._loop, self._gate = host, loop, shard.reader.gate
-        self._lifecycle, self._link, self._roles = shard.lifecycle, shard.link, shard.roles
+        self._state, self._link, self._roles = shard.state, shard.link, shard.roles
         self._availability, self._guard, self._stall = shard.availability, shard.guard, shard.stall
         self._proposer, self._applier = shard.proposer, shard.applier
         self._versions, self._router = shard.versions, shard.rows.router
@@ -151,9 +154,7 @@ class Readiness:
                 "", Candidacy(self._takes_writes, self._settings.priority).encode()
             )
             self._link.send_note("", ReadinessReport(is_ready, self._applier.index).encode())
-        if self._is_confirmed and not (
-            is_ready or self._will_recheck or self._lifecycle.is_stopping
-        ):
+        if self._is_confirmed and not (is_ready or self._will_recheck or self._state.is_stopping):
             self._will_recheck = True
             self._loop.call_later(RECHECK_SECONDS, self._recheck)
 

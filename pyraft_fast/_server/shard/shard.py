@@ -23,18 +23,20 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
+from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
-from pyraft_fast._server.cluster import clocks
 from pyraft_fast._server.cluster.availability import Availability, AvailabilityOwner
+from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.cluster.events import Events
 from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.digests.guard import Guard
 from pyraft_fast._server.digests.judge import REPORT_PREFIX
 from pyraft_fast._server.digests.outcomes import OutcomeLog
+from pyraft_fast._server.dispatch.origin import Origin
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.host import Host, log_line
-from pyraft_fast._server.link.interface import Consensus, ConsensusEvents
 from pyraft_fast._server.link.link import Link, Spawn
 from pyraft_fast._server.memory.eviction import Evictor
 from pyraft_fast._server.memory.expiry import Expiry
@@ -42,8 +44,8 @@ from pyraft_fast._server.memory.limit import Memory
 from pyraft_fast._server.reads.queue import ReadQueue
 from pyraft_fast._server.reads.reader import Reader
 from pyraft_fast._server.repair.repair import Repair
-from pyraft_fast._server.shard import turn
 from pyraft_fast._server.shard.housekeeping import Housekeeping
+from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
@@ -52,11 +54,11 @@ from pyraft_fast._server.stage.stage import Stage
 from pyraft_fast._server.stage.stage_link import StageLink
 from pyraft_fast._server.stage.takeover import Takeover
 from pyraft_fast._server.stage.watchdog import Watchdog
-from pyraft_fast._server.state import Lifecycle
-from pyraft_fast._server.upgrades import apply_stall
+from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast._server.upgrades.versions import VersionOwner, Versions
-from pyraft_fast._server.writes.propose import SWEEP_SECONDS, Proposer
+from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import RaftException, Uncertain
 
 logger = logging.getLogger(__name__)
@@ -73,7 +75,10 @@ class ShardOwner(AvailabilityOwner, Protocol):
 
 
 class Shard:
-    """Loop thread only. Other threads may read its attributes."""
+    """Builds the parts in the order of their folders. Other threads may only read its attributes.
+
+    A part calls those before it directly. It reaches a later one through a method of this class.
+    """
 
     def __init__(
         self, host: Host, settings: Settings, callbacks: Callbacks, loop: asyncio.AbstractEventLoop,
@@ -84,81 +89,85 @@ class Shard:
         self.started_ms = system.wall_ms()
         store.databases.gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
-        self.turn = turn.Turn(loop, system)
-        self.settle, dirty, is_partial = self.turn.settle, self.turn.dirty, self.turn.is_partial
         arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
-        self.events = Events(host, callbacks, system)
-        lifecycle = self.lifecycle = Lifecycle(host, store.databases.gate, self.turn)
-        link = self.link = Link(loop, spawn, self.turn, lifecycle, arm)
+        self.dirty: list[Origin] = []  # they have answers
+        state = self.state = ShardState(host)
+        link = self.link = Link(loop, spawn, state, arm)
         versions = self.versions = Versions(
-            host, loop, VersionOwner(), settings.folder, system.disk
+            host, loop, self._version_owner(), settings.folder, system.disk
         )
         versions.accepts_changes, versions.databases = settings.accept_changes, settings.databases
+        self.stall = ApplyStall(loop, state, versions, self._go_on)
         self.rows = DispatchTable(host, versions, about_connections)
-        self.proposer = Proposer(loop, dirty, owner.resume, arm)
-        self.read_queue = ReadQueue(loop, self.turn, dirty, settings.reads, arm, system)
-        self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
-        self.guard = Guard(host, loop, settings, system.disk, link, lifecycle, is_partial, arm)
-        self.stall = apply_stall.ApplyStall(loop, versions, lifecycle.fail)
+        self.proposer = Proposer(loop, self.dirty, owner.resume, arm)
+        self.guard = Guard(
+            host, loop, settings, system.disk, link, state, arm, self._halt, self._update_loading
+        )
         self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
+        self.read_queue = ReadQueue(loop, self.dirty, settings.reads, arm, system)
+        self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
+        self.reader.holder = self.guard.holder
+        evictor = Evictor(store, self.proposer, system.wall_ms())
+        self.memory = Memory(host, loop, settings, evictor, versions, system)
         self.applier = Applier(
-            host, self.rows, self.proposer, self.read_queue, dirty, self._membership,
+            host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, versions.foreign, lambda: versions.has_others, system,
         )  # fmt: skip
-        self.roles = Roles(self.applier, self._role_changed)
-        self.clocks = clocks.Clocks(host, loop, link, versions, system)
-        self.availability = Availability(
-            loop, self.turn, lifecycle, self.roles, versions, self.clocks, self.guard, self.stall,
-            self.reader, arm, owner,
+        store.databases.once = Once(store, self.applier.run_wrapped)
+        self.saving = SnapshotScheduler(
+            loop, settings, store, self.rows, self.applier, link, state, system,
+            make_snapshot_writer, self._snapshot_taken,
         )  # fmt: skip
-        takeover = self._takeover = Takeover(
-            host, loop, self.proposer, link, self.roles, self.availability, self.events
+        self.loader = SnapshotLoader(
+            loop, self.applier, state, system, self._load_began, self._load_ended
         )
+        self.events = Events(host, callbacks, system)
+        self.roles = Roles(self.applier, self._role_changed)
+        self.clocks = Clocks(host, loop, link, versions, self._update_serving, system)
+        self.expiry = Expiry(loop, store, self.proposer, self.clocks.now_ms)
+        self.availability = Availability(
+            loop, state, self.roles, versions, self.clocks, self.guard, self.stall, self.reader,
+            arm, owner, lambda: self.stage.wake(),
+        )  # fmt: skip
+        repair = Repair(host, loop, settings, self)
         self.watchdog = Watchdog(host, settings, link, system, self.proposer.restart_timeouts)
         self.supervisor = CallSupervisor(
             host, settings, versions.executor, link, self.watchdog,
             lambda: self.roles.reported.term, system,
         )  # fmt: skip
         stage_link = StageLink(
-            self.turn, self.applier, self.availability, self.clocks, self.supervisor, system
+            state, self.applier, self.availability, self.clocks, self.supervisor, system
         )
         self.stage = Stage(host, loop, self.applier, self.reader, self.rows.failures, stage_link)
-        self.expiry = Expiry(loop, store, self.proposer, self.clocks.now_ms)
-        evictor = Evictor(store, self.proposer, system.wall_ms())
-        self.memory = Memory(host, loop, settings, evictor, versions, system)
-        self.saving = SnapshotScheduler(
-            loop, settings, store, self.rows, self.applier, link, lifecycle, is_partial, system,
-            make_snapshot_writer,
+        self._takeover = Takeover(
+            host, loop, self.proposer, link, self.roles, self.availability, self.events,
+            self.stage.extend_pause,
         )  # fmt: skip
-        self.loader = SnapshotLoader(
-            loop, self.applier, lifecycle, system, self._load_began, self._load_ended
-        )
-        repair = Repair(host, loop, settings, self)
-        self.housekeeping = Housekeeping(host, loop, self, takeover, repair, arm)
+        self.turn = self.read_queue.sink = Turn(loop, system, store, self)
+        self.settle = self.turn.settle
+        self.housekeeping = Housekeeping(host, loop, self, self._takeover, repair, arm)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
-        self._connect()
 
-    def _connect(self) -> None:
-        """Give each part its callbacks into those that were built after it."""
-        store = self._host.store
-        store.databases.once = Once(store, self.applier.run_wrapped)
-        self.turn.connect(self, store)
-        self.reader.holder = self.guard.holder
-        self.guard.on_wrong = self._halt
-        self.stall.on_known = self._go_on
-        self.availability.on_update = self.stage.wake
-        self._takeover.on_busy = self.stage.extend_pause
-        self.saving.on_taken = self._snapshot_taken
-        self.versions.owner = VersionOwner(
+    def _version_owner(self) -> VersionOwner:
+        return VersionOwner(
             write_ahead=self._write_ahead,
             send_note=self.link.send_note,
-            update_loading=self.availability.update_loading,
-            update_serving=self.availability.update_serving,
+            update_loading=self._update_loading,
+            update_serving=self._update_serving,
             agreement_changed=self._agreed,
-            peer_memory_changed=self.memory.check,
-            save_copy=self.saving.save_copy,
+            peer_memory_changed=lambda: self.memory.check(),
+            save_copy=lambda saved, path: self.saving.save_copy(saved, path),
             describe=lambda it: it._replace(shift_ms=self.clocks.shift_ms, memory=self.memory.fill),
         )
+
+    def _update_loading(self) -> None:
+        self.availability.update_loading()
+
+    def _update_serving(self) -> None:
+        self.availability.update_serving()
+
+    def resume_log(self) -> None:
+        self.turn.drain_soon()
 
     def _write_ahead(self, words: list[object]) -> None:
         """Propose a system command. Clients' writes must not hold up the one that they wait for."""
@@ -206,7 +215,7 @@ class Shard:
     def _start_consensus(self) -> None:
         events = ConsensusEvents(
             self._ready, self._role, self._resend, self.link.requests.done,
-            partial(log_line, self._host), lambda status, text: self.lifecycle.fail(text, status),
+            partial(log_line, self._host), lambda status, text: self.state.fail(text, status),
             self.turn.drain, self._ended, self._receive, self.saving.ask, self.stage.add,
         )  # fmt: skip
         self.link.begin(events)
@@ -233,7 +242,7 @@ class Shard:
         if consensus is not None and consensus is self.link.process:
             consensus.applied(self.applier.index)
         self.turn.drain_soon()
-        if not self.lifecycle.started.done():
+        if not self.state.started.done():
             self.events.callbacks.notify("on_start")
             self._owner.open()
 
@@ -274,7 +283,7 @@ class Shard:
 
     def _ended(self, how: str) -> None:
         """The consensus process is gone. Apply what it committed, fail the rest, and restart it."""
-        consensus, self.turn.consensus = self.turn.consensus, None
+        consensus, self.state.consensus = self.state.consensus, None
         if consensus is None:
             return
         self.turn.drain_rest(consensus)
@@ -284,16 +293,16 @@ class Shard:
         consensus.close()
         self.link.requests.drop()
         self.read_queue.hold()
-        if self.lifecycle.is_stopping:
+        if self.state.is_stopping:
             self._owner.ended()
             return
         self._role(RoleStatus("joining", self.role.term, "", "", False))
         self.settle()
-        if self.turn.has_failed:
+        if self.state.has_failed:
             return
         text = self.link.restarts.ended(how)
         if text is not None:
-            self.lifecycle.fail(text, 1)
+            self.state.fail(text, 1)
         else:
             gone = f"consensus process {consensus.pid} ended ({how}); starting it again"
             self._host.log_error(gone)
@@ -322,10 +331,10 @@ class Shard:
             self.stall.begin(error)
             self.availability.update_loading()
         elif isinstance(error, NodeFailure):
-            self.lifecycle.fail(str(error), 1)
+            self.state.fail(str(error), 1)
         else:
             logger.error("applying the log failed after entry %d", index, exc_info=error)
-            self.lifecycle.fail(f"applying the log failed after entry {index}: {error!r}", 1)
+            self.state.fail(f"applying the log failed after entry {index}: {error!r}", 1)
 
     def _go_on(self) -> None:
         """Resume after an apply stall."""
@@ -347,7 +356,7 @@ class Shard:
         self.availability.begin_load()
 
     def _load_ended(self, consensus: Consensus | None) -> None:
-        self.turn.is_loading = False
+        self.state.is_loading = False
         self.stall.end()
         self.guard.forget()
         self.rows.waits.all_touched()
@@ -388,7 +397,7 @@ class Shard:
         self.link.requests.drop()
         self.proposer.drop_session(Uncertain("the node stopped; the write may have happened"))
         self.turn.forget()
-        consensus, self.turn.consensus = self.turn.consensus, None
+        consensus, self.state.consensus = self.state.consensus, None
         if consensus is not None:
             consensus.kill()
             consensus.close()

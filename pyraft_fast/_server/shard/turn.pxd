@@ -5,15 +5,16 @@ from pyraft_fast._native._queues cimport Queue
 from pyraft_fast._server.apply.applier cimport Applier
 from pyraft_fast._server.dispatch.origin cimport settle_all
 from pyraft_fast._server.stage.stage cimport Stage
+from pyraft_fast._server.state cimport ShardState
 
 cdef int KIND_READ
 
 
 cdef class Turn:
-    cdef readonly list dirty
+    cdef list _dirty
     cdef readonly object drain_soon, settle_soon
-    cdef public object consensus
-    cdef public bint is_loading, has_failed, is_role_pending, has_waiters
+    cdef ShardState _state
+    cdef public bint is_role_pending, has_waiters
     cdef Applier _applier
     cdef Queue _taken
     cdef Stage _stage
@@ -21,8 +22,6 @@ cdef class Turn:
     cdef object _expiry, _saving, _changes, _channels, _outcomes, _rows
     cdef object _roles, _availability, _loader, _versions, _apply_failed
 
-    cpdef bint is_sound(self) except -1
-    cpdef bint is_whole(self) except -1
     cdef bint _may_apply(self) except -1
     cdef _next_deadline_ms(self, index)
     @cython.locals(index=cython.ulonglong, has_entries=bint)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._ipc.ring import HORIZON_UNIT, SOLE_VOTER
@@ -18,77 +18,95 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._entry import KIND_READ, header
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.cluster.availability import Availability
+from pyraft_fast._server.cluster.roles import Roles
+from pyraft_fast._server.consensus import Consensus
 from pyraft_fast._server.deferred_call import DeferredCall
+from pyraft_fast._server.digests.guard import Guard
+from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.dispatch.origin import Origin, settle_all
-from pyraft_fast._server.link.interface import Consensus
+from pyraft_fast._server.dispatch.table import DispatchTable
+from pyraft_fast._server.memory.expiry import Expiry
+from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.snapshots.loader import SnapshotLoader
+from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
+from pyraft_fast._server.stage.stage import Stage
+from pyraft_fast._server.state import ShardState
+from pyraft_fast._server.upgrades.apply_stall import ApplyStall
+from pyraft_fast._server.upgrades.versions import Versions
 
 SLICE_SECONDS: Final = 0.01  # of applying, before sockets are polled again
 TAKE_BYTES: Final = MIB // 4
 LOGGED: Final = (_entry.KIND_NOOP, _entry.KIND_COMMANDS, _entry.KIND_CONFIG)
 
 
-class Turn:
-    """Loop thread only, except for `lease` and `is_sound`."""
+class TurnParts(Protocol):
+    """The parts of a shard that a turn drives."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, system: System) -> None:
+    state: ShardState
+    dirty: list[Origin]
+    versions: Versions
+    rows: DispatchTable
+    guard: Guard
+    stall: ApplyStall
+    outcomes: OutcomeLog
+    read_queue: ReadQueue
+    expiry: Expiry
+    applier: Applier
+    saving: SnapshotScheduler
+    loader: SnapshotLoader
+    roles: Roles
+    availability: Availability
+    stage: Stage
+
+    def apply_failed(self, error: Exception) -> None: ...
+
+
+class Turn:
+    """Drives the parts that work on every entry. Loop thread only, except for `lease`."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, system: System, store: Store, shard: TurnParts
+    ) -> None:
         self._monotonic = system.monotonic
-        self.dirty: list[Origin] = []  # they have answers
         self.drain_soon = DeferredCall(loop, self.drain)
         self.settle_soon = DeferredCall(loop, self.settle)
-        self.consensus: Consensus | None = None
-        self.is_loading = False  # a snapshot
-        self.has_failed = False  # the node is stopping with an error
         self.is_role_pending = False  # the shard shows it once an entry of its term is applied
         self.has_waiters = False  # consensus knows that clients wait for what others write
         self._deadline: tuple[int, float] = (-1, 0)  # the index that it was looked up at, and when
         self._taken: Queue[Any] = Queue()
-
-    def connect(self, shard: Any, store: Store) -> None:
-        """Take the parts of the `Shard`, some of which need this object to be built."""
+        self._state, self._dirty, self._applier = shard.state, shard.dirty, shard.applier
         self._store, self._lock = store, shard.read_queue.lock
         self._roles, self._availability = shard.roles, shard.availability
         self._loader, self._versions = shard.loader, shard.versions
         self._apply_failed = shard.apply_failed
-        self._applier: Applier = shard.applier
         self._guard, self._track, self._stall = shard.guard, shard.guard.track, shard.stall
         self._stage, self._expiry, self._saving = shard.stage, shard.expiry, shard.saving
-        self._changes, self._channels = self._store.changes, self._store.channels
+        self._changes, self._channels = store.changes, store.channels
         self._outcomes, self._rows = shard.outcomes, shard.rows
 
     def forget(self) -> None:
         """Drop the records that were taken, because their ring is about to be closed."""
         self._taken.clear()
 
-    def is_sound(self) -> bool:
-        """Whether no error is stopping the node."""
-        return not (self.has_failed or self._guard.halted)
-
-    def is_whole(self) -> bool:
-        """Whether the data are complete and correct as of some entry."""
-        return self.is_sound() and not self.is_loading
-
-    def is_partial(self) -> bool:
-        """Whether the data hold only part of a snapshot or of an entry."""
-        return self.is_loading or bool(self._stall.is_inside_entry)
-
     def _may_apply(self) -> bool:
-        return self.is_whole() and (self._stall.error is None or self._stall.is_fetching)
+        return self._state.is_whole() and (self._stall.error is None or self._stall.is_fetching)
 
     # For the read queue
 
     def read(self, context: int, by_lease: bool) -> None:
-        if self.consensus is not None:
-            self.consensus.read(context, by_lease)
+        if self._state.consensus is not None:
+            self._state.consensus.read(context, by_lease)
 
     def lease(self) -> tuple[int, int] | None:
-        consensus = self.consensus  # the caller may be in another thread
+        consensus = self._state.consensus  # the caller may be in another thread
         shown = None if consensus is None else consensus.lease()
         if shown is None or shown[0] != self._applier.index:
             return None
         index, clock_ms, expiry = shown
         if not HORIZON_UNIT <= expiry < SOLE_VOTER:
             return clock_ms, expiry
-        if self._applier.applying or self.is_loading or self._stall.error is not None:
+        if self._applier.applying or self._state.is_loading or self._stall.error is not None:
             return None
         horizon_ms = clock_ms + expiry // HORIZON_UNIT
         is_clear = horizon_ms < self._next_deadline_ms(index)
@@ -110,14 +128,14 @@ class Turn:
         """Take and apply records for at most a time slice, then answer."""
         if not self._may_apply():
             return  # `drain` is called again after the load or apply stall
-        index = self._applier.index
-        has_entries = self.consensus is not None and not self._confirm_reads(self.consensus)
+        index, consensus = self._applier.index, self._state.consensus
+        has_entries = consensus is not None and not self._confirm_reads(consensus)
         if has_entries or self._track.needs_guard:
             with self._lock:  # the program's threads see no entry before it is checked
                 self._apply_slice()
                 if self._track.needs_guard:  # before any answer leaves
                     self._guard.turn()
-            if self._guard.halted:
+            if self._state.is_halted:
                 return
         if self.is_role_pending:
             self._roles.show()
@@ -154,7 +172,7 @@ class Turn:
         until = self._monotonic() + SLICE_SECONDS
         deferred = self._changes.deferred = {}
         try:
-            while self.consensus is not None and self._drain_some(self.consensus):
+            while self._state.consensus is not None and self._drain_some(self._state.consensus):
                 if self._monotonic() > until:
                     self.drain_soon()
                     break
@@ -168,8 +186,8 @@ class Turn:
 
     def apply_remaining(self) -> None:
         """Apply and answer everything left in the ring."""
-        if self.consensus is not None and self.is_whole():
-            self.drain_rest(self.consensus)
+        if self._state.consensus is not None and self._state.is_whole():
+            self.drain_rest(self._state.consensus)
             self.settle()
 
     def drain_rest(self, consensus: Consensus) -> None:
@@ -180,13 +198,13 @@ class Turn:
                     continue
             except Exception as error:
                 self._apply_failed(error)
-            if not self.has_failed:
+            if not self._state.has_failed:
                 self._guard.turn()
 
     def _drain_some(self, consensus: Consensus) -> bool:
         """Apply one portion of the ring. Returns False if nothing more can be applied."""
         applier, stall, taken = self._applier, self._stall, self._take(consensus)
-        while taken.size and not self.is_loading:
+        while taken.size and not self._state.is_loading:
             if self._rows.waits.waiters:
                 self._apply_watched(taken.at(0), self._rows.waits)
             else:
@@ -206,7 +224,7 @@ class Turn:
                 return True
         if not taken.size:  # even during a load: the next record may be a long time coming
             consensus.release()
-        return not (self.is_loading or consensus.sleep())
+        return not (self._state.is_loading or consensus.sleep())
 
     def _apply(self, record: bytes | memoryview) -> None:
         if self._stall.is_fetching:
@@ -235,9 +253,9 @@ class Turn:
 
     def settle(self) -> None:
         """Send the answers, and let connections resume their held commands."""
-        settle_all(self.dirty)
+        settle_all(self._dirty)
         is_heard = self._channels.clients or self._changes.tracking.clients
         has_waiters = bool(is_heard or self._changes.has_feed or self._rows.waits.waiters)
-        if has_waiters != self.has_waiters and self.consensus is not None:
+        if has_waiters != self.has_waiters and self._state.consensus is not None:
             self.has_waiters = has_waiters
-            self.consensus.set_has_waiters(has_waiters)
+            self._state.consensus.set_has_waiters(has_waiters)

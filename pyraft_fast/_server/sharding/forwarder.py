@@ -48,7 +48,7 @@ class Backlog:
 
 
 class Forwarder:
-    """Loop thread only."""
+    """Sends messages and elements on to other groups. Loop thread only."""
 
     def __init__(self, replica: Replica, links: Links) -> None:
         self.dropped = 0  # messages, counted once for each group that may have missed them

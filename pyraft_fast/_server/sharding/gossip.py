@@ -36,7 +36,7 @@ def listing_of(replica: Replica, token: str) -> Listing:
 
 
 class Gossip:
-    """Loop thread only."""
+    """Exchanges reports with the other groups. Loop thread only."""
 
     def __init__(self, replica: Replica, links: Links) -> None:
         self._replica, self._links = replica, links

@@ -35,7 +35,7 @@ def shifted(address: str, step: int) -> str:
 
 
 class Siblings:
-    """Loop thread only, except for `why_not_ready`."""
+    """The other groups' nodes on this machine. Loop thread only, except for `why_not_ready`."""
 
     def __init__(self, replica: Replica, links: Links, number: int) -> None:
         self._replica, self._links, self._topology = replica, links, replica.router.topology

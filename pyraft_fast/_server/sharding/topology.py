@@ -29,7 +29,7 @@ class Report(Struct):
 
 
 class Topology:
-    """Loop thread only."""
+    """The groups and their members, as this node knows them. Loop thread only."""
 
     def __init__(self) -> None:
         self.clear()

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from pyraft_fast._ipc.system import System
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.link.interface import Consensus
-from pyraft_fast._server.shard import turn
-from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.consensus import Consensus
+from pyraft_fast._server.state import ShardState
+
+SLICE_SECONDS: Final = 0.01  # of loading, before sockets are polled again
 
 
 class SnapshotLoader:
     """Calls `on_begin` with the path, and `on_end` when all is loaded. Loop thread only."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, applier: Applier, lifecycle: Lifecycle,
+        self, loop: asyncio.AbstractEventLoop, applier: Applier, state: ShardState,
         system: System, on_begin: Callable[[str], None], on_end: Callable[[Consensus | None], None],
     ) -> None:  # fmt: skip
-        self._loop, self._applier, self._lifecycle = loop, applier, lifecycle
+        self._loop, self._applier, self._state = loop, applier, state
         self._system, self._on_begin, self._on_end = system, on_begin, on_end
         self._next_step: asyncio.Handle | None = None
 
@@ -35,13 +37,13 @@ class SnapshotLoader:
         self._step(self._applier.load(path), consensus)
 
     def _step(self, steps: Iterator[None], consensus: Consensus | None) -> None:
-        until = self._system.monotonic() + turn.SLICE_SECONDS
+        until = self._system.monotonic() + SLICE_SECONDS
         try:
             for _ in steps:
                 if self._system.monotonic() > until:
                     self._next_step = self._loop.call_soon(self._step, steps, consensus)
                     return
         except Exception as error:  # half a snapshot must never be served
-            self._lifecycle.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
+            self._state.fail(f"snapshot cannot be loaded: {error or error!r}", 1)
             return
         self._on_end(consensus)

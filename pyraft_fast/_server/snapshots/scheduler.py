@@ -16,7 +16,7 @@ from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.snapshots.backups import Backups
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter, Waiter, fail_all
-from pyraft_fast._server.state import Lifecycle
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
@@ -31,9 +31,8 @@ class SnapshotScheduler:
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, settings: Settings, store: Store,
-        rows: DispatchTable, applier: Applier, link: Link, lifecycle: Lifecycle,
-        is_partial: Callable[[], bool],
-        system: System, make_writer: Callable[..., SnapshotWriter],
+        rows: DispatchTable, applier: Applier, link: Link, state: ShardState, system: System,
+        make_writer: Callable[..., SnapshotWriter], on_taken: Callable[[int], None],
     ) -> None:  # fmt: skip
         self._system = system
         self._loop = loop
@@ -41,8 +40,7 @@ class SnapshotScheduler:
         self._store = store
         self._rows = rows
         self._applier = applier
-        self._link, self._lifecycle, self._is_partial = link, lifecycle, is_partial
-        self.on_taken: Callable[[int], None] = lambda index: None
+        self._link, self._state, self._on_taken = link, state, on_taken
         self.writer = make_writer(loop, settings.folder, settings.nid, self._taken, system.disk)
         self._aside = make_writer(loop, settings.folder, settings.nid, lambda *_: None, system.disk)
         self.backups = Backups(loop, self.want)
@@ -57,7 +55,7 @@ class SnapshotScheduler:
         left = self.writer.bytes_left(*self._applier.behind(self.index), self._settings.log_max)
         self.check_at_bytes = self._applier.log_bytes + left
         is_due = left <= 0 and self.writer.may_start
-        if is_due and not (self._is_partial() or self._lifecycle.is_ending()):
+        if is_due and not (self._state.is_partial() or self._state.is_ending()):
             self.write([])
 
     def write(self, waiters: list[Waiter]) -> None:
@@ -69,7 +67,7 @@ class SnapshotScheduler:
 
     def write_aside(self, path: str) -> None:
         """Write the data to a file that the node never loads."""
-        if not (self._aside.busy or self._lifecycle.is_ending()):
+        if not (self._aside.busy or self._state.is_ending()):
             with contextlib.suppress(OSError):  # left by a crash
                 self._system.disk.unlink(path + TEMPORARY)
             self._aside.target = path
@@ -94,11 +92,11 @@ class SnapshotScheduler:
 
     def _write_wanted(self) -> None:
         """Start one snapshot for all waiters, as soon as none is being written or loaded."""
-        if self._lifecycle.is_ending():
+        if self._state.is_ending():
             error = TryAgain("the node is stopping; no snapshot was written")
         elif self._applier.index == 0:
             error = TryAgain("there is nothing to write yet")
-        elif self.writer.busy or self._is_partial():
+        elif self.writer.busy or self._state.is_partial():
             self._loop.call_later(LATER_SECONDS, self._write_wanted)
             return
         else:
@@ -115,7 +113,7 @@ class SnapshotScheduler:
         logger.debug("snapshot of entry %d written to %s", index, path)
         if self._link.process is not None:
             self._link.process.snapshot_taken(path, index, term)
-        self.on_taken(index)
+        self._on_taken(index)
 
     def known(self, index: int) -> None:
         """Record that a snapshot exists at this index."""

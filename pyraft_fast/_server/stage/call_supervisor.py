@@ -40,7 +40,7 @@ VERDICT: Final = 2**64 - 1  # in place of a serial number in the mark; see `clos
 
 
 class CallSupervisor:
-    """Loop thread only."""
+    """Marks, times and isolates calls. Loop thread only."""
 
     def __init__(
         self, host: Host, settings: Settings, executor: Executor, link: Link, watchdog: Watchdog,

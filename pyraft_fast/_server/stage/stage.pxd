@@ -20,7 +20,7 @@ cdef class Progress:
 
 cdef class Staged(CallTally):
     cdef public object batch, header, entry, took_ms
-    cdef public tuple key
+    cdef public tuple key, session
     cdef public list parts, changes
     cdef public dict numbers
     cdef public Py_ssize_t misses, parts_sent, size
@@ -40,13 +40,13 @@ cdef class Stage:
 
     @cython.locals(staged=Staged)
     cdef _retire(self)
-    @cython.locals(staged=Staged, one=Staged)
+    @cython.locals(staged=Staged, sent=Staged)
     cdef _run(self)
-    @cython.locals(one=Staged)
+    @cython.locals(sent=Staged)
     cdef bint _has_room(self) except -1
     @cython.locals(calls=dict)
     cdef bint _start(self, Staged staged) except -1
-    @cython.locals(one=Staged)
+    @cython.locals(sent=Staged)
     cdef _compute(self, Staged staged, Progress progress)
     cdef _finish(self, Staged staged, Progress progress)
     @cython.locals(place=Py_ssize_t, until=double)

@@ -60,6 +60,7 @@ PART_BYTES: Final = 8 * MIB  # longer results go into entries of their own, one 
 ENTRY_BYTES_MAX: Final = RECORD_BYTES_MAX - KIB  # of a batch and its results
 RETURNED_SECONDS: Final = 1.0  # that the leader pauses for a returned batch
 MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it again
+EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
 
@@ -92,11 +93,12 @@ class StageOwner(Protocol):
 
 
 class Staged(CallTally):
-    """A batch on the stage, and what it has come to."""
+    """A batch and its results."""
 
     def __init__(self, batch: Uncomputed, misses: int = 0, took_ms: int = 0) -> None:
         self.batch = batch
         self.key: Key = batch.incarnation, batch.start, batch.batch
+        self.session = batch.incarnation, batch.start
         self.misses = misses  # how often an item expired before the entry was stamped
         self.took_ms = took_ms
         self.header: ResultHeader | None = None  # None if there is nothing to compute
@@ -112,7 +114,7 @@ class Staged(CallTally):
 
 
 class Progress:
-    """The calls of a batch, and what those before `done` have come to."""
+    """The calls of a batch, and the results of those before `done`."""
 
     def __init__(self, calls: Calls, base: bytes, term: int, began: float) -> None:
         self.positions = list(calls)
@@ -131,7 +133,17 @@ class Progress:
 
 
 class Stage:
-    """Batches that wait to be computed, and those in flight. Loop thread only."""
+    """Computes batches in order, and proposes them. Loop thread only.
+
+        queued ─► computing (`progress`) ─► proposed (`entry`) ─► applied, and forgotten
+           ▲               └─► returned to its node ─┐ │
+           └─────────────────── skipped ◄────────────┴─┘
+
+    - All but the queued batches are in `_flight`, in the order of their entries. Each was computed
+      from the state that the one before it leaves, so if one is skipped, all start over.
+    - Only the last one can be computing, be returned, or have parts to send. It is then a barrier.
+    - A change of leader empties the stage. The batches' own nodes send them again.
+    """
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
@@ -230,8 +242,8 @@ class Stage:
     def _skipped(self, head: Header, header: ResultHeader | None) -> None:
         """An entry has had no effect."""
         key = head.incarnation, head.start, head.batch
-        is_own = key[:2] == (self._applier.incarnation, self._proposer.start)
-        if header is not None and not header.term:
+        is_own = (head.incarnation, head.start) == (self._applier.incarnation, self._proposer.start)
+        if header is not None and header.is_returned:
             found = self._proposer.returned(head.batch) if is_own and not self._leads else None
             if found is not None and head.term == self._applier.term:
                 self._drop_flight()
@@ -241,9 +253,9 @@ class Stage:
             ours = staged.header
             if staged.key != key or self._ahead(staged) < 1:
                 continue
-            if ours is None or not ours.term or (header is not None and header.id == ours.id):
+            if ours is None or ours.is_returned or (header is not None and header.id == ours.id):
                 staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
-                self._start_over(key[:2] if self._ahead(staged) > 1 else None)
+                self._start_over(staged.session if self._ahead(staged) > 1 else None)
                 return
 
     def _start_over(self, after_gap: tuple[int, int] | None = None) -> None:
@@ -255,9 +267,9 @@ class Stage:
         }
         self._drop_flight()
         waiting = sorted({**again, **self._queue}.values(), key=self._ahead)
-        if any(queued.key[:2] == after_gap and self._ahead(queued) == 1 for queued in waiting):
+        if any(queued.session == after_gap and self._ahead(queued) == 1 for queued in waiting):
             after_gap = None
-        self._queue = {queued.key: queued for queued in waiting if queued.key[:2] != after_gap}
+        self._queue = {queued.key: queued for queued in waiting if queued.session != after_gap}
         self.soon()
 
     def _drop_flight(self) -> None:
@@ -304,7 +316,7 @@ class Stage:
         # Each entry moves the paused TTLs until an empty one comes. This node's may be behind us.
         if self._resumed_term != self._applier.term:
             self._resumed_term = self._applier.term
-            self._owner.submit(Computed(0, 0, 0, 0, 0, b""))
+            self._owner.submit(EMPTY_ENTRY)
         return False
 
     def _start(self, staged: Staged) -> bool:
@@ -352,7 +364,7 @@ class Stage:
             return
         self._flight.pop()
         self._queue = {
-            key: queued for key, queued in self._queue.items() if key[:2] != staged.key[:2]
+            key: queued for key, queued in self._queue.items() if queued.session != staged.session
         }
         self.soon()
 

@@ -7,18 +7,18 @@ from pyraft_fast._ipc.system import System
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.cluster.availability import Availability
 from pyraft_fast._server.cluster.clocks import Clocks
-from pyraft_fast._server.shard.turn import Turn
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
+from pyraft_fast._server.state import ShardState
 
 
 class StageLink:
     """See `StageOwner`."""
 
     def __init__(
-        self, turn: Turn, applier: Applier, availability: Availability, clocks: Clocks,
+        self, state: ShardState, applier: Applier, availability: Availability, clocks: Clocks,
         supervisor: CallSupervisor, system: System,
     ) -> None:  # fmt: skip
-        self._turn = turn
+        self._state = state
         self._applier = applier
         self.may_compute = availability.may_compute
         self.log_time_ms = clocks.now_ms
@@ -27,7 +27,7 @@ class StageLink:
         self.run_call = supervisor.run
 
     def submit(self, batch: Computed | Uncomputed) -> None:
-        consensus = self._turn.consensus
+        consensus = self._state.consensus
         if consensus is None:
             return
         is_own = batch.incarnation == self._applier.incarnation

@@ -37,12 +37,12 @@ class Takeover:
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, proposer: Proposer, link: Link,
-        roles: Roles, availability: Availability, events: Events,
+        roles: Roles, availability: Availability, events: Events, on_busy: Callable[[], None],
     ) -> None:  # fmt: skip
         self._host, self._loop = host, loop
         self._proposer, self._link, self._roles = proposer, link, roles
         self._availability, self._events = availability, events
-        self.on_busy: Callable[[], None] = lambda: None  # another node is computing
+        self._on_busy = on_busy  # another node is computing
         self._watched = (0, 0)  # the term, and the oldest pending batch
         self._silent = self._stuck = 0  # sweeps
         self._resend_at = RESEND_SWEEPS
@@ -85,7 +85,7 @@ class Takeover:
         elif note == BUSY:
             self._silent = self._stuck = 0
             self._proposer.restart_timeouts()
-            self.on_busy()
+            self._on_busy()
         elif note == ALIVE and nid == self._roles.current.leader_nid:
             self._silent = 0
         return note in NOTES

@@ -24,6 +24,7 @@ from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET, Meaning, key_of
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._native import _entry
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.upgrades.programs import CannotApply, lacking
 from pyraft_fast._server.upgrades.versions import Versions
 
@@ -56,15 +57,11 @@ class ApplyStall:
     """Handles a `CannotApply` until the log can continue. Loop thread only."""
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        versions: Versions,
-        fail: Callable[[str, int], None],
-    ) -> None:
-        self._loop = loop
-        self._versions = versions
-        self._fail = fail
-        self.on_known: Callable[[], None] = lambda: None  # the program has the command now
+        self, loop: asyncio.AbstractEventLoop, state: ShardState, versions: Versions,
+        on_known: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self._loop, self._state, self._versions = loop, state, versions
+        self._on_known = on_known  # the program has the command now
         self.find_data: Callable[[CannotApply], None] = lambda error: None  # on other nodes
         self.error: CannotApply | None = None
         self._since = 0.0
@@ -75,21 +72,16 @@ class ApplyStall:
     def __bool__(self) -> bool:
         return self.error is not None
 
-    @property
-    def is_inside_entry(self) -> bool:
-        """Whether part of the entry was applied, so that the data must not go into a snapshot."""
-        return self.error is not None and self.error.is_begun
-
     def begin(self, error: CannotApply) -> None:
         """Start waiting at the entry that raised `error`."""
-        self.error = error
+        self.error, self._state.is_inside_entry = error, error.is_begun
         self._since = self._loop.time()
         self._check()
 
     def end(self) -> None:
         """Stop waiting, because the log can continue or the node is stopping."""
         self.error = None
-        self.is_fetching = False
+        self.is_fetching = self._state.is_inside_entry = False
         if self._timer is not None:
             self._timer.cancel()
 
@@ -102,12 +94,12 @@ class ApplyStall:
         is_known = error.name not in self._versions.foreign and not error.is_begun
         if is_known and not self.is_fetching:
             self.end()
-            self.on_known()
+            self._on_known()
             return
         waited = self._loop.time() - self._since
         if not self._versions.has_others:
             if waited > ALONE_SECONDS or error.is_begun:
                 self.end()
-                self._fail(f"{error}. {error.cure}. {ACCEPT}", 1)
+                self._state.fail(f"{error}. {error.cure}. {ACCEPT}", 1)
         elif waited > OTHERS_SECONDS or error.is_begun:
             self.find_data(error)

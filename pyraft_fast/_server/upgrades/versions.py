@@ -125,7 +125,16 @@ def do_agree(node: Context, words: Words) -> bool:
 
 
 class Versions:
-    """One node's side of the agreement. Loop thread only, except for `changed`."""
+    """One node's side of the agreement. Loop thread only, except for `changed`.
+
+    A command of the program is *agreed* (it has a `Meaning`), *refused* (some nodes lack it) or,
+    on one node, *foreign* (it is agreed, but this program cannot run it).
+
+    - Only an entry changes the agreement, and only if it names the agreement that it replaces.
+    - The level never falls. It rises no higher than every member has reported, and than is needed.
+    - A logged command means the same on every node: `logged` consults only replicated state, and
+      returns None rather than other code.
+    """
 
     def __init__(
         self,

@@ -19,7 +19,7 @@ import asyncio
 import threading
 from collections.abc import Callable, Iterable
 from itertools import islice
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final
 
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._commands.words import Words
@@ -33,11 +33,12 @@ from pyraft_fast._native._entry import Batch, add_command
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
 from pyraft_fast._native._queues import Queue
 from pyraft_fast._native._system import monotonic_ns
-from pyraft_fast._server.bounds import bounds
+from pyraft_fast._server.bounds import ANSWER_SECONDS, bounds
+from pyraft_fast._server.consensus import ProposalSink, Shortcut
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Times
 from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast._server.reads.rounds import ReadGroup
+from pyraft_fast._server.dispatch.rounds import ReadGroup
 from pyraft_fast._server.writes.batches import (
     OpenBatch,
     Ops,
@@ -47,8 +48,6 @@ from pyraft_fast._server.writes.batches import (
 )
 from pyraft_fast.errors import ClusterDown, CommandError, RaftException, TryAgain, Uncertain, check
 
-SWEEP_SECONDS: Final = 0.05  # between checks for overdue commands
-ANSWER_SECONDS: Final = ANSWER_SECONDS_MAX - 4 * SWEEP_SECONDS
 LEADERLESS_SHARE: Final = LEADERLESS_SECONDS_MAX / ANSWER_SECONDS_MAX
 GATHER_SECONDS: Final = 0.05  # an unsendable batch gathers this long before it is closed
 STILL_TURNS_MAX: Final = 2  # turns that a growing batch may go without a new command
@@ -61,29 +60,6 @@ TIMED_ONE_IN: Final = 8  # batches; a power of two
 def timeout_clock(now: float, serving: bool) -> float:
     """The time to compare deadlines with. Without a leader, commands time out earlier."""
     return now if serving else now + (1 - LEADERLESS_SHARE) * ANSWER_SECONDS
-
-
-class ProposalSink(Protocol):
-    """The part of consensus that accepts batches."""
-
-    def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
-        """Send a batch, and return whether `add` can extend it. RESEND or a gap reports a loss."""
-
-    def add(self, count: int, payload: bytes) -> bool:
-        """Extend the last batch. Returns False if it has been taken or has no room."""
-
-    def is_behind(self) -> bool:
-        """Whether consensus has yet to read something that was sent."""
-
-
-class Shortcut(NamedTuple):
-    """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
-
-    Neither runs Python code, so no signal handler can interrupt the compiled `send_direct`.
-    """
-
-    put: Callable[[int, int, int, bytes], int]
-    wake: Callable[[], None]
 
 
 class Proposer:

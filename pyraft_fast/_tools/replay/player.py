@@ -21,9 +21,9 @@ from pyraft_fast._native._entry import header
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.callbacks import Callbacks
+from pyraft_fast._server.consensus import Consensus, ConsensusEvents
 from pyraft_fast._server.digests.running_digest import OFF, Track
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
-from pyraft_fast._server.link.interface import Consensus, ConsensusEvents
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.upgrades.programs import CannotApply, Functions
@@ -50,7 +50,7 @@ class _ReplayApplier(Applier):
     def __init__(self, service: NodeService, track: Track) -> None:
         super().__init__(
             service.host, service.shard.rows, service.shard.proposer,
-            service.shard.read_queue, service.shard.turn.dirty,
+            service.shard.read_queue, service.shard.dirty,
             lambda: None, track,
         )  # fmt: skip
         self.incarnation = NO_NODE

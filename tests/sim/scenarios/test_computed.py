@@ -430,7 +430,7 @@ def test_a_follower_takes_over_from_a_leader_whose_serving_process_hangs(cluster
 
 def test_a_follower_takes_over_from_a_leader_that_is_loading(cluster: Cluster) -> None:
     leader, client = cluster.leader(), cluster.client(cluster.follower())
-    leader.service.shard.turn.is_loading = True
+    leader.service.shard.state.is_loading = True
     assert client.call("shop.draw")[0] == 1
 
 

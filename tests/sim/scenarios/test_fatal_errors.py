@@ -79,7 +79,7 @@ def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
     node.service.all_stop = True  # it goes on applying while the others write
     applier = node.service.shard.applier
     node.shut_down()
-    cluster.run_until(lambda: node.service.lifecycle.is_stopping)
+    cluster.run_until(lambda: node.service.state.is_stopping)
     fail_once(applier, "_execute")
     for key in "ab":
         client.call("set", key, "1")

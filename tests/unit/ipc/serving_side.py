@@ -20,7 +20,9 @@ from pyraft_fast._server.cluster.roles import Roles
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.shard.shard import Shard
+from pyraft_fast._server.snapshots import loader
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
+from pyraft_fast._server.state import ShardState
 from tests.sim.loop import HandLoop
 from tests.unit.ipc.played import OTHER, OWN, Cluster, Files, Session, idle
 
@@ -240,17 +242,18 @@ class Server(Shard):
         self.versions = self.rows = self.expiry = self.stage = self.events = quiet
         self.stall: Any = NoStall()
         self.saving: Any = Saved(self.applier)
-        self.turn = turn.Turn(loop, OS)
-        self.settle = self.turn.settle
-        self.lifecycle = SimpleNamespace(started=quiet, is_stopping=False, fail=self._fail)
-        self.link = Link(loop, spawn, self.turn, self.lifecycle, idle)  # no request times out
+        quiet.fail = self._fail
+        self.state, self.dirty = ShardState(quiet), []
+        self.state.started.set(True)
+        self.link = Link(loop, spawn, self.state, idle)  # no request times out
         self.link.restarts = SimpleNamespace(ended=self._again)
         self.roles = Roles(self.applier, idle)
         self.availability = SimpleNamespace(begin_load=self._begin_load, update_loading=idle)
         self.loader = SnapshotLoader(
-            loop, self.applier, self.lifecycle, OS, self._load_began, self._load_ended
+            loop, self.applier, self.state, OS, self._load_began, self._load_ended
         )
-        self.turn.connect(self, quiet.store)
+        self.turn = turn.Turn(loop, OS, quiet.store, self)
+        self.settle = self.turn.settle
         self.writing: deque[tuple[int, int]] = deque()  # its own snapshots in progress
         self.contexts = 0
         self._start_consensus()
@@ -259,7 +262,7 @@ class Server(Shard):
         raise AssertionError(f"the node stops: {text}")
 
     def _begin_load(self) -> None:
-        self.turn.is_loading = True
+        self.state.is_loading = True
 
     def apply_failed(self, error: Exception) -> None:
         raise error
@@ -278,11 +281,11 @@ class Server(Shard):
     @property
     def is_loading(self) -> bool:
         """Whether a snapshot is being loaded."""
-        return self.turn.is_loading
+        return self.state.is_loading
 
     def step(self) -> bool:
         """Run one callback or descriptor, at a random speed."""
-        turn.SLICE_SECONDS = self.rng.choice((-1.0, -1.0, 10.0))  # type: ignore[misc]
+        turn.SLICE_SECONDS = loader.SLICE_SECONDS = self.rng.choice((-1.0, -1.0, 10.0))
         turn.TAKE_BYTES = self.rng.choice((1, 200, 5000))  # type: ignore[misc]
         if self.rng.random() < 0.5:
             return self.played.step() or self.played.poll(self.rng)

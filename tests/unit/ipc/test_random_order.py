@@ -10,6 +10,7 @@ import os
 import pytest
 
 from pyraft_fast._server.shard import turn
+from pyraft_fast._server.snapshots import loader
 from tests.unit.ipc.world import World
 
 SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100"))
@@ -21,7 +22,7 @@ PER_TEST = max(SEEDS // 20, 1)
 def kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restore the names that a run replaces."""
     for module, name in (
-        (turn, "SLICE_SECONDS"), (turn, "TAKE_BYTES"),
+        (turn, "SLICE_SECONDS"), (loader, "SLICE_SECONDS"), (turn, "TAKE_BYTES"),
     ):  # fmt: skip
         monkeypatch.setattr(module, name, getattr(module, name))
 

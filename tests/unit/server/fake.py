@@ -28,12 +28,11 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus
 from pyraft_fast._native import _entry
 from pyraft_fast._native._system import steady_ms
-from pyraft_fast._server.link.interface import ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest, Shortcut
 from pyraft_fast._server.process.engine import Engine
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.writes import propose
-from pyraft_fast._server.writes.propose import Shortcut
 from pyraft_fast.errors import InvariantError
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker

@@ -19,7 +19,7 @@ from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._limits import ANSWER_SECONDS_MAX
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.clients.calls import Call
-from pyraft_fast._server.link.interface import ConsensusRequest
+from pyraft_fast._server.consensus import ConsensusRequest
 from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast.errors import RaftException
@@ -114,7 +114,7 @@ class Scene:
         if (
             self.service.ports is None
             or len(self.clients) > 4
-            or self.service.shard.lifecycle.is_stopping
+            or self.service.shard.state.is_stopping
         ):
             return
         client = Client(self.address)

@@ -16,7 +16,7 @@ from typing import Any
 from pyraft_fast._commands.state.codes import thaw
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._native import _entry
-from pyraft_fast._server.link.interface import ConsensusEvents, ConsensusRequest
+from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
 from pyraft_fast._storage.snapshot import read_items, verify_snapshot
 from tests.unit.server.fake import INCARNATION, FakeConsensus, FakeLog
 from tests.unit.server.log_model import CLUSTER, LogModel

@@ -48,7 +48,7 @@ def test_a_write_under_way_is_answered_while_the_node_stops(
         begin_to_take(node, waiter, command)
         stop = threading.Thread(target=node.engine.stop)
         stop.start()
-        eventually(lambda: service(node).shard.lifecycle.is_stopping)
+        eventually(lambda: service(node).shard.state.is_stopping)
         node.in_loop(lambda: take(node))
         assert waiter.reply() == reply
         stop.join()

@@ -69,7 +69,7 @@ class Leader:
         versions: Any = SimpleNamespace(
             propose_shift=self.shifts.append, peers=SimpleNamespace(shifts=lambda: self.others)
         )
-        self.clocks = Clocks(host, self.loop, link, versions)
+        self.clocks = Clocks(host, self.loop, link, versions, lambda: None)
         self.clocks.voters = len(others) + 1
         self.clocks.role_changed(True, True)
 

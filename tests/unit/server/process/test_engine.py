@@ -17,8 +17,7 @@ from pyraft_fast import common
 from pyraft_fast._fork import NICENESS
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.process import engine
-from pyraft_fast._server.shard import turn
-from pyraft_fast._server.snapshots import snapshot
+from pyraft_fast._server.snapshots import loader, snapshot
 from pyraft_fast._storage.snapshot import read_items, read_meta
 from pyraft_fast.errors import StartError, StorageError, TryAgain
 from pyraft_fast.future import Future
@@ -355,7 +354,7 @@ def test_an_installed_snapshot_replaces_the_data(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slice_seconds: float
 ) -> None:
     """The snapshot loads in one slice, or in many while the ring holds nothing after it."""
-    monkeypatch.setattr(turn, "SLICE_SECONDS", slice_seconds)
+    monkeypatch.setattr(loader, "SLICE_SECONDS", slice_seconds)
     log = FakeLog()
     with running(tmp_path / "a", log) as node, node.client() as client:
         client.ask(*[f"SET key:{number} {number}" for number in range(3000)])

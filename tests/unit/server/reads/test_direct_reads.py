@@ -138,12 +138,12 @@ def test_a_node_that_must_not_answer_runs_no_read(bench: Bench, obstacle: str) -
         "undecided": lambda: (
             setattr(shard.guard, "is_undecided", True) or shard.availability.update_loading()
         ),
-        "stopping": lambda: setattr(shard.lifecycle, "is_stopping", True),
+        "stopping": lambda: setattr(shard.state, "is_stopping", True),
         "leaderless": lambda: bench.node.consensus().events.role(NO_LEADER),
     }
     bench.node.in_loop(action[obstacle])
     assert service(bench.node).direct.run(["look"], parse_level("lease")) is None
-    shard.lifecycle.is_stopping = False
+    shard.state.is_stopping = False
 
 
 def test_a_stopped_node_refuses_even_local_reads(bench: Bench) -> None:

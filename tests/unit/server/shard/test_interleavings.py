@@ -84,7 +84,7 @@ def fail(scene: Scene, how: str) -> None:
             scene.log.other_node(["set", "k0", "lack"], [UNKNOWN])
         elif how == "fatal" and number % 10 == 0:
             scene.burst()
-        if how == "fatal" and scene.service.shard.turn.is_loading and not scene.consensus.dead:
+        if how == "fatal" and scene.service.shard.state.is_loading and not scene.consensus.dead:
             scene.consensus.log_event(lambda events: events.fatal(3, "it is over"))
             while scene.consensus.deliver():
                 continue

@@ -15,7 +15,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._resp import encode_command
 from pyraft_fast._server.apply.applier import PIGGYBACKED, NodeFailure
 from pyraft_fast._server.bounds import bounds
-from pyraft_fast._server.reads.rounds import Rounds
+from pyraft_fast._server.dispatch.rounds import Rounds
 from pyraft_fast.errors import InvariantError, RaftException
 from tests import ROOT
 from tests.support.turn_digest import SEEDS, lower, play

@@ -12,7 +12,7 @@ import pytest
 from pyraft_fast._commands.state.codes import LIST, PLAIN
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
-from pyraft_fast._server.shard import turn
+from pyraft_fast._server.snapshots import loader
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast.errors import Loading, Uncertain
 from tests.unit.server.fake import INCARNATION, FakeLog, FakeNode, eventually, running, service
@@ -43,7 +43,7 @@ def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
             yield
         yield from slices
 
-    monkeypatch.setattr(turn, "SLICE_SECONDS", 0.0)
+    monkeypatch.setattr(loader, "SLICE_SECONDS", 0.0)
     monkeypatch.setattr(Applier, "load", slow)
     return event
 
@@ -59,7 +59,7 @@ def install(node: FakeNode, file: str, *before: list[str]) -> None:
         log.records += [b""] * (INDEX - len(log.records))
         consensus.name(file, INDEX, 1)
         service(node).shard.turn.drain()
-        assert service(node).shard.turn.is_loading
+        assert service(node).shard.state.is_loading
 
     node.in_loop(come)
 
@@ -101,7 +101,7 @@ def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
         shard = service(node).shard
         node.in_loop(lambda: shard.loader.load(newer, shard.link.process))
         may_end.set()
-        eventually(lambda: not shard.turn.is_loading)
+        eventually(lambda: not shard.state.is_loading)
         for _ in range(10):  # turns in which the first load would finish
             node.in_loop(list)
         assert (node.engine.applied_index, dict(node.data)) == (INDEX + 1, {"only": "v"})

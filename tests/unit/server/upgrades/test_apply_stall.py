@@ -21,8 +21,8 @@ class Scene:
         self.versions: Any = SimpleNamespace(
             refresh=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
         )
-        self.stall = ApplyStall(self.loop, self.versions, lambda text, _: self.said.append(text))
-        self.stall.on_known = lambda: self.done.append("on")
+        state: Any = SimpleNamespace(fail=lambda text, _: self.said.append(text))
+        self.stall = ApplyStall(self.loop, state, self.versions, lambda: self.done.append("on"))
         self.stall.find_data = lambda error: self.done.append(error.index)
         self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
 

@@ -13,8 +13,8 @@ import pytest
 
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._native._mailbox import ADDED_WAKE, NOT_ADDED
+from pyraft_fast._server.consensus import Shortcut
 from pyraft_fast._server.writes import propose
-from pyraft_fast._server.writes.propose import Shortcut
 from pyraft_fast.errors import ClusterDown, CommandError, TryAgain, Uncertain
 from pyraft_fast.future import Future
 from tests.unit.server.fake import FakeConsensus, FakeNode, eventually, running, service

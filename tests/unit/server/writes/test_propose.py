@@ -9,7 +9,7 @@ import pytest
 from pyraft_fast import _limits
 from pyraft_fast._server.dispatch.bound_command import BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast._server.reads.rounds import read_group
+from pyraft_fast._server.dispatch.rounds import read_group
 from pyraft_fast._server.writes import propose
 from pyraft_fast._server.writes.propose import Proposer
 from tests.sim.loop import HandLoop

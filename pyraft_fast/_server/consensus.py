@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
-from pyraft_fast._server.writes.propose import ProposalSink, Shortcut
 
 
 @dataclass(slots=True)
@@ -33,6 +32,29 @@ class ConsensusRequest:
 
     name: str
     fields: Sequence[Any] = ()
+
+
+class ProposalSink(Protocol):
+    """The part of consensus that accepts batches."""
+
+    def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
+        """Send a batch, and return whether `add` can extend it. RESEND or a gap reports a loss."""
+
+    def add(self, count: int, payload: bytes) -> bool:
+        """Extend the last batch. Returns False if it has been taken or has no room."""
+
+    def is_behind(self) -> bool:
+        """Whether consensus has yet to read something that was sent."""
+
+
+class Shortcut(NamedTuple):
+    """The way to consensus for other threads: `Slot.put`, and the call that wakes consensus.
+
+    Neither runs Python code, so no signal handler can interrupt the compiled `send_direct`.
+    """
+
+    put: Callable[[int, int, int, bytes], int]
+    wake: Callable[[], None]
 
 
 class Consensus(ProposalSink, Protocol):
