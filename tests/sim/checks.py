@@ -28,7 +28,7 @@ from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftWork, Role
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.link.restarts import DEATHS_MAX
-from pyraft_fast.errors import InvariantError
+from pyraft_fast.errors import InvariantError, StorageError
 from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans
 from tests.sim.steps import LOG_KINDS, Steps
@@ -511,7 +511,7 @@ class CheckedWal(Wal):
         mine.begun = appended(state, records)
         try:
             super().append(state, records)
-        except Exception:
+        except StorageError:  # only this promises that the log is unchanged
             mine.begun = None
             raise
         mine.pending.append(mine.begun)
