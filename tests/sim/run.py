@@ -346,6 +346,8 @@ class Simulation:
         Skipped where the remaining voters would not be a majority.
         """
         world, clients = self.world, self.clients
+        if not self.members():  # the leader is handing over to a node with a higher priority
+            require(world.run(world.now + CALM_SECONDS, self.leader), "a handover ends")
         members = self.members()
         if len(members[0].raft.membership.voters) == 2:
             return
