@@ -163,11 +163,7 @@ class Checks:
         if work.entries and (raft.role is not Role.LEADER or raft.is_term_durable):
             # A sole voter is silent until its term is durable, so its entries may yet vanish.
             rules.log_matching(work.entries, raft.log.term(work.entries[0].index - 1))
-        if work.commit > raft.seen_commit:
-            disk = self.simulation.machines[raft.nid].disk
-            failures, disk.failures = disk.failures, {}  # they are meant for the product's reads
-            self._committed(raft, work.commit)
-            disk.failures = failures
+        self.publishing(raft, work.commit)
         self.loans.took(raft, work)
         for message in work.send_now:
             if message.kind == MessageKind.READ_REPLY and message.flag:
@@ -190,6 +186,15 @@ class Checks:
         if open_ones and len(configs) > 1:
             configs[-1][1].check_follows(configs[-2][1])  # their majorities must overlap
             self.steps.left(raft, configs[-2][1], configs[-1][1])
+
+    @loud
+    def publishing(self, raft: CheckedRaft, commit: int) -> None:
+        """Record the committed entries before the serving process can get them."""
+        if commit > raft.seen_commit:
+            disk = self.simulation.machines[raft.nid].disk
+            failures, disk.failures = disk.failures, {}  # they are meant for the product's reads
+            self._committed(raft, commit)
+            disk.failures = failures
 
     def _committed(self, raft: CheckedRaft, commit: int) -> None:
         log, rules = raft.log, self.rules
@@ -479,6 +484,11 @@ class CheckedDriver(Driver):
             elif message.kind == MessageKind.READ_REPLY and message.flag:
                 NOW[-1].telling_time(self.raft, message)  # type: ignore[arg-type]
         super()._send(outgoing)
+
+    def pump(self) -> None:
+        # A finished write publishes at once, and the process may die before its next turn.
+        NOW[-1].publishing(self.raft, self.raft.log.commit)  # type: ignore[arg-type]
+        super().pump()
 
 
 def appended(state: Any, records: Sequence[bytes]) -> Group:
