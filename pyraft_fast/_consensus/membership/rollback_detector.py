@@ -138,7 +138,8 @@ class RollbackDetector:
         if is_home and linked.addr != caller.addr:
             return None  # the copy connected first
         if is_older:
-            code = REFUSED_NODE if is_home else REFUSED_TWICE
+            # A link from the caller's own address may be left over from its earlier process.
+            code = REFUSED_NODE if linked.addr == caller.addr else REFUSED_TWICE
             return Refusal(code, twice(caller.nid, linked.addr, caller.addr))
         if silence < GONE_SECONDS:
             reason = f"node {caller.nid} is still connected from {linked.addr}"

@@ -111,6 +111,14 @@ def test_a_copy_beside_the_node_is_refused_wherever_it_was_first() -> None:
     assert code(rollback_detector, StartInfo(301, 200), AWAY, linked=HOME) == REFUSED_TWICE
 
 
+def test_a_node_that_has_moved_is_not_taken_for_a_copy_of_itself() -> None:
+    """Its files were put back, and the link of its earlier process has not ended yet."""
+    rollback_detector = detector_of()
+    assert code(rollback_detector, StartInfo(300, 200), AWAY) == ""
+    assert code(rollback_detector, StartInfo(400, 200), AWAY, linked=AWAY) == REFUSED_NODE
+    assert code(rollback_detector, StartInfo(400, 200), AWAY) == REFUSED_OLD
+
+
 def test_a_copy_of_files_in_use_waits_for_the_other_to_fall_silent() -> None:
     """It looks the same as a node that moved, and whose old process vanished silently."""
     rollback_detector = detector_of()
