@@ -86,7 +86,8 @@ class Moving:
             if not self.leaving.pop(key).is_closed:  # on a broken link, progress is unknown
                 self.left[key] = raft.ticks - 1
         if role is Role.LEADER and raft.role is not Role.LEADER:
-            self._stepped_down(raft, answers)
+            if raft.is_voter or raft.log.config_index > raft.log.commit:  # else it was removed
+                self._stepped_down(raft, answers)
         elif role is Role.FOLLOWER and leader and raft.leader != leader:
             came = self.arrived.get((raft.incarnation, leader))
             require(
