@@ -202,6 +202,8 @@ class Operator:
                 return f"node {machine.nid} needs data of others"
             if machine.is_hung or machine.service.shard.guard.is_undecided:
                 return f"node {machine.nid} hangs, or holds its clients"
+            if machine.service.shard.guard.judge.differing():
+                return f"node {machine.nid} knows of a difference, so a repair is to come"
             if machine.service.shard.lifecycle.is_stopping:
                 return f"node {machine.nid} is about to stop"
             if not machine.service.shard.role.serving:
