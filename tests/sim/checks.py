@@ -18,6 +18,7 @@ from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.computed import COMPUTED
+from pyraft_fast._commands.state.rules import MACHINE_CATALOG
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
@@ -141,6 +142,7 @@ class Checks:
         self.versions: dict[str, list[tuple[int, Any]]] = {}  # key -> its values by index
         self.commit_times: list[tuple[float, int]] = [(0.0, 0)]
         self.renewed_ms: dict[str, int] = {}  # the time of each `ledger.renew`, by its name
+        self.doomed: set[str] = set()  # bookings in entries where a machine's write had to fail
         self.elections = 0
         self.reads = 0
 
@@ -362,9 +364,8 @@ class Checks:
         if known is None:
             self.states[head.index] = state
             self.effects += [words for _, words in commands if took_effect]
-            for _, words in commands if took_effect else ():
-                if words[0] == "ledger.renew":
-                    self.renewed_ms[words[2]] = head.time_ms
+            if took_effect:
+                self._note_ledger(applier._host.store.level, record, commands)
             values = dict(state)
             for key in keys:
                 self.versions.setdefault(key, []).append((head.index, values.get(key)))
@@ -373,6 +374,15 @@ class Checks:
                 known == state, "the same state on every node",
                 applier._host.nid, head.index, known, state,
             )  # fmt: skip
+
+    def _note_ledger(self, level: int, record: Any, commands: list[Any]) -> None:
+        """Keep what `ledgers` must know of an entry, even if no client got its answers."""
+        is_doomed = level < MACHINE_CATALOG or is_surprised(bytes(record))
+        for _, words in commands:
+            if words[0] == "ledger.renew":
+                self.renewed_ms[words[2]] = _entry.header(record).time_ms
+            writes = words[2] if words[0] == EXEC else [words]
+            self.doomed.update(one[1] for one in writes if is_doomed and one[0] == "ledger.book")
 
     @loud
     def read(self, pending: Any, value: Any) -> None:

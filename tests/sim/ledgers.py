@@ -178,8 +178,6 @@ class Ledgers(Kind):
             for words in (["multi"], ["append", marks, f"<{name}>"], ["ledger.book", name]):
                 line.send(*words)
             answer = await line.send("exec")
-            if isinstance(answer, list) and "not all nodes are upgraded" in str(answer[1]):
-                self.marked.remove(name)  # as in Redis, a command that fails undoes no other
             return answer[1] if isinstance(answer, list) else answer
 
         self.marked.add(name)
@@ -233,7 +231,10 @@ class Ledgers(Kind):
             if booking is not None and name in self.noted:
                 self.require(booking.get("note") == name, "no field is dropped", name, booking)
             if name in self.marked:
-                is_whole = marks.count(f"<{name}>") == (booking is not None)
+                # As in Redis, a command that fails undoes no other.
+                may_fail = name in self.simulation.checks.doomed
+                count = marks.count(f"<{name}>")
+                is_whole = count == (booking is not None) or (may_fail and count == 1)
                 self.require(is_whole, "a transaction happens as a whole", name, answer)
         for _, answered, number in (*seen, *self.totals):
             stale = [one for one in (*seen, *self.totals) if one[0] > answered and one[2] < number]
