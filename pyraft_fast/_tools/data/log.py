@@ -14,9 +14,10 @@ from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._native._entry import KIND_COMMANDS, decode_record
-from pyraft_fast._server.apply.sessions import FRESH, Sessions
+from pyraft_fast._native._entry import HEADER_SIZE, KIND_COMMANDS, KIND_CONFIG, Header, decode_record
+from pyraft_fast._server.apply.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._server.clients.redaction import REDACTED, quoted, without_secrets
+from pyraft_fast._server.link.members import read_members
 from pyraft_fast._storage.dump import shown_word
 from pyraft_fast._tools.data import timeline
 from pyraft_fast._tools.data.archive import ArchiveHistory
@@ -62,6 +63,7 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
     """The entries with commands. A batch that was logged again is listed only the first time."""
     earlier = [place.index for place, wall_ms in timeline.starts(past) if wall_ms < since_ms]
     sessions, is_known = Sessions(), past.first == 1
+    void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
     for entry in timeline.walk(past, max(earlier, default=0)):
         head = entry.head
         if entry.gap:
@@ -69,20 +71,33 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
             is_known = False
         if (meta := past.metas.get(head.index - 1)) is not None:
             sessions.replace(meta.sessions)
+            sessions.bar(read_members(meta.membership).removed)
             is_known = True
-        if head.kind == KIND_COMMANDS and not _is_void(entry):
-            is_fresh = sessions.judge(head.incarnation, head.start, head.batch) == FRESH
-            if (is_fresh or not is_known) and entry.wall_ms >= since_ms:
-                yield entry
+        if head.kind == KIND_CONFIG:
+            sessions.bar(read_members(entry.record[HEADER_SIZE : head.length]).removed)
+        if head.kind != KIND_COMMANDS:
+            continue
+        found = timeline.system_commands(entry.record, COMPUTED)
+        results = [ResultHeader._make(words[1:]) for words in found]
+        if any(_is_void(one, head, void) for one in results):
+            void.update(one.id for one in results)
+            continue
+        verdict = sessions.judge(head.incarnation, head.start, head.batch)
+        if is_known and verdict in (GAP, STALE):
+            void.update(one.id for one in results)
+            continue
+        void.difference_update(one.id for one in results)
+        if (verdict == FRESH or not is_known) and entry.wall_ms >= since_ms:
+            yield entry
 
 
-def _is_void(entry: timeline.TimedEntry) -> bool:
-    """Whether an entry only returns a batch to its node, or has results from another term.
+def _is_void(results: ResultHeader, head: Header, void: set[bytes]) -> bool:
+    """Whether an entry certainly has no effect, so that its batch follows again, if at all.
 
-    It has no effect, and the batch follows again under the same number.
+    That is `Results.fits` without the data, which alone show a change outside computed entries.
     """
-    headings = timeline.system_commands(entry.record, COMPUTED)
-    return any(ResultHeader._make(words[1:]).term != entry.head.term for words in headings)
+    is_timely = results.since_ms <= head.time_ms and not 0 < results.until_ms <= head.time_ms
+    return results.term != head.term or results.base in void or not is_timely
 
 
 def _unwrapped(offset: int, words: list[Any]) -> Iterator[tuple[int, list[Any]]]:

@@ -19,7 +19,7 @@ from pyraft_fast._commands.state.repairs import REPAIR
 from pyraft_fast._commands.words import text
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log_export import KEEP_SECONDS, LogExport
-from pyraft_fast._native._entry import KIND_COMMANDS, Batch, seal
+from pyraft_fast._native._entry import KIND_COMMANDS, KIND_CONFIG, Batch, packb, seal
 from pyraft_fast._native._wire import HardState, entry_of
 from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._storage.disk import OsDisk
@@ -200,7 +200,7 @@ def test_log_shows_commands_as_they_were_sent_and_once(tmp_path: Path) -> None:
 
 def test_log_lists_a_batch_where_it_took_effect(tmp_path: Path) -> None:
     def computed(index: int, term: int, *commands: tuple[int, list[Any]]) -> bytes:
-        header = SYSTEM_OFFSET, [COMPUTED, *ResultHeader(b"id", term=term)]
+        header = SYSTEM_OFFSET, [COMPUTED, *ResultHeader(b"%d" % index, term=term)]
         return entry(index, header, *commands, term=2, batch=1)
 
     call = 0, ["orders.clear"]
@@ -208,6 +208,26 @@ def test_log_lists_a_batch_where_it_took_effect(tmp_path: Path) -> None:
     add_entries(tmp_path, 1, 3, returned, of_old_leader, computed(3, 2, call))
     (line,) = command("log", tmp_path)[1].splitlines()[:-1]
     assert line.startswith("3 ") and line.endswith("orders.clear")
+
+
+@pytest.mark.parametrize(("batch", "until_ms"), [(2, 0), (1, EPOCH_MS)], ids=["early", "expired"])
+def test_log_leaves_out_results_that_build_on_a_skipped_entry(
+    tmp_path: Path, batch: int, until_ms: int
+) -> None:
+    def computed(index: int, batch: int, base: bytes, until_ms: int = 0) -> bytes:
+        header = [COMPUTED, *ResultHeader(b"%d" % index, base, 1, until_ms=until_ms)]
+        return entry(index, (SYSTEM_OFFSET, header), (0, ["orders.clear"]), batch=batch)
+
+    skipped = computed(1, batch, b"", until_ms)
+    add_entries(tmp_path, 1, 3, skipped, computed(2, 1, b"1"), computed(3, 1, b""))
+    (line,) = command("log", tmp_path)[1].splitlines()[:-1]
+    assert line.startswith("3 ")
+
+
+def test_log_leaves_out_the_writes_of_a_removed_member(tmp_path: Path) -> None:
+    removal = seal(KIND_CONFIG, 1, 1, EPOCH_MS, 0, 0, 0, 0, packb([7, [], [1], 0]))
+    add_entries(tmp_path, 1, 2, removal, entry(2, batch=1))
+    assert "set k" not in command("log", tmp_path)[1]
 
 
 def test_a_restore_runs_the_entries_that_a_leader_logs_without_a_session(tmp_path: Path) -> None:
