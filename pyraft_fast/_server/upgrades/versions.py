@@ -435,6 +435,8 @@ class Versions:
     def lead(self, leads: bool, is_young: bool) -> None:
         """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
         self._leads, self._is_young = leads, is_young
+        if self._asked_level > self.host.store.level:  # repeat that ahead of the waiting writes
+            self._proposed = (-1, 0.0)
         self._keep()
         if self.mine.machines:
             self.find_foreign()  # the log may have filled a field that this class cannot read
@@ -466,10 +468,16 @@ class Versions:
             self.owner.write_ahead([COUNT, self.databases])
 
     def consider(self) -> None:
-        """As leader, propose a new agreement if the nodes' programs call for one."""
-        now = self.loop.time()
+        """As leader, propose a new agreement if the nodes' programs call for one.
+
+        Any node that hears a majority repeats its request for a level. The first one expires if
+        there is no leader, and a command that was admitted once does not ask again.
+        """
         agreement = self.host.store.agreement
-        if not self._leads or (self._proposed[0] == agreement.index and now < self._proposed[1]):
+        is_asking = self._asked_level > agreement.level
+        if not (self._leads or (is_asking and 2 * len(self._counted()[0]) > len(self._others) + 1)):
+            return
+        if self._proposed[0] == agreement.index and self.loop.time() < self._proposed[1]:
             return
         changed = self._next(agreement)
         if changed is not None:
