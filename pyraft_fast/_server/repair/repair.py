@@ -158,7 +158,7 @@ class Repair:
         culprit = self._culprit()
         if is_majority and culprit and self._host.store.level < rules.RECURRING_DIFFERENCES:
             # For next time; this repair does not wait.
-            self._versions.need(rules.RECURRING_DIFFERENCES, REPAIR)
+            self._versions.want(rules.RECURRING_DIFFERENCES)
             culprit = ""
         if is_majority:
             text = f"{cause} on {nodes(differing)}, so the majority's data count"

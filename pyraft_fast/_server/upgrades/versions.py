@@ -682,6 +682,11 @@ class Versions:
             self._offer(agreement, changed)
         return error
 
+    def want(self, level: int) -> None:
+        """Propose a level as soon as all members are known to have it."""
+        self._asked_level = max(self._asked_level, level)
+        self.consider()
+
     def _ask(self, level: int, name: str) -> RaftException | None:
         """Request this level for the next agreement, or return why that is not possible yet."""
         unknown = sorted(self._older(level))

@@ -14,7 +14,13 @@ from pyraft_fast._commands.state.agreement import AGREE, SYSTEM_OFFSET
 from pyraft_fast._commands.state.computed import COMPUTED, PART, ResultHeader
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._config.flags import tool_parser
-from pyraft_fast._native._entry import HEADER_SIZE, KIND_COMMANDS, KIND_CONFIG, Header, decode_record
+from pyraft_fast._native._entry import (
+    HEADER_SIZE,
+    KIND_COMMANDS,
+    KIND_CONFIG,
+    Header,
+    decode_record,
+)
 from pyraft_fast._server.apply.sessions import FRESH, GAP, STALE, Sessions
 from pyraft_fast._server.clients.redaction import REDACTED, quoted, without_secrets
 from pyraft_fast._server.link.members import read_members

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from pyraft_fast._commands.state import rules
@@ -9,11 +11,13 @@ from pyraft_fast._server.upgrades.versions import Versions
 from tests.sim.cluster import Cluster
 
 
-def test_a_command_raises_the_level_although_it_was_first_sent_in_an_outage(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@pytest.fixture(autouse=True)
+def old_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     lead = Versions.lead
     monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
+
+
+def test_a_command_raises_the_level_although_it_was_first_sent_in_an_outage() -> None:
     with Cluster() as cluster:
         leader, (node, other) = cluster.leader(), cluster.followers()
         node.flags["priority"] = 0  # a leader would repeat its proposal in any case
@@ -33,3 +37,28 @@ def test_a_command_raises_the_level_although_it_was_first_sent_in_an_outage(
         assert cluster.leader() is not node
         assert client.call(*words) == [1]
         assert node.info["level"] == rules.FIELD_EXPIRY
+
+
+def test_a_repair_raises_the_level_once_every_node_has_reported_its_release() -> None:
+    odd_ones: set[str] = set()
+
+    def prepare(node: Any) -> None:
+        def stamp(node: Any, words: Any) -> None:
+            node.data["stamp"] = str(node.nid in odd_ones)
+
+        node.worker.handler["stamp"] = (stamp, "we", 0, 0)
+
+    with Cluster(prepare=prepare) as cluster:
+        leader, (odd, other) = cluster.leader(), cluster.followers()
+        versions, client = leader.service.shard.versions, cluster.client(leader)
+        cluster.run(1.0)
+        leader.serving.soon(versions.need, rules.REPAIRS, "test")
+        cluster.run_until(lambda: leader.info["level"] == rules.REPAIRS)
+        cluster.simulation.diverging.struck = cluster.now  # so the alarm is not a false one
+        odd_ones.add(odd.nid)
+        with pytest.MonkeyPatch.context() as patch:  # as if the leader had only just started
+            patch.setattr(other.service.shard.versions, "announce", lambda: None)
+            del versions._received[other.nid]
+            client.call("stamp")
+            cluster.run_until(lambda: leader.host.store.databases.repairs.count)
+        cluster.run_until(lambda: leader.info["level"] == rules.RECURRING_DIFFERENCES, 3.0)
