@@ -18,6 +18,7 @@ from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.computed import COMPUTED
+from pyraft_fast._commands.state.rules import MACHINE_CATALOG
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
@@ -28,7 +29,7 @@ from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftWork, Role
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.link.restarts import DEATHS_MAX
-from pyraft_fast.errors import InvariantError
+from pyraft_fast.errors import InvariantError, StorageError
 from tests.sim.lines import is_surprised
 from tests.sim.loans import Loans
 from tests.sim.steps import LOG_KINDS, Steps
@@ -141,6 +142,7 @@ class Checks:
         self.versions: dict[str, list[tuple[int, Any]]] = {}  # key -> its values by index
         self.commit_times: list[tuple[float, int]] = [(0.0, 0)]
         self.renewed_ms: dict[str, int] = {}  # the time of each `ledger.renew`, by its name
+        self.doomed: set[str] = set()  # bookings in entries where a machine's write had to fail
         self.elections = 0
         self.reads = 0
 
@@ -163,11 +165,7 @@ class Checks:
         if work.entries and (raft.role is not Role.LEADER or raft.is_term_durable):
             # A sole voter is silent until its term is durable, so its entries may yet vanish.
             rules.log_matching(work.entries, raft.log.term(work.entries[0].index - 1))
-        if work.commit > raft.seen_commit:
-            disk = self.simulation.machines[raft.nid].disk
-            failures, disk.failures = disk.failures, {}  # they are meant for the product's reads
-            self._committed(raft, work.commit)
-            disk.failures = failures
+        self.publishing(raft, work.commit)
         self.loans.took(raft, work)
         for message in work.send_now:
             if message.kind == MessageKind.READ_REPLY and message.flag:
@@ -190,6 +188,15 @@ class Checks:
         if open_ones and len(configs) > 1:
             configs[-1][1].check_follows(configs[-2][1])  # their majorities must overlap
             self.steps.left(raft, configs[-2][1], configs[-1][1])
+
+    @loud
+    def publishing(self, raft: CheckedRaft, commit: int) -> None:
+        """Record the committed entries before the serving process can get them."""
+        if commit > raft.seen_commit:
+            disk = self.simulation.machines[raft.nid].disk
+            failures, disk.failures = disk.failures, {}  # they are meant for the product's reads
+            self._committed(raft, commit)
+            disk.failures = failures
 
     def _committed(self, raft: CheckedRaft, commit: int) -> None:
         log, rules = raft.log, self.rules
@@ -357,9 +364,8 @@ class Checks:
         if known is None:
             self.states[head.index] = state
             self.effects += [words for _, words in commands if took_effect]
-            for _, words in commands if took_effect else ():
-                if words[0] == "ledger.renew":
-                    self.renewed_ms[words[2]] = head.time_ms
+            if took_effect:
+                self._note_ledger(applier._host.store.level, record, commands)
             values = dict(state)
             for key in keys:
                 self.versions.setdefault(key, []).append((head.index, values.get(key)))
@@ -368,6 +374,15 @@ class Checks:
                 known == state, "the same state on every node",
                 applier._host.nid, head.index, known, state,
             )  # fmt: skip
+
+    def _note_ledger(self, level: int, record: Any, commands: list[Any]) -> None:
+        """Keep what `ledgers` must know of an entry, even if no client got its answers."""
+        is_doomed = level < MACHINE_CATALOG or is_surprised(bytes(record))
+        for _, words in commands:
+            if words[0] == "ledger.renew":
+                self.renewed_ms[words[2]] = _entry.header(record).time_ms
+            writes = words[2] if words[0] == EXEC else [words]
+            self.doomed.update(one[1] for one in writes if is_doomed and one[0] == "ledger.book")
 
     @loud
     def read(self, pending: Any, value: Any) -> None:
@@ -480,6 +495,11 @@ class CheckedDriver(Driver):
                 NOW[-1].telling_time(self.raft, message)  # type: ignore[arg-type]
         super()._send(outgoing)
 
+    def pump(self) -> None:
+        # A finished write publishes at once, and the process may die before its next turn.
+        NOW[-1].publishing(self.raft, self.raft.log.commit)  # type: ignore[arg-type]
+        super().pump()
+
 
 def appended(state: Any, records: Sequence[bytes]) -> Group:
     """Describe the change that appending a group makes to the log."""
@@ -511,7 +531,7 @@ class CheckedWal(Wal):
         mine.begun = appended(state, records)
         try:
             super().append(state, records)
-        except Exception:
+        except StorageError:  # only this promises that the log is unchanged
             mine.begun = None
             raise
         mine.pending.append(mine.begun)

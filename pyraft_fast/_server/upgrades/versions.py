@@ -341,7 +341,8 @@ class Versions:
     def lead(self, leads: bool, is_young: bool) -> None:
         """Set whether this node leads. A newly founded cluster (`is_young`) gets the top level."""
         self._leads, self._is_young = leads, is_young
-        self._proposed = (-1, 0.0)  # the last leader may have dropped it
+        if self._asked_level > self.host.store.level:  # repeat that ahead of the waiting writes
+            self._proposed = (-1, 0.0)
         if self.mine.machines:
             self.find_foreign()  # the log may have filled a field that this class cannot read
         self._follow_up()
@@ -369,13 +370,15 @@ class Versions:
     def consider(self) -> None:
         """As leader, propose a new agreement if the nodes' programs call for one.
 
-        A leader of the release before stays at an old level, so its followers raise that.
+        A leader of the release before stays at an old level, so its followers raise that. They also
+        repeat their own requests for a level, since a command that was admitted asks only once.
         """
         agreement = self.host.store.agreement
         is_due = self._proposed[0] != agreement.index or self.loop.time() >= self._proposed[1]
-        is_ours = self._leads
+        has_majority = 2 * len(self._counted()[0]) > len(self.peers.members) + 1
+        is_ours = self._leads or (has_majority and self._asked_level > agreement.level)
         if agreement.level < LEVEL_MIN:  # as it also seems to be while the data are loaded
-            is_ours = self.is_current and (is_ours or not self.is_known(LEVEL))
+            is_ours = self.is_current and (self._leads or not self.is_known(LEVEL))
         if is_due and is_ours:
             self._offer_next(agreement)
 
@@ -494,6 +497,11 @@ class Versions:
         self._asked_level = max(self._asked_level, level)
         self._offer_next(agreement)
         return None
+
+    def want(self, level: int) -> None:
+        """Propose a level as soon as all members are known to have it."""
+        self._asked_level = max(self._asked_level, level)
+        self.consider()
 
     def _without(self, key: str) -> list[str]:
         """The nodes that are not known to have a command."""
