@@ -37,7 +37,11 @@ from pyraft_fast.client._rules import TIMEOUT_SECONDS
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, WrongPass, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
-from pyraft_fast.machines._calls import Calls, MachineCalls, OrderedSender, Waiting  # noqa: F401  # was released
+from pyraft_fast.machines._calls import (
+    MachineCalls,
+    OrderedSender,  # was released
+    Waiting,
+)
 from pyraft_fast.machines._changes import Changes, Condition, until
 from pyraft_fast.machines._classes.machine import Machine
 from pyraft_fast.machines._feed.feed import Position, read_position

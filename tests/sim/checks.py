@@ -18,10 +18,10 @@ from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.data.once import WRAPPED_AT
 from pyraft_fast._commands.state.codes import freeze
 from pyraft_fast._commands.state.computed import COMPUTED
-from pyraft_fast._commands.state.rules import MACHINE_CATALOG
 from pyraft_fast._commands.state.watches import EXEC
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
+from pyraft_fast._legacy.rules import MACHINE_CATALOG
 from pyraft_fast._native import _entry
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.messages import Message, MessageKind

@@ -63,7 +63,7 @@ class Diverging:
             if len(self.drawn) == self.count:
                 self.target = index
         store = machine.host.store  # below its level, only a sample of the entries is compared
-        if machine in self.once and (store.level >= rules.OUTCOMES or store.databases.is_digesting):
+        if machine in self.once and (store.outcome.is_on or store.databases.is_digesting):
             self.once.remove(machine)
             machine.log_event("gets another result in entry %d", index)
             self.struck = self.world.now

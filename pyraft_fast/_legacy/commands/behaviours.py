@@ -24,6 +24,8 @@ def _is_logged(store: Any) -> bool:
 
 
 class Level4(Behaviour):
+    """As in release 0.4."""
+
     has_plain_lists = False
 
     def matches_max(self, store: Any, sought: int, size: int) -> int:
@@ -35,6 +37,8 @@ class Level4(Behaviour):
 
 
 class Level3(Level4):
+    """As in release 0.3."""
+
     records_outcomes = watches_writes = tracks_activity = False
 
     def deadline(self, ms: int, is_date: bool) -> int:
@@ -59,6 +63,8 @@ class Level3(Level4):
 
 
 class Level2(Level3):
+    """As in release 0.2."""
+
     digests_bytes = False
 
     def sparse(self, registers: bytearray) -> bytes | None:
@@ -73,6 +79,8 @@ class Level2(Level3):
 
 
 class Level1(Level2):
+    """As in release 0.1."""
+
     due_max = sys.maxsize
     digests_updates = guards_handlers = False
 

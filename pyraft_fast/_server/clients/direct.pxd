@@ -31,7 +31,9 @@ cdef class DirectReads:
     cpdef run(self, words, wanted)
     cdef DirectRead _find(self, name)
     cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
-    @cython.locals(row=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint)
+    @cython.locals(
+        row=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint
+    )
     cdef _read(self, ReadMode level, DirectRead read, words)
     cdef _perform(self, BoundCommand row, words)
     cdef _count(self, ReadMode level, BoundCommand row, words, long long took_ns)

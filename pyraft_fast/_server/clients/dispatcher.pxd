@@ -32,7 +32,8 @@ cdef class Dispatcher:
     @cython.locals(client=Connection, available=Py_ssize_t, commands=list)
     cdef list _pull(self)
     @cython.locals(
-        client=Connection, front=Front, row=BoundCommand, words=list, group=ReadGroup, taken=Py_ssize_t,
+        client=Connection, front=Front, row=BoundCommand, words=list, group=ReadGroup,
+        taken=Py_ssize_t,
         reader=Reader, proposer=Proposer, transaction=Transaction
     )
     cpdef Py_ssize_t run(self, list commands) except -1

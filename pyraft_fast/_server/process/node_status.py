@@ -109,9 +109,8 @@ def gather(host: Host, settings: Settings, service: NodeService | None) -> dict[
         "password": settings.password is not None,
         "tls_port": settings.tls_port or 0,
         "links": _links(settings),
-        "role": "joining",
-        "state": "c",
-    }
+        "role": "joining", "state": "c",
+    }  # fmt: skip
     if service is None:
         return found
     shard, consensus = service.shard, service.link.process

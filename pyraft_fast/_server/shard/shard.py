@@ -179,7 +179,7 @@ class Shard:
 
     def _agreed(self) -> None:
         self.clocks.agreed()
-        if not self.proposer.serving:  # writes may be waiting for this level
+        if self._host.store.level >= LEVEL_MIN and not self.proposer.serving:  # writes may wait
             self._loop.call_soon(self._level_rose)
 
     def _level_rose(self) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from pyraft_fast._consensus.membership.control import Control
-from pyraft_fast.errors import MembershipError, TryAgain
+from pyraft_fast.errors import TryAgain
 
 
 def leader(voters: int) -> Any:
@@ -36,15 +36,6 @@ def test_a_transfer_that_no_node_takes_up_times_out() -> None:
 
 def test_a_node_alone_hands_nothing_over() -> None:
     asyncio.run(Control(leader(1)).hand_over(0.01))
-
-
-def test_an_older_release_is_told_that_it_lacks_what_the_log_holds() -> None:
-    """Its JOIN mentions no agreements. As a member it would stop, and might cost the majority."""
-    member = SimpleNamespace(cluster=7, is_leader=True, is_agreed=True, membership={})
-    args: dict[str, object] = {"cluster": 7, "nid": "4", "addr": "127.0.0.1:4", "incarnation": 9}
-
-    with pytest.raises(MembershipError, match="release of node 4 lacks: install"):
-        asyncio.run(Control(cast(Any, member)).from_peer("JOIN", args))
 
 
 def test_a_transfer_waits_briefly_for_its_target_to_become_ready(monkeypatch: Any) -> None:

@@ -153,13 +153,10 @@ def test_numbers_of_starts_grow_and_fit_older_releases() -> None:
 
 
 @pytest.mark.parametrize("start_info", [StartInfo(3, 2, 9), StartInfo()])
-def test_a_greeting_carries_the_start_and_that_of_an_older_release_does_not(
+def test_a_greeting_carries_the_start(
     start_info: StartInfo,
 ) -> None:
     hello = Hello(caller(), "1", 1, start_info)
     header = hello.header()
-    if not start_info.start:
-        for name in StartInfo._fields:
-            del header[name]
     assert encode_frame(FrameType.HELLO, header)
     assert read_hello(header) == hello

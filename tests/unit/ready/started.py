@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pyraft_fast import Machine, RaftNode
-from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._server.process.engine import Engine
 from tests.unit.server.fake import AnyPort, FakeConsensus, FakeLog
 
@@ -22,7 +21,6 @@ def started(folder: Path, *machines: type[Machine]) -> Iterator[RaftNode]:
         node, settings, lambda *_: lambda loop, events: FakeConsensus(log, loop, events)
     )
     node.start()
-    node.store.agree(Agreement(level=2))
     try:
         yield node
     finally:

@@ -93,6 +93,13 @@ class FakeLog:
             self.append(payload, count, start, number)
 
 
+def first_level_log() -> FakeLog:
+    """A log without agreements, in which any name may occur. The node only follows it."""
+    log = FakeLog()
+    log.level, log.role = 1, log.role._replace(role="follower", leader_nid="2")
+    return log
+
+
 class FakeConsensus:
     """Responds like a consensus process, but runs in the serving loop."""
 

@@ -290,7 +290,7 @@ def test_a_watch_that_came_too_early_is_to_be_tried_again() -> None:
     """A new leader may accept it before the entry that raises the level."""
     node = SimpleNamespace(store=Store())
     with pytest.raises(TryAgain):
-        early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1)
+        early = as_replayed(CommandSpec(watches.WATCH, do_watch), 1, SYSTEM_OFFSET, watches.WATCH)
         early.function(node, [watches.WATCH, [1, 1, 1], ["key"], True])
     node.store.agree(Agreement(level=LEVEL_MIN))
     assert do_watch(node, [watches.WATCH, [1, 1, 1], ["key"], True]) == "OK"

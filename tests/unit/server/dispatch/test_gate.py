@@ -117,7 +117,7 @@ def test_only_the_origin_changes_the_order_of_its_commands():
     changers = {
         path.name
         for path in (PACKAGE / "_server").glob("*/*.py")
-        if path.parent.name not in ("relay", "sharding", "tasks", "web", "zookeeper")
+        if path.parent.name not in ("digests", "relay", "sharding", "tasks", "web", "zookeeper")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Attribute) and node.attr in fields and type(node.ctx) is ast.Store
     }

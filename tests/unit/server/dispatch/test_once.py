@@ -252,6 +252,7 @@ def test_all_nodes_get_the_same_sessions_from_log_and_snapshot(tmp_path: Path) -
         index = log.snapshots[-1][1]
         line = writer.once(4, "OWN y")
         wanted = node.in_loop(lambda: state(node))
+    log.role = log.role._replace(role="follower", leader_nid="2")
     for name, snapshot in (("b", (path, index)), ("c", ("", 0))):
         log.snapshot_path, log.snapshot_index = snapshot
         other = FakeNode(tmp_path / name, log, digests="all")

@@ -12,7 +12,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from pyraft_fast.errors import CommandError, TryAgain
-from tests.unit.server.fake import FakeLog, FakeNode, running
+from tests.unit.server.fake import FakeLog, FakeNode, first_level_log, running
 
 
 def test_a_client_writes_and_reads(tmp_path: Path) -> None:
@@ -125,7 +125,7 @@ def test_handler_errors_name_the_handler_and_stop_nothing(tmp_path: Path) -> Non
 
 
 def test_a_missing_write_handler_stops_the_node_naming_it(tmp_path: Path) -> None:
-    with running(tmp_path) as node:
+    with running(tmp_path, first_level_log()) as node:
         node.in_loop(lambda: node.log.append_commands(["SET", "a", "1"], ["MYCAS", "a"]))
         node.in_loop(node.consensus().pump)
         with node.client() as client:

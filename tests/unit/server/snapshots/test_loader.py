@@ -9,14 +9,24 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._commands.state.codes import LIST, PLAIN
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.snapshots import loader
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast.errors import Loading, Uncertain
-from tests.unit.server.fake import INCARNATION, FakeLog, FakeNode, eventually, running, service
+from tests.unit.server.fake import (
+    INCARNATION,
+    FakeLog,
+    FakeNode,
+    eventually,
+    first_level_log,
+    running,
+    service,
+)
 
+AGREED = Agreement(LEVEL_MIN).encode()
 INDEX = 40  # of the snapshot
 TWO = [["1", "127.0.0.1:1", INCARNATION, "voter"], ["2", "127.0.0.1:2", 88, "voter"]]
 
@@ -25,7 +35,7 @@ TWO = [["1", "127.0.0.1:1", INCARNATION, "voter"], ["2", "127.0.0.1:2", 88, "vot
 def file(tmp_path: Path) -> str:
     """A snapshot with more keys than are loaded in one slice."""
     path = str(tmp_path / f"raft_1_1_{INDEX}.dat")
-    meta = Meta(9, INDEX, 1, 1, b"", {}, 2000)
+    meta = Meta(9, INDEX, 1, 1, b"", {}, 2000, agreement=AGREED)
     write_snapshot(path, meta, [(f"key:{number}", PLAIN, "v", None) for number in range(2000)])
     return path
 
@@ -69,7 +79,7 @@ def test_keys_keep_their_order_and_deadlines(tmp_path: Path, may_end: threading.
     path, due = str(tmp_path / f"raft_1_1_{INDEX}.dat"), 2**45
     kinds = [(PLAIN, "text", None), (PLAIN, "text", due), (LIST, ["a", "b"], None)]
     items = [(f"key:{n}", *kinds[n % 7 % 3 if n < 500 else 0]) for n in range(1500)]
-    write_snapshot(path, Meta(9, INDEX, 1, 1, b"", {}, len(items)), items)
+    write_snapshot(path, Meta(9, INDEX, 1, 1, b"", {}, len(items), agreement=AGREED), items)
     with running(tmp_path / "node") as node:
         install(node, path)
         may_end.set()
@@ -93,7 +103,9 @@ def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
     tmp_path: Path, file: str, may_end: threading.Event
 ) -> None:
     newer = str(tmp_path / f"raft_1_2_{INDEX + 1}.dat")
-    write_snapshot(newer, Meta(9, INDEX + 1, 1, 1, b"", {}, 1), [("only", PLAIN, "v", None)])
+    write_snapshot(
+        newer, Meta(9, INDEX + 1, 1, 1, b"", {}, 1, agreement=AGREED), [("only", PLAIN, "v", None)]
+    )
     slow = [(f"key:{number}", LIST, ["a"], None) for number in range(2000)]  # not loaded in bulk
     write_snapshot(file, Meta(9, INDEX, 1, 1, b"", {}, len(slow)), slow)
     with running(tmp_path / "node") as node:
@@ -108,7 +120,7 @@ def test_a_load_is_given_up_for_the_snapshot_of_a_restarted_consensus_process(
 
 
 def test_no_snapshot_is_written_of_an_entry_that_failed(tmp_path: Path) -> None:
-    with running(tmp_path, log_max=3) as node:
+    with running(tmp_path, first_level_log(), log_max=3) as node:
 
         def come() -> None:
             for words in (["SET", "a", "1"], ["SET", "a", "2"], ["SET", "a", "3"], ["NONE"]):

@@ -6,15 +6,23 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyraft_fast._commands.state.agreement import Agreement, Meaning, read_agreement
-from pyraft_fast._server.upgrades.agreement import Program, agree, can, common, decode, encode
+from pyraft_fast._server.upgrades.agreement import (
+    Offers,
+    Program,
+    agree,
+    can,
+    common,
+    decode,
+    encode,
+)
 from tests.support.samples import examples
 
 OLD, NEW = Meaning(1, 7, False), Meaning(1, 8, False)
 FIRST, SECOND = Meaning(1, 7, True), Meaning(2, 9, True)
 
 
-def programs(**offers: dict[str, tuple[Meaning, ...]]) -> dict[str, Program]:
-    return {nid: Program(2, offer) for nid, offer in offers.items()}
+def programs(**offers: Offers) -> dict[str, Offers]:
+    return offers
 
 
 def test_a_rolling_upgrade_of_changed_code_refuses_it_until_all_have_it() -> None:
@@ -71,7 +79,7 @@ def test_an_agreement_is_stable_and_every_node_can_run_it(
     now = agree({}, known, (), me)
     for name, said in now.items():
         if isinstance(said, Meaning):
-            assert all(can(program.offers.get(name, ()), said) for program in known.values())
+            assert all(can(program.get(name, ()), said) for program in known.values())
         else:
             assert said and set(said) <= known.keys()
     assert agree(now, known, (), me) == now
@@ -85,8 +93,8 @@ def test_common_prefers_the_newest_version() -> None:
 def test_notes_come_back_as_they_were(
     offers: dict[str, dict[str, tuple[Meaning, ...]]], shift_ms: int | None
 ) -> None:
-    for program in programs(**offers).values():
-        program = program._replace(shift_ms=shift_ms)
+    for offer in offers.values():
+        program = Program(5, offer, shift_ms)
         assert decode(encode(program)) == program
-        agreement = Agreement(2, agree({}, {"a": program}, (), "a"), -5, 77)
+        agreement = Agreement(2, agree({}, {"a": offer}, (), "a"), -5, 77)
         assert read_agreement(agreement.encode()) == agreement

@@ -270,7 +270,7 @@ def test_a_failing_no_op_check_is_reported_and_the_log_decides(tmp_path: Path) -
     with running(tmp_path) as node, node.client() as client:
         node.worker.handler["take"] = [do_take, "we", 1, 1]
         assert client.ask("TAKE it") == 7
-        info = node.in_loop(lambda: rows(node)["TAKE"].failures)
+        info = node.in_loop(lambda: service(node).shard.rows.failures)
         assert info == {"take": 1}
 
 
@@ -361,6 +361,7 @@ def test_a_users_handler_may_say_when_it_has_nothing_to_do(tmp_path: Path) -> No
     with running(tmp_path, log) as node, node.client() as client:
         node.worker.handler["take"] = [do_take, "we", 1, 1]
         assert client.ask("RPUSH q a b", "TAKE q", "TAKE q", "TAKE q") == [2, "a", "b", None]
+        assert client.ask("TAKE q") is None  # the agreement on it has cleared its row
         look_again(node)
         entries = len(log.records)
         assert client.ask("TAKE q") is None

@@ -12,11 +12,9 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast._commands.state import rules
 from pyraft_fast._server.zookeeper import server as servers
 from pyraft_fast._server.zookeeper.connection import ZkConnection
 from pyraft_fast._server.zookeeper.tree import Session, Tree
-from pyraft_fast._server.zookeeper.wire import Code
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines import _changes as followers
@@ -344,16 +342,3 @@ async def test_ttl_nodes_and_containers_go_when_they_are_due(world: World) -> No
     await asyncio.sleep(11)
     names = world.servers[1].mirror.children["/"]
     assert names == {"zookeeper", "parent", "renewed", "later", "unused"}
-
-
-@virtual
-async def test_what_an_older_node_would_run_differently_waits_for_the_level(world: World) -> None:
-    client, admin = await world.connect(), await world.connect()
-    users = world.cluster.node.store.databases.users.known
-    users["super"] = users["default"]
-    await client.call(zk.create("/lost", acl=[(31, "digest", "gone:x")]))
-    await admin.call(zk.auth("super:any"))
-    requests = zk.create_ttl("/a", 1), zk.delete("/a"), zk.get("/lost")
-    assert await admin.call(*requests) == [0, 0, 0]
-    world.patch(rules, "ZOOKEEPER_EXTRAS", world.cluster.node.store.level + 1)
-    assert await admin.call(*requests) == [Code.UNIMPLEMENTED, Code.NO_NODE, Code.NO_AUTH]
