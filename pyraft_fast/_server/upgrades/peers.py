@@ -10,6 +10,7 @@ from pyraft_fast._server.link.memory_status import MemoryStatus
 from pyraft_fast._server.upgrades.agreement import Program
 
 SILENT_SECONDS: Final = 10.0  # before a silent node is left out of agreements
+JOINING_SECONDS: Final = 0.5
 REPORT_SECONDS: Final = 3.0  # for which a reported clock or memory use is valid
 UNREPORTED: Final = Program(0, {})
 
@@ -35,6 +36,10 @@ class PeerPrograms:
     def below(self, level: int) -> list[str]:
         """The members, including absent ones, that have not reported at least this level."""
         return sorted(nid for nid in self.members if self.program_of(nid).level < level)
+
+    def has_newcomers(self) -> bool:
+        """Whether a member has only just joined, and is about to report."""
+        return any(self._time() < self.members[nid] + JOINING_SECONDS for nid in self.below(1))
 
     def active(self, level: int) -> tuple[dict[str, Program], Lacking]:
         """The programs of the running members that know `level`, and the members still awaited."""

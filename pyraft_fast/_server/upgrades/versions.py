@@ -220,7 +220,7 @@ class Versions:
     def agreed(self) -> None:
         """React to a new agreement."""
         self.find_foreign()
-        if self._leads and self.mine.machines:
+        if self._leads:
             self.loop.call_soon(self._follow_up)
         self._count_databases()
         self.owner.agreement_changed()
@@ -388,7 +388,7 @@ class Versions:
 
     def _next(self, agreement: Agreement) -> Agreement | None:
         """The agreement to propose, or None if the current one is right or has to stay."""
-        if self.why_too_old():
+        if self.why_too_old() or (agreement.level < LEVEL_MIN and self.peers.has_newcomers()):
             return None
         # Go no higher than needed, so that nodes can return to their previous release.
         level = max(agreement.level, LEVEL_MIN)

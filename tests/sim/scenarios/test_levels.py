@@ -18,28 +18,6 @@ def old_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Versions, "lead", lambda self, leads, is_young: lead(self, leads, False))
 
 
-def test_a_command_raises_the_level_although_it_was_first_sent_in_an_outage() -> None:
-    with Cluster() as cluster:
-        leader, (node, other) = cluster.leader(), cluster.followers()
-        node.flags["priority"] = 0  # a leader would repeat its proposal in any case
-        cluster.stop(node)
-        cluster.start(node)
-        cluster.wait_ready()
-        client, words = cluster.client(node), ("raft.timer", "release")
-        cluster.run(1.0)
-        assert node.info["level"] == LEVEL_MIN
-        cluster.kill(leader)
-        cluster.kill(other)
-        cluster.run(1.0)
-        assert client.send(*words).error.startswith("CLUSTERDOWN")
-        cluster.start(leader)
-        cluster.start(other)
-        cluster.wait_ready()
-        assert cluster.leader() is not node
-        client.call(*words)
-        assert node.info["level"] == rules.NAMED_TIMERS
-
-
 def test_a_repair_raises_the_level_once_every_node_has_reported_its_release() -> None:
     odd_ones: set[str] = set()
 

@@ -53,6 +53,23 @@ def test_a_follower_raises_the_level_for_a_leader_of_the_release_before(tmp_path
         eventually(lambda: node.store.level == LEVEL_MIN)
 
 
+def test_a_follower_asks_again_for_a_level_that_it_asked_for_in_an_outage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    time_out_after(monkeypatch, 0.2)
+    log = FakeLog()
+    of_three(log)
+    log.role = following = RoleStatus("follower", 1, "2", "127.0.0.1:2", True)
+    with running(tmp_path, log) as node, node.client() as client:
+        eventually(lambda: service(node).availability.is_current)
+        for nid in "23":
+            announce(node, nid, LEVEL)
+        node.in_loop(lambda: node.consensus().events.role(following._replace(serving=False)))
+        assert client.ask("RAFT.TIMER RELEASE").startswith("-CLUSTERDOWN")
+        node.in_loop(lambda: node.consensus().events.role(following))
+        eventually(lambda: node.store.level == LEVEL)
+
+
 def test_a_node_of_an_older_release_gets_no_link() -> None:
     me = Identity(9, "1", "127.0.0.1:1", 11)
     greeting = Hello(Identity(9, "2", "127.0.0.1:2", 22), "1", 11).header()

@@ -16,6 +16,7 @@ from typing import Any
 from pyraft_fast._commands.state.codes import thaw
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._native import _entry
+from pyraft_fast._native._system import steady_ms
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
 from pyraft_fast._storage.snapshot import read_items, verify_snapshot
 from tests.unit.server.fake import INCARNATION, FakeConsensus, FakeLog
@@ -266,7 +267,9 @@ class LateConsensus(FakeConsensus):
         """Does nothing here, because only `publish` publishes."""
 
     def _requested(self, request_id: int, name: str) -> None:
-        value: Any = {"members": []} if name == "status" else True
+        clock = {"clock_shift_ms": 0, "clock_is_sure": True}
+        clock.update(clock_ms=self.log.time_ms, steady_ms=steady_ms())
+        value: Any = {"members": [], **clock} if name == "status" else True
         answer = (None, "ERR", "no") if self.log.happens(0.3) else (value, "", "")
         self.outbox.append(lambda: self.events.done(request_id, *answer))
 

@@ -75,6 +75,9 @@ def settle(scene: Scene) -> None:
 
 def fail(scene: Scene, how: str) -> None:
     """Make the node fail. Until it stops, it must run no more commands and write no snapshot."""
+    versions = scene.service.shard.versions
+    logged = versions.logged
+    versions.logged = lambda at, name, own: None if name == UNKNOWN else logged(at, name, own)
     for number in range(STEPS):
         if scene.node.failures:
             break
