@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.stage.takeover import WARY_SECONDS
 from pyraft_fast._tools.console import status
 from pyraft_fast.future import Future
 from tests.sim.office import Office
@@ -89,9 +90,7 @@ class Progress:
     def trouble_one_node(self) -> None:
         """Whatever befalls one node of three or more, the others stay up and take writes."""
         simulation, world = self.simulation, self.world
-        leader, features = simulation.leader(), simulation.shape.features
-        voters = {one.nid for one in leader.raft.membership.voters}
-        others = [one for one in simulation.members() if one is not leader and one.nid in voters]
+        features, (leader, *others) = simulation.shape.features, self._voters()
         troubles: dict[str, Callable[[Machine, Machine], None]] = {
             "hung program": self._hang, "full memory": self._fill, "bad calls": self._misbehave,
             "nodes differ": self._differ, "timers": self._plan_slow_timers,
@@ -100,6 +99,8 @@ class Progress:
         if len(others) < 2 or not names:
             return
         name = self.random.choice(names)
+        if name == "hung program":  # after a takeover, the next one is slower on purpose
+            world.run(world.now + 2 * WARY_SECONDS, lambda: not any(map(_is_wary, others)))
         simulation.log_event("", "one trouble: %s", name)
         simulation.count(f"{name} on a healthy cluster")
         starts = {one: one.starts for one in simulation.members()}
@@ -107,6 +108,8 @@ class Progress:
         for machine in (leader, *others) * 2 if Office in simulation.classes else ():
             self._keep_busy(machine, world.now + BUSY_SECONDS)
             world.run(world.now + 0.01)
+        world.run(world.now + STUCK_SECONDS, simulation.operator.is_settled)
+        leader, *others = self._voters()  # priorities may have moved the leadership meanwhile
         troubles[name](leader, self.random.choice(others))
         began = self.answered_at = world.now
         while world.now < began + TROUBLE_SECONDS:
@@ -126,6 +129,12 @@ class Progress:
         simulation.nemesis.is_careless, self.spared = False, None
         simulation.nemesis.heal()
         simulation.finish_again()
+
+    def _voters(self) -> list[Machine]:
+        """The leader comes first."""
+        leader, members = self.simulation.leader(), self.simulation.members()
+        voters = {one.nid for one in leader.raft.membership.voters}
+        return [leader, *(one for one in members if one is not leader and one.nid in voters)]
 
     def _keep_busy(self, machine: Machine, until: float) -> None:
         def answered(done: Future) -> None:
@@ -155,6 +164,10 @@ class Progress:
     def _differ(self, leader: Machine, follower: Machine) -> None:
         self.simulation.diverging.strike(self.random.choice(([follower], self._machines())))
         self.world.harness.after(2.5, self.simulation.diverging.strike, [follower])
+
+
+def _is_wary(machine: Machine) -> bool:
+    return machine.is_up and machine.service.shard._takeover.is_wary
 
 
 def _health(answers: dict[Machine, Future]) -> str:

@@ -49,6 +49,11 @@ class Takeover:
         self._wary_until = 0.0
         self._asked_term = 0
 
+    @property
+    def is_wary(self) -> bool:
+        """Whether there has just been a takeover."""
+        return self._loop.time() < self._wary_until
+
     def sweep(self) -> None:
         """Check on this node's batches. Call it regularly while any are pending."""
         role = self._roles.current
@@ -63,7 +68,7 @@ class Takeover:
         self._silent += 1
         if self._silent % PROBE_SWEEPS == 0:
             self._link.send_note(role.leader_nid, PROBE)
-        if self._silent >= TAKEOVER_SWEEPS * (3 if self._loop.time() < self._wary_until else 1):
+        if self._silent >= TAKEOVER_SWEEPS * (3 if self.is_wary else 1):
             self._silent, self._wary_until = 0, self._loop.time() + WARY_SECONDS
             self._link.send_note("", TAKEOVER)
             self._take_over(role)
