@@ -161,8 +161,9 @@ class Clients:
         arguments = {"set": value, "setnx": HELD, "append": f"<{value}>"}
         argument = arguments.get(kind)
         pending = self.call(machine, client, kind, key, argument)
-        if rng.random() < ONCE_SHARE:
-            until_ms = machine.service.host.store.now_ms + rng.randint(100, 10_000)
+        now_ms = machine.service.host.store.now_ms  # 0 until a starting node has applied something
+        if rng.random() < ONCE_SHARE and now_ms:
+            until_ms = now_ms + rng.randint(100, 10_000)
             pending.once = ("raft.once", client.name, str(client.written), str(until_ms))
 
     def call(
