@@ -61,7 +61,9 @@ class Progress:
                 one for one in self.simulation.operator.machines() if one is not self.spared
             ]
             self._write(self.random.choice(machines or [self.spared]))
-            is_stuck = self.world.now - self.answered_at > STUCK_SECONDS
+            # A node that has just hung counts as ready while its last report is fresh.
+            since = max([self.answered_at, *self.simulation.nemesis.hung_at.values()])
+            is_stuck = self.world.now - since > STUCK_SECONDS
             infos = {one: self.send(one, "info") for one in self._machines() if is_stuck}
             await asyncio.sleep(PROBE_SECONDS)
             healthy = healthy + 1 if is_stuck and _health(infos) == "healthy" else 0
