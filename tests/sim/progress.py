@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._server.clients.calls import Call
+from pyraft_fast._server.stage.stage import BATCH_SLICE_SECONDS
 from pyraft_fast._server.stage.takeover import WARY_SECONDS
 from pyraft_fast._tools.console import status
 from pyraft_fast.future import Future
@@ -28,6 +29,8 @@ STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readi
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
 BUSY_SECONDS: Final = 1.0  # in which each node always has slow writes under way
+# Two polls to announce a call, and a time slice in which the next leader reads no notes.
+UNANNOUNCED_SECONDS: Final = 2 * POLL_SECONDS + BATCH_SLICE_SECONDS
 # The longest time without a successful probe, where that is less than STUCK_SECONDS.
 OUTAGE_SECONDS: Final = {"hung program": 2.5, "full memory": 1.5}
 
@@ -124,7 +127,7 @@ class Progress:
         )
         # A known gap: leadership has moved before the first node could announce its call.
         hangs = [at for at in simulation.nemesis.hung_at.values() if at >= began]
-        lost -= len(hangs) > 1 and hangs[1] - hangs[0] < 2 * POLL_SECONDS
+        lost -= len(hangs) > 1 and hangs[1] - hangs[0] < UNANNOUNCED_SECONDS
         require(
             lost <= (name == "bad calls"), "a bad call costs one node, and nothing else any", name
         )
