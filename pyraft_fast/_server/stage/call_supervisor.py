@@ -219,8 +219,11 @@ class CallSupervisor:
                 why = "which is its limit for a while because an earlier call never ended"
                 return executor.abort(CommandError(f"{call_id[0]} {what}, {why}; nothing changed"))
             return executor.abort(self._convict(call_id, True, what))
-        self.suspects.acquit(call_id)
-        return executor.adopt(exported)
+        result = executor.adopt(exported)
+        # A timer that is not due after all changes nothing, and has not run the program's code.
+        if result[1] or isinstance(result[3], Exception) or not executor.is_timer(calls[place]):
+            self.suspects.acquit(call_id)
+        return result
 
     def _close_sandbox(self) -> None:
         if self._sandbox is not None:

@@ -8,6 +8,7 @@ import pytest
 
 from pyraft_fast import Leases, Machine, Timers, read, write
 from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
+from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
 
 
@@ -192,3 +193,18 @@ def test_a_lease_outlasts_the_slow_writes_that_hold_up_its_renewal(cluster):
     assert renewal.result() and renewal.seconds > 1 and slow[-1].result() == 8
     cluster.run(1.1)
     assert not holder.call("photos.renew", 0)
+
+
+def crash_in_a_timer(cluster):
+    """Return the node that it has cost."""
+    cluster.client().call("photos.plan", "crash", 1)
+    (node,) = cluster.run_until(lambda: lost(cluster))
+    return node
+
+
+def test_a_timer_that_was_not_due_in_the_child_has_not_passed(cluster, monkeypatch):
+    node = crash_in_a_timer(cluster)
+    fire, answers = TimerTable.fire, [False]
+    monkeypatch.setattr(TimerTable, "fire", lambda *given: answers.pop() if answers else fire(*given))
+    cluster.run(2)
+    assert lost(cluster) == [node] and not answers
