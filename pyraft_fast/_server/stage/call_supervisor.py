@@ -161,8 +161,11 @@ class CallSupervisor:
             if len(self._names) < NAMES_MAX:
                 self._names[words[0]] = name
         if self._executor.is_timer(words):
-            name = f"{name.partition('.')[0]}.{words[4]}" if words[4:] else name
-            return f"the timer for {name}", crc32(packb(words[:2]))
+            checksum = crc32(packb(words[:2]))
+            # Timers name their command from level 6 on. An earlier suspect keeps its old name.
+            if words[4:] and (f"the timer for {name}", checksum) not in self.suspects.known:
+                name = f"{name.partition('.')[0]}.{words[4]}"
+            return f"the timer for {name}", checksum
         return name, crc32(packb(words[1:]))
 
     def _run_here(self, call_id: CallId, run: Callable[..., T], *given: object) -> T:

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from pyraft_fast import Leases, Machine, Timers, read, write
+from pyraft_fast._commands.state import rules
 from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
@@ -208,3 +209,11 @@ def test_a_timer_that_was_not_due_in_the_child_has_not_passed(cluster, monkeypat
     monkeypatch.setattr(TimerTable, "fire", lambda *given: answers.pop() if answers else fire(*given))
     cluster.run(2)
     assert lost(cluster) == [node] and not answers
+
+
+def test_a_timer_stays_suspect_when_the_level_rises_and_gives_it_a_name(cluster, monkeypatch):
+    with monkeypatch.context() as older:
+        older.setattr(rules, "NAMED_TIMERS", 99)
+        node = crash_in_a_timer(cluster)
+    cluster.run(2)
+    assert lost(cluster) == [node]
