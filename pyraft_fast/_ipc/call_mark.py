@@ -23,6 +23,8 @@ SERIAL: Final = struct.Struct("<Q")
 SERIAL_AT: Final = LAYOUT.size - SERIAL.size
 KIND: Final = "running"
 PREFIX: Final = packb([KIND, 0, 0])[:-1]
+GUILTY_KIND: Final = "guilty"  # the note with the verdicts of `_server.stage.suspects`
+GUILTY_PREFIX: Final = packb([GUILTY_KIND, 0, 0])[:-1]
 
 Memory: TypeAlias = mmap.mmap | bytearray
 

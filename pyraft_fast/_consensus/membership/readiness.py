@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyraft_fast._ipc.call_mark import GUILTY_PREFIX
 from pyraft_fast._ipc.readiness import KEEP_LEAD, Candidacy, decode
 from pyraft_fast._raft.fitness import UNREPORTED
 from pyraft_fast._raft.raft import Raft
@@ -21,13 +22,15 @@ class PeerReadiness:
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
         self._last_contact: dict[str, float] = {}
-        self.own_notes: dict[type, bytes] = {}  # the last of each kind, to repeat on new links
+        self.own_notes: dict[object, bytes] = {}  # the last of each kind, to repeat on new links
 
     def sent(self, note: bytes) -> None:
-        """Record a note of this node if it is about readiness. Raises ProtocolError."""
+        """Record a note of this node if new links need it. Raises ProtocolError."""
         report = decode(note)
         if report is not None:
             self.own_notes[type(report)] = note
+        elif note.startswith(GUILTY_PREFIX):  # a restarted node must know them before it leads
+            self.own_notes[GUILTY_PREFIX] = note
         if isinstance(report, Candidacy):
             self._take_candidacy(self._raft.nid, report)
         elif note == KEEP_LEAD:

@@ -3,7 +3,7 @@
     suspect   It was running when its node died, or lost the leadership. `kill -9` hits innocent
               calls too, so it is forgotten as soon as it has passed in a child.
     guilty    It has crashed that child too, or has reached the time limit. Nodes tell each other
-              of these every second, so a restart forgets none.
+              of these every second and on each new link, so a restart forgets none.
 
 The same call is isolated for a day. For a shorter time, so are all calls of its command, because
 callers often come back with other arguments. This module does no I/O.
@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
-from pyraft_fast._ipc.call_mark import RunningCall
+from pyraft_fast._ipc.call_mark import GUILTY_KIND, GUILTY_PREFIX, RunningCall
 from pyraft_fast._native._entry import unpackb
 from pyraft_fast._serialization import convert, packb
 
@@ -28,8 +28,6 @@ QUICK_LIMIT_SECONDS: Final = 5.0  # for a suspect that had only just begun; see 
 QUICK_MS_MAX: Final = 500
 REPORT_SECONDS_MAX: Final = 1.0  # a running call is reported ten times as often
 SUSPECTS_MAX: Final = 100  # then the oldest is forgotten
-KIND: Final = "guilty"
-PREFIX: Final = packb([KIND, 0, 0])[:-1]
 
 CallId: TypeAlias = tuple[str, int]  # a command, and the checksum of its arguments
 
@@ -165,11 +163,11 @@ class Suspects:
             for call_id, suspect in self.known.items()
             if suspect.is_guilty
         ]
-        return packb([KIND, 0, verdicts]) if verdicts else None
+        return packb([GUILTY_KIND, 0, verdicts]) if verdicts else None
 
     def receive(self, note: bytes) -> bool:
         """Adopt another node's verdicts. False for another kind of note. Raises ProtocolError."""
-        if not note.startswith(PREFIX):
+        if not note.startswith(GUILTY_PREFIX):
             return False
         verdicts = convert(unpackb(note)[2], list[tuple[str, int, bool, float]], "a note on calls")
         for command, checksum, is_endless, age_seconds in verdicts:

@@ -217,3 +217,14 @@ def test_a_timer_stays_suspect_when_the_level_rises_and_gives_it_a_name(cluster,
         node = crash_in_a_timer(cluster)
     cluster.run(2)
     assert lost(cluster) == [node]
+
+
+def test_a_node_knows_the_verdicts_as_soon_as_it_has_restarted(cluster):
+    node = crash_in_a_timer(cluster)
+    cluster.run_until(lambda: "crashed its process" in cluster.leader().log)
+    for _ in range(3):  # so that the repetition of each second cannot explain it
+        cluster.start(node)
+        cluster.run_until(lambda: node.raft is not None and node.raft.leader)
+        cluster.run(0.01)
+        assert node.service.shard.supervisor.suspects.guilty_commands()
+        cluster.kill(node)
