@@ -67,6 +67,7 @@ class Memory:
         self._warned_at: dict[str, float] = {}
         self._postponed = 0
         self.evict_clients: Callable[[], bool] = lambda: False  # see `ClientMemory.enforce`
+        self.on_full_changed: Callable[[], None] = lambda: None
         self.uses: Uses | None = None
         self.used_bytes = 0  # at the last measurement
         self.fill = MemoryStatus()
@@ -131,6 +132,8 @@ class Memory:
         if is_full != was_full:
             self._versions.announce()
         others = {} if self._leads else self._versions.peers.fills()
+            self.on_full_changed()
+        others = {} if self._leads else self._versions.fills()
         leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
         self._host.store.databases.gate.is_full = is_full or leader.is_full
         if is_full:

@@ -44,9 +44,10 @@ class Readiness:
         self._is_confirmed = False  # `_due` was set after the node last found a leader
         self._began: int | None = None  # the entry from which progress counts
         self._logged = self._loop.time()
-        self._reported: bool | None = None
+        self._reported: tuple[bool, bool] | None = None
         self._will_recheck = False
         self._holds_vote = False  # see "a restarted node" in `_raft.leases`
+        shard.memory.on_full_changed = self.report
 
     def why_not(self) -> str:
         """Return why the node is not ready, or "" if it is."""
@@ -143,13 +144,13 @@ class Readiness:
         self.report()
 
     def report(self) -> None:
-        """Tell the other nodes if readiness has changed."""
+        """Tell the other nodes if readiness or fitness has changed."""
         is_ready = not self.why_not()
         follows = self._roles.current.leader_nid not in ("", self._host.nid)
         if self._link.process is None or not (follows or len(self._applier.members.members) > 1):
             return
-        if is_ready != self._reported:
-            self._reported = is_ready
+        if (is_ready, self._takes_writes) != self._reported:
+            self._reported = is_ready, self._takes_writes
             self._link.send_note(
                 "", Candidacy(self._takes_writes, self._settings.priority).encode()
             )

@@ -144,6 +144,15 @@ def test_a_stopping_leader_passes_over_a_full_node(cluster: Cluster) -> None:
     assert other.raft.is_leader
 
 
+def test_the_leader_hears_at_once_that_a_node_is_full(cluster: Cluster) -> None:
+    leader, node = cluster.leader(), cluster.follower()
+    for limit in (1, 0, 1):
+        configure(cluster, node, "maxmemory", limit)
+        cluster.run_until(lambda limit=limit: node.service.shard.memory.fill.is_full == limit)
+        cluster.run(0.02)
+        assert leader.raft.fitness[node.nid].takes_writes != limit
+
+
 def test_a_full_node_that_wins_an_election_hands_over(cluster: Cluster) -> None:
     leader, (full, last) = cluster.leader(), cluster.followers()
     fill(cluster, full)
