@@ -206,7 +206,9 @@ def crash_in_a_timer(cluster):
 def test_a_timer_that_was_not_due_in_the_child_has_not_passed(cluster, monkeypatch):
     node = crash_in_a_timer(cluster)
     fire, answers = TimerTable.fire, [False]
-    monkeypatch.setattr(TimerTable, "fire", lambda *given: answers.pop() if answers else fire(*given))
+    monkeypatch.setattr(
+        TimerTable, "fire", lambda *given: answers.pop() if answers else fire(*given)
+    )
     cluster.run(2)
     assert lost(cluster) == [node] and not answers
 
