@@ -30,7 +30,7 @@ from pyraft_fast._server.clients.subscriptions import SubscriberMode
 from pyraft_fast._server.clients.transactions import Transaction
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, BoundCommand
 from pyraft_fast._server.dispatch.origin import Origin
-from pyraft_fast.errors import RaftException
+from pyraft_fast.errors import HandlerError, RaftException
 from pyraft_fast.future import Future
 from pyraft_fast.protocol._failures import with_details
 from pyraft_fast.protocol.replies import NO_REPLY
@@ -134,6 +134,9 @@ class Connection(Origin):
         if row.connection:
             self.last_command = row.name
             value = row.perform(self, words)
+            if self.blocked and isinstance(value, HandlerError):  # nothing may ever unblock it
+                self.abort()
+                return
         else:
             value = self.front.reader.run_alone(self, row, words)
         if not isinstance(value, Future):

@@ -8,6 +8,7 @@ import os
 import pytest
 
 from pyraft_fast._ipc import pipe
+from pyraft_fast._server.clients.connection import Connection
 from tests.sim.cluster import Cluster
 
 
@@ -85,3 +86,15 @@ def test_an_entry_that_fails_during_a_shutdown_is_the_last_one_applied(cluster):
         client.call("set", key, "1")
     cluster.run_until(lambda: not node.is_up)
     assert "applying the log failed" in node.log and "b" not in node.host.data
+
+
+def test_a_client_is_disconnected_if_its_command_fails_after_blocking_it(cluster, monkeypatch):
+    def fail(connection):
+        monkeypatch.undo()
+        connection.block()
+        raise MemoryError
+
+    client = cluster.client()
+    monkeypatch.setattr(Connection, "block", fail)
+    client.send("acl", "setuser", "clerk", "on")
+    cluster.run_until(lambda: client.is_closed)
