@@ -27,6 +27,7 @@ from pyraft_fast.errors import ProtocolError
 WELCOME_SECONDS_MAX: Final = 2.0
 BACKOFF_SECONDS_MIN: Final = 0.03
 BACKOFF_SECONDS_MAX: Final = 1.0
+OVERDUE_SECONDS: Final = 0.1  # that a dial may go on after the peer has called us
 SAME_TROUBLE_SECONDS: Final = 30.0  # one log line per link and reason in this time
 
 
@@ -72,15 +73,26 @@ class PeerLink:
         self._host = host
         self._rng = rng
         self._kick = asyncio.Event()
+        self._opening: _Channel | None = None  # the one that is being connected
+        self._is_redialling = False  # the task is cancelled only to end that attempt
         self._trouble = ThrottledLog(host.log, SAME_TROUBLE_SECONDS)
         self._task = spawn(self._run(), host.crash)
 
     def kick(self) -> None:
         """Dial now instead of waiting for the next attempt, because the peer is known to be up."""
         self._kick.set()
+        if self._opening is not None:
+            asyncio.get_running_loop().call_later(OVERDUE_SECONDS, self._redial, self._opening)
+
+    def _redial(self, channel: _Channel) -> None:
+        """A dial that began while the peer's machine was down would wait for its timeout."""
+        if channel is self._opening:
+            self._opening, self._is_redialling = None, True
+            self._task.cancel()
 
     def close(self) -> None:
         """Stop dialling and close the link. Queued data are still sent if possible."""
+        self._opening, self._is_redialling = None, False
         self._task.cancel()
         transport = self.outlet.shut()
         if transport is not None:
@@ -101,6 +113,11 @@ class PeerLink:
                     # Short-lived links keep backing off.
                     if loop.time() - began > BACKOFF_SECONDS_MAX:
                         backoff = BACKOFF_SECONDS_MIN
+            except asyncio.CancelledError:
+                if not self._is_redialling:
+                    raise
+                self._is_redialling, attempt = False, 0
+                continue
             except (Unreachable, ProtocolError) as error:
                 self._trouble.log(logging.INFO, f"no link to {self.target.nid}: {error}")
             self._kick.clear()
@@ -131,9 +148,11 @@ class PeerLink:
 
     async def _call(self, client_address: Address) -> bool:
         """Connect, greet, and wait until the link closes. Returns False if it is refused."""
-        transport, channel = await connect(
-            _Channel(), client_address, self._host.auth, self.target.nid
-        )
+        channel = self._opening = _Channel()
+        try:
+            transport, _ = await connect(channel, client_address, self._host.auth, self.target.nid)
+        finally:
+            self._opening = None
         try:
             if not await self._greet(transport, channel):
                 return False

@@ -40,3 +40,12 @@ def test_scripts_and_functions_survive_a_restart(cluster: Cluster) -> None:
     assert second.call("fcall", "add", 1, "list", "d") == 4
     lists = [cluster.client(node).call("lrange", "list", 0, -1) for node in cluster.nodes]
     assert lists[0] == lists[1] == lists[2]
+
+
+def test_an_unanswered_dial_does_not_keep_a_restarted_node_waiting(cluster: Cluster) -> None:
+    node = cluster.follower()
+    cluster.simulation.network.unanswered = 1.0  # as while its machine boots
+    cluster.kill(node)
+    cluster.run(0.2)
+    cluster.start(node)
+    cluster.run_until(lambda: node.raft is not None and node.raft.leader, seconds=0.4)
