@@ -126,13 +126,13 @@ RELEASED: Final[list[Bug]] = [
         "timer-crashes-for-ever",
         "a timer that has crashed its node runs unguarded on the next",
         (f"{SUPERVISOR}._id_of", 'return f"the timer for {name}", checksum', "return '', 0"),
-        seeds=2,
+        seeds=9,
     ),
     bug(
         "endless-write",
         "the other nodes do not hear of a write that hangs",
         ("_consensus.call_watch:CallWatch._poll", "self._send(call.encode())", "pass"),
-        seeds=2,
+        seeds=9,
     ),
     bug(
         "slow-timers-hold-all",
