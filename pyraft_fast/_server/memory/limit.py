@@ -131,9 +131,8 @@ class Memory:
         self.fill = MemoryStatus(is_full, round(1000 * share) if evicts else 0)
         if is_full != was_full:
             self._versions.announce()
-        others = {} if self._leads else self._versions.peers.fills()
             self.on_full_changed()
-        others = {} if self._leads else self._versions.fills()
+        others = {} if self._leads else self._versions.peers.fills()
         leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
         self._host.store.databases.gate.is_full = is_full or leader.is_full
         if is_full:
