@@ -106,16 +106,10 @@ class ConsensusNode:
     """The consensus side of one node. It is the host of its links (`PeerHost`)."""
 
     def __init__(
-        self,
-        settings: Settings,
-        parent: Parent,
-        ring: Ring,
-        mailbox: Mailbox,
-        wake_serving: Callable[[], None],
-        system: ConsensusSystem,
-        wakeup: int,
+        self, settings: Settings, parent: Parent, ring: Ring, mailbox: Mailbox,
+        wake_serving: Callable[[], None], system: ConsensusSystem, wakeup: int,
         lock: HeldLock | None = None,
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._settings = settings
         self._lock = lock
         self._watch: FileWatch | None = None
@@ -646,12 +640,9 @@ class ConsensusNode:
 
 
 def make_raft(
-    settings: Settings,
-    recovered: recovery.RecoveredState,
-    rng: random.Random,
-    former_promise_ms: int = 0,
-    promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
-) -> Raft:
+    settings: Settings, recovered: recovery.RecoveredState, rng: random.Random,
+    former_promise_ms: int = 0, promise_ms_max: int = ELECTION_TIMEOUT_MS_MAX,
+) -> Raft:  # fmt: skip
     """Build the Raft core of a recovered node."""
     wal, snapshot = recovered.wal, recovered.snapshot
     place = (0, 0) if snapshot is None else (snapshot.index, snapshot.term)

@@ -85,14 +85,10 @@ def _arguments(method: Method, parameter: Parameter, own: Own) -> Strategy:
 
 
 def fuzz(
-    *machines: type[Machine],
-    invariant: Callable[[Cluster], object] | None = None,
-    values: Own | None = None,
-    raises: tuple[type[BaseException], ...] = ANSWERS,
-    examples: int = EXAMPLES,
-    steps_max: int = STEPS_MAX,
-    random_seed: int | None = None,
-) -> None:
+    *machines: type[Machine], invariant: Callable[[Cluster], object] | None = None,
+    values: Own | None = None, raises: tuple[type[BaseException], ...] = ANSWERS,
+    examples: int = EXAMPLES, steps_max: int = STEPS_MAX, random_seed: int | None = None,
+) -> None:  # fmt: skip
     """Try command sequences, interleaved with restarts, leader changes and passing time.
 
     Raises Fails with the shortest failing sequence, as code. A sequence fails if nodes differ, if

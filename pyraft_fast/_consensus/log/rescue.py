@@ -163,13 +163,9 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
 
 
 def _examine(
-    folder: str,
-    identity: LogIdentity,
-    log: LogOnDisk,
-    reader: _LogReader,
-    found: snapshots.VerifiedSnapshot | None,
-    warnings: list[str],
-) -> Survivor:
+    folder: str, identity: LogIdentity, log: LogOnDisk, reader: _LogReader,
+    found: snapshots.VerifiedSnapshot | None, warnings: list[str],
+) -> Survivor:  # fmt: skip
     last, last_term, time_ms, base = reader.last, log.last_term, 0, 0
     membership = Membership(identity.cluster)
     joins = found is None or agrees(reader, _file_of(found))
@@ -236,13 +232,9 @@ def _without(membership: Membership, member: Member) -> Membership:
 
 
 def rescue(
-    survivor: Survivor,
-    cluster: int,
-    addr: str,
-    disk: Disk = OS_DISK,
-    make_folder: MakeFolder = os.mkdir,
-    segment_bytes: int = SEGMENT_BYTES,
-) -> str:
+    survivor: Survivor, cluster: int, addr: str, disk: Disk = OS_DISK,
+    make_folder: MakeFolder = os.mkdir, segment_bytes: int = SEGMENT_BYTES,
+) -> str:  # fmt: skip
     """Replace the old files with those of the new `cluster`, and return the backup folder.
 
     The caller must hold the node's lock, and nothing may have changed since `examine`. After a

@@ -109,16 +109,9 @@ class Wal:
 
     @classmethod
     def open(
-        cls,
-        folder: str,
-        nid: str,
-        *,
-        cluster: int = 0,
-        incarnation: int = 0,
-        start: int = 1,
-        disk: Disk = OS_DISK,
-        segment_bytes: int = SEGMENT_BYTES,
-    ) -> tuple[Wal, RecoveredLog]:
+        cls, folder: str, nid: str, *, cluster: int = 0, incarnation: int = 0, start: int = 1,
+        disk: Disk = OS_DISK, segment_bytes: int = SEGMENT_BYTES,
+    ) -> tuple[Wal, RecoveredLog]:  # fmt: skip
         """Recover the log of `nid`, or create one for (cluster, incarnation) if there is none.
 
         A nonzero `cluster` or `incarnation` must match an existing log. `start` numbers this run,
@@ -538,14 +531,9 @@ class Wal:
         self._limit = head.size_bytes - min(_RESERVE_BYTES, head.size_bytes // 8)
 
     def _rotate(
-        self,
-        first_index: int,
-        last_term: int,
-        state: HardState,
-        records: list[bytes],
-        space_bytes: int = 0,
-        is_urgent: bool = False,
-    ) -> None:
+        self, first_index: int, last_term: int, state: HardState, records: list[bytes],
+        space_bytes: int = 0, is_urgent: bool = False,
+    ) -> None:  # fmt: skip
         """Switch to a new segment with space for `space_bytes`, and make it durable.
 
         Its first group repeats `state` and holds `records`. After a StorageError the old segment is

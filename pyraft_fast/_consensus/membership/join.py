@@ -115,12 +115,9 @@ def listing_of(me: ProbeReply, answers: Mapping[str, ProbeReply | None]) -> tupl
 
 
 def decide(
-    me: ProbeReply,
-    answers: Mapping[str, ProbeReply | None],
-    given: Mapping[str, str],
-    expect: int = 0,
-    groups: Sequence[str] = (),
-) -> Join | Bootstrap | ProbeDelay:
+    me: ProbeReply, answers: Mapping[str, ProbeReply | None], given: Mapping[str, str],
+    expect: int = 0, groups: Sequence[str] = (),
+) -> Join | Bootstrap | ProbeDelay:  # fmt: skip
     """Decide what to do after a round of probes.
 
     `answers` maps each listed address to its answer or None, and may include this node. `given`
@@ -211,14 +208,10 @@ class Joiner:
     """Probes the listed nodes repeatedly until this node has a cluster."""
 
     def __init__(
-        self,
-        me: Identity,
-        settings: Settings,
-        rng: random.Random,
-        log: Callable[[int, str], None],
+        self, me: Identity, settings: Settings, rng: random.Random, log: Callable[[int, str], None],
         look_up: Callable[[str], Awaitable[list[Address]]] = look_up,
         auth: Authenticator | None = None,
-    ) -> None:
+    ) -> None:  # fmt: skip
         backup = settings.backup
         self._me = ProbeReply(
             me.nid, me.addr, me.incarnation, 0, bool(backup), False, (), "", backup,
@@ -364,12 +357,9 @@ class Joiner:
 
 
 async def ask_leader(
-    address: str,
-    op: str,
-    args: dict[str, object],
-    seconds: float,
+    address: str, op: str, args: dict[str, object], seconds: float,
     auth: Authenticator | None = None,
-) -> dict[str, object]:
+) -> dict[str, object]:  # fmt: skip
     """Like `ask_any`, but follow redirects to the leader."""
     for _ in range(REDIRECTS_MAX):
         value = await ask_any(address, op, args, seconds, auth)

@@ -105,14 +105,10 @@ class SnapshotSender:
     """
 
     def __init__(
-        self,
-        host: PeerHost,
-        send: SendFrame,
-        pool: ThreadPoolExecutor,
-        on_end: Callable[[str, bool], None],
-        on_damage: Callable[[str, BaseException], None],
+        self, host: PeerHost, send: SendFrame, pool: ThreadPoolExecutor,
+        on_end: Callable[[str, bool], None], on_damage: Callable[[str, BaseException], None],
         disk: Disk = OS_DISK,
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._disk = disk
         self._host = host
         self._send = send
@@ -275,15 +271,10 @@ class SnapshotReceiver:
     """
 
     def __init__(
-        self,
-        host: PeerHost,
-        send: SendFrame,
-        pool: ThreadPoolExecutor,
-        folder: str,
-        on_done: Callable[[str, SnapshotOffer, str], None],
-        commit: Callable[[], int],
+        self, host: PeerHost, send: SendFrame, pool: ThreadPoolExecutor, folder: str,
+        on_done: Callable[[str, SnapshotOffer, str], None], commit: Callable[[], int],
         disk: Disk = OS_DISK,
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._disk = disk
         self._host = host
         self._send = send

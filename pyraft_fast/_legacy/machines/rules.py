@@ -7,6 +7,5 @@ MACHINE_CATALOG: Final = 3  # machines have recorded versions, exact values and 
 COMPLETE_VALUES: Final = 4  # a machine's stored values depend on no default
 LEASES: Final = 4  # the clock of `Leases` stops during an outage
 COMPUTED_WRITES: Final = 5  # the leader runs a machine's write, and the log carries its changes
-EXACT_CALLS: Final = 5  # calls keep time zones, and Redis clients get pydantic's own output
 PYTHON_DICTS: Final = 5  # a machine's dict is assigned, combined and walked like Python's
 TIMERS: Final = 5  # a machine may have a field of type Timers

@@ -76,18 +76,11 @@ class Applier:
     """The state machine's driver. Loop thread only."""
 
     def __init__(
-        self,
-        host: Host,
-        rows: DispatchTable,
-        proposer: Proposer,
-        read_queue: ReadQueue,
-        dirty: list[Origin],
-        membership_changed: Callable[[], None],
-        track: Track | None = None,
-        foreign: dict[str, Meaning] | None = None,
-        has_others: Callable[[], bool] | None = None,
+        self, host: Host, rows: DispatchTable, proposer: Proposer, read_queue: ReadQueue,
+        dirty: list[Origin], membership_changed: Callable[[], None], track: Track | None = None,
+        foreign: dict[str, Meaning] | None = None, has_others: Callable[[], bool] | None = None,
         system: System = OS,
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._system = system
         self._host, self._store, self._data_lock = host, host.store, host.data_lock
         self._rows = rows
@@ -297,13 +290,9 @@ class Applier:
             self._run(self._row_of(known, offset, words), words, None)
 
     def _answer(
-        self,
-        commands: Sequence[tuple[int, Words]],
-        done: int,
-        ops: Ops,
-        answered: int,
+        self, commands: Sequence[tuple[int, Words]], done: int, ops: Ops, answered: int,
         known: dict[str, Any],
-    ) -> int:
+    ) -> int:  # fmt: skip
         """Execute local commands and the reads between them. Returns the new `answered`."""
         position, total = 0, len(commands)
         while answered < len(ops):

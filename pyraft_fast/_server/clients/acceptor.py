@@ -41,10 +41,7 @@ class ClientPort:
     """Starts accepting at once, and calls `protocol` for each connection. Loop thread only."""
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        listener: socket.socket,
-        protocol: Callable[[], Any],
+        self, loop: asyncio.AbstractEventLoop, listener: socket.socket, protocol: Callable[[], Any]
     ) -> None:
         self._loop = loop
         self._listener = listener

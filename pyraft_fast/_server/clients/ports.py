@@ -37,14 +37,10 @@ class Ports:
     """
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        front: Front,
-        settings: Settings,
-        listener: socket.socket,
-        others: Sequence[socket.socket],
+        self, loop: asyncio.AbstractEventLoop, front: Front, settings: Settings,
+        listener: socket.socket, others: Sequence[socket.socket],
         make_port: Callable[..., ClientPort],
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._loop = loop
         self._front = front
         self._settings = settings

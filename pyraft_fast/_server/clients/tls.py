@@ -16,13 +16,9 @@ class SecuredStream(Tunnel):
     _above: Dispatcher
 
     def __init__(
-        self,
-        make: Callable[[], Dispatcher],
-        context: ssl.SSLContext,
-        buffer: memoryview,
-        handshakes: PendingHandshakes,
-        failed: Callable[[Exception | None], None],
-    ) -> None:
+        self, make: Callable[[], Dispatcher], context: ssl.SSLContext, buffer: memoryview,
+        handshakes: PendingHandshakes, failed: Callable[[Exception | None], None],
+    ) -> None:  # fmt: skip
         super().__init__(
             None, context, buffer, is_server=True, handshakes=handshakes, failed=failed
         )

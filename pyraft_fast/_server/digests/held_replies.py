@@ -49,12 +49,9 @@ class HeldReplies:
     """
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        applied: Callable[[], int],
-        agreed: Callable[[], int],
-        arm: Callable[[], None],
-    ) -> None:
+        self, loop: asyncio.AbstractEventLoop, applied: Callable[[], int],
+        agreed: Callable[[], int], arm: Callable[[], None],
+    ) -> None:  # fmt: skip
         self._loop = loop
         self._applied = applied
         self._agreed = agreed

@@ -39,14 +39,9 @@ class BoundCommand(Signature):
     """
 
     def __init__(
-        self,
-        name: str,
-        function: Callable[..., Any],
-        least: int,
-        most: int,
-        failures: dict[str, int],
-        stats: CommandStats | None = None,
-    ) -> None:
+        self, name: str, function: Callable[..., Any], least: int, most: int,
+        failures: dict[str, int], stats: CommandStats | None = None,
+    ) -> None:  # fmt: skip
         Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures

@@ -45,13 +45,9 @@ class Evictor:
         self.finds_none = False  # the policy has no candidates
 
     def remove(
-        self,
-        policy: Policy,
-        share: float,
-        samples: int,
-        uses: Uses | None,
+        self, policy: Policy, share: float, samples: int, uses: Uses | None,
         then: Callable[[], None],
-    ) -> bool:
+    ) -> bool:  # fmt: skip
         """Evict about this share of the candidate keys, up to KEYS_MAX.
 
         Returns whether the caller should continue right away.

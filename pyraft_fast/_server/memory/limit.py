@@ -42,14 +42,9 @@ class Memory:
     """Measures memory periodically, and refuses writes or evicts keys. Loop thread only."""
 
     def __init__(
-        self,
-        host: Host,
-        loop: asyncio.AbstractEventLoop,
-        settings: Settings,
-        evictor: Evictor,
-        versions: Versions,
-        system: System,
-    ) -> None:
+        self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, evictor: Evictor,
+        versions: Versions, system: System,
+    ) -> None:  # fmt: skip
         self._system = system
         self._host = host
         self._loop = loop

@@ -83,12 +83,7 @@ class Engine:
 
     uses_folder = True  # a stand-in that does not must neither lock it nor join its owner
 
-    def __init__(
-        self,
-        host: Host,
-        settings: Settings,
-        spawn: SpawnMaker = child.spawner,
-    ) -> None:
+    def __init__(self, host: Host, settings: Settings, spawn: SpawnMaker = child.spawner) -> None:
         self._host = host
         self.configure(settings)
         self.remote: Callable[[], RemoteEngine | None] | None = None  # set while calls go elsewhere

@@ -52,14 +52,9 @@ class NodeService:
     _others: Sequence[socket.socket]
 
     def __init__(
-        self,
-        host: Host,
-        settings: Settings,
-        callbacks: Callbacks,
-        loop: asyncio.AbstractEventLoop,
-        spawn: Spawn,
-        system: ServingSystem = OS,
-    ) -> None:
+        self, host: Host, settings: Settings, callbacks: Callbacks, loop: asyncio.AbstractEventLoop,
+        spawn: Spawn, system: ServingSystem = OS,
+    ) -> None:  # fmt: skip
         self.host, self.settings, self.loop, self.system = host, settings, loop, system
         commands = connection_commands.COMMANDS
         shard = self.shard = Shard(

@@ -71,13 +71,9 @@ class ReadQueue:
     """
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        dirty: list[Origin],
-        default: str,
-        arm: Callable[[], None],
-        system: System = OS,
-    ) -> None:
+        self, loop: asyncio.AbstractEventLoop, dirty: list[Origin], default: str,
+        arm: Callable[[], None], system: System = OS,
+    ) -> None:  # fmt: skip
         self._loop, self._time = loop, loop.time
         self.sink: ReadSink  # it needs the applier, which is built from this queue
         self._dirty = dirty

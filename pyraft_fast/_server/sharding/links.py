@@ -58,14 +58,9 @@ class Links:
         self._failed: dict[int, dict[str, float]] = {}  # by group: when each address last failed
 
     async def call(
-        self,
-        group: int,
-        verb: str,
-        *arguments: object,
-        kind: Any = Any,
-        seconds: float = CALL_SECONDS,
-        only: str = "",
-    ) -> Any:
+        self, group: int, verb: str, *arguments: object, kind: Any = Any,
+        seconds: float = CALL_SECONDS, only: str = "",
+    ) -> Any:  # fmt: skip
         """Try a group's members in turn, or `only` one, and return a result of type `kind`.
 
         Raises Uncertain if the call may have run, and another RaftException if it has not.

@@ -137,13 +137,9 @@ class Versions:
     """
 
     def __init__(
-        self,
-        host: Host,
-        loop: asyncio.AbstractEventLoop,
-        owner: VersionOwner,
-        folder: str,
+        self, host: Host, loop: asyncio.AbstractEventLoop, owner: VersionOwner, folder: str,
         disk: Disk = OS_DISK,
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._disk = disk
         self.host = host
         self._recorded: Mapping[str, Meaning] = {}  # in place of an agreement, before the first

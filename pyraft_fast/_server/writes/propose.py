@@ -66,12 +66,9 @@ class Proposer:
     """Open, unsent and sent batches of this node. Loop thread only, except for `send_direct`."""
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        dirty: list[Origin],
-        resume: Callable[[], None],
+        self, loop: asyncio.AbstractEventLoop, dirty: list[Origin], resume: Callable[[], None],
         arm: Callable[[], None],
-    ) -> None:
+    ) -> None:  # fmt: skip
         self._loop, self._time = loop, loop.time
         self._sink: Any = None  # ProposalSink; None without consensus
         self.dirty = dirty

@@ -79,14 +79,9 @@ class Command(Generic[M, P, R]):
     """A method that is a command of its machine."""
 
     def __init__(
-        self,
-        method: Callable[Concatenate[M, P], R],
-        is_write: bool,
-        waits: bool,
-        grows: bool = False,
-        since: int | None = None,
-        is_internal: bool = False,
-    ) -> None:
+        self, method: Callable[Concatenate[M, P], R], is_write: bool, waits: bool,
+        grows: bool = False, since: int | None = None, is_internal: bool = False,
+    ) -> None:  # fmt: skip
         self.method = method
         self.is_write = is_write
         self.waits = waits
@@ -199,13 +194,9 @@ class Machine:
     _others: Callable[[type[Machine]], Machine]
 
     def __init_subclass__(
-        cls,
-        name: str | None = None,
-        version: int = 0,
-        earlier: Sequence[type[Machine]] = (),
-        drops: Sequence[str] = (),
-        **kwargs: Any,
-    ) -> None:
+        cls, name: str | None = None, version: int = 0, earlier: Sequence[type[Machine]] = (),
+        drops: Sequence[str] = (), **kwargs: Any,
+    ) -> None:  # fmt: skip
         super().__init_subclass__(**kwargs)
         check_names(cls, cls.__dict__)
         cls.machine_name = cls.__name__.lower() if name is None else name

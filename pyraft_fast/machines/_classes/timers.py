@@ -76,13 +76,9 @@ class TimerTable(StoredDict):
     """The implementation of `Timers`. `methods` are the machine's, by their names in its class."""
 
     def __init__(
-        self,
-        title: str,
-        transaction: MachineTransaction,
-        names: ValueType,
-        form: ValueType,
+        self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType,
         methods: Mapping[str, Any],
-    ) -> None:
+    ) -> None:  # fmt: skip
         super().__init__(title, transaction, names, form)
         self._writes = {name: method for name, method in methods.items() if method.is_write}
         self._by_due: Index[Timer] = Index(title, "due").over(self)

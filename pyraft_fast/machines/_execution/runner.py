@@ -60,19 +60,11 @@ class CommandRun:
     """
 
     def __init__(
-        self,
-        transaction: MachineTransaction,
-        machine: Machine,
-        name: str,
-        function: Callable[..., Any],
-        kinds: Sequence[Any],
-        readers: Sequence[Callable[..., Any]],
-        more: Callable[..., Any] | None,
-        answer: Callable[[Any], Any],
-        wait: Callable[[Any, NothingYet], Any],
-        may_wait: bool,
-        admit: Callable[[str], bool],
-    ) -> None:
+        self, transaction: MachineTransaction, machine: Machine, name: str,
+        function: Callable[..., Any], kinds: Sequence[Any], readers: Sequence[Callable[..., Any]],
+        more: Callable[..., Any] | None, answer: Callable[[Any], Any],
+        wait: Callable[[Any, NothingYet], Any], may_wait: bool, admit: Callable[[str], bool],
+    ) -> None:  # fmt: skip
         self.transaction = transaction
         self.machine = machine
         self.name = name

@@ -270,7 +270,8 @@ class LateConsensus(FakeConsensus):
         clock = {"clock_shift_ms": 0, "clock_is_sure": True}
         clock.update(clock_ms=self.log.time_ms, steady_ms=steady_ms())
         value: Any = {"members": [], **clock} if name == "status" else True
-        answer = (None, "ERR", "no") if self.log.happens(0.3) else (value, "", "")
+        is_refused = name != "status" and self.log.happens(0.3)
+        answer = (None, "ERR", "no") if is_refused else (value, "", "")
         self.outbox.append(lambda: self.events.done(request_id, *answer))
 
     def publish(self) -> bool:
