@@ -76,17 +76,12 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
     "scenarios": ["tests/sim/scenarios"],
     "serving": [
         "tests/unit/server/shard/test_turn.py",
-        *(
-            f"tests/unit/server/test_{name}.py"
-            for name in (
-                "noop_writes",
-                "order",
-                "propose",
-                "read_levels",
-                "serving",
-                "transactions",
-            )
-        ),
+        "tests/unit/server/shard/test_serving.py",
+        "tests/unit/server/writes/test_noop_writes.py",
+        "tests/unit/server/writes/test_propose.py",
+        "tests/unit/server/dispatch/test_order.py",
+        "tests/unit/server/reads/test_read_levels.py",
+        "tests/unit/server/clients/test_transactions.py",
     ],
 }
 # The long run starts pytest once per part. For a sample, that would take too long.

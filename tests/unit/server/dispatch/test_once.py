@@ -10,11 +10,19 @@ from typing import Any
 import pytest
 
 from pyraft_fast._commands.data import once
-from pyraft_fast._commands.state.agreement import Agreement, Meaning
+from pyraft_fast._commands.state.agreement import Meaning
 from pyraft_fast._native import _entry
 from pyraft_fast._server.upgrades.apply_stall import check_known
 from pyraft_fast._server.upgrades.programs import CannotApply
-from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
+from tests.unit.server.fake import (
+    Client,
+    FakeLog,
+    FakeNode,
+    eventually,
+    first_level_log,
+    running,
+    service,
+)
 
 SOON_MS = 30_000
 OPEN: list[Client] = []  # the current test's connections
@@ -122,13 +130,13 @@ def test_the_log_runs_nothing_but_writes_either(node: FakeNode, command: str) ->
     assert not node.failures
 
 
-def test_nothing_happens_before_the_log_knows_all_nodes(node: FakeNode) -> None:
+def test_nothing_happens_before_the_log_knows_all_nodes(tmp_path: Path) -> None:
     """The entry that raises the level may have come too late."""
-    node.in_loop(lambda: node.store.agree(Agreement()))
-    words = ["raft.once", "s", "1", str(node.log.time_ms + 1), "set", "k", "v"]
-    node.in_loop(lambda: (node.log.append_commands(words), node.consensus().pump()))
-    eventually(lambda: service(node).shard.applier.index == len(node.log.records))
-    assert node.data == {}
+    log = first_level_log()
+    log.append_commands(["raft.once", "s", "1", str(log.time_ms + 1), "set", "k", "v"])
+    with running(tmp_path, log) as node:
+        eventually(lambda: service(node).shard.applier.index == len(log.records))
+        assert node.data == {}
 
 
 def test_raft_once_is_refused_in_a_transaction(node: FakeNode) -> None:

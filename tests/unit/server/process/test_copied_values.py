@@ -15,7 +15,7 @@ from pyraft_fast._commands.types import Pairs, RedisList, RedisSet, SortedSet, T
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.protocol.replies import Map, Status
-from tests.unit.server.fake import FakeNode, running
+from tests.unit.server.fake import FakeNode, eventually, first_level_log, running
 
 
 def put(node: Any, words: Any) -> Any:
@@ -94,18 +94,22 @@ def test_words_are_taken_as_they_are_at_the_call(tmp_path: Path) -> None:
         assert node.data == {"names": ["ann"]}
 
 
-@pytest.mark.parametrize(("level", "stored"), [(2, ["a"]), (1, ["a", "b"])])
-def test_replies_inside_a_handler_are_copies_except_among_older_nodes(
+@pytest.mark.parametrize(("level", "stored"), [(5, ["a"]), (1, ["a", "b"])])
+def test_replies_inside_a_handler_are_copies_except_at_level_1(
     tmp_path: Path, level: int, stored: list[str]
 ) -> None:
     def do(node: Any, words: Any) -> None:
         node.request_async("look", "tags").get().append("b")
 
-    with running(tmp_path) as node:
+    with running(tmp_path, first_level_log() if level == 1 else None) as node:
         node.worker.handler.update(HANDLERS, do=[do, "we", 0, 0])
-        ask(node, "put", "tags", ["a"])
-        node.store.agree(node.store.agreement._replace(level=level))
-        ask(node, "do")
+        if level == 1:
+            node.in_loop(lambda: node.log.append_commands(["put", "tags", ["a"]], ["do"]))
+            node.in_loop(node.consensus().pump)
+            eventually(lambda: node.engine.applied_index == len(node.log.records))
+        else:
+            ask(node, "put", "tags", ["a"])
+            ask(node, "do")
         assert node.data["tags"] == stored
 
 

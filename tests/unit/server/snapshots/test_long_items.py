@@ -14,7 +14,7 @@ from pyraft_fast._native._keyspace import digest
 from pyraft_fast._server.apply import applier as apply
 from pyraft_fast._storage import parts, snapshot
 from pyraft_fast.errors import StorageError
-from tests.unit.server.fake import FakeNode, running, service
+from tests.unit.server.fake import FakeNode, first_level_log, running, service
 
 META = snapshot.Meta(7, 40, 3, 1_700_000_000_123, b"", {}, 1)
 LONG = 3000  # elements
@@ -70,7 +70,7 @@ def test_a_long_value_takes_many_steps_and_comes_back(
     store.set_deadline("long", 1_800_000_000_000)
     path = str(tmp_path / "x.dat")
     snapshot.write_snapshot(path, META._replace(keys=3), store.dump_items())
-    with running(tmp_path / "n") as node:
+    with running(tmp_path / "n", first_level_log()) as node:
         monkeypatch.setattr(apply.Applier, "_take_over", lambda self, meta: None)
         counts = steps_of(node, path)
         assert len(counts) >= LONG // STEP
