@@ -37,9 +37,10 @@ from pyraft_fast.client._rules import TIMEOUT_SECONDS
 from pyraft_fast.errors import ConfigError, RaftException, StartError, TryAgain, WrongPass, own
 from pyraft_fast.future import Future
 from pyraft_fast.log import read_later
-from pyraft_fast.machines._calls import (
+from pyraft_fast.machines._calls import (  # noqa: F401  # Calls and OrderedSender were released
+    Calls,
     MachineCalls,
-    OrderedSender,  # was released
+    OrderedSender,
     Waiting,
 )
 from pyraft_fast.machines._changes import Changes, Condition, until

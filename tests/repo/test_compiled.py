@@ -44,7 +44,11 @@ REPLACED: Final = {  # tests that lower limits or replace parts, by the start of
     ],
     "tests/sim/scenarios/test_computed.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_distance.py": ["test_a_scenario_catches_"],
-    "tests/sim/scenarios/test_fatal_errors.py": ["test_an_entry_", "test_consensus_is_not_"],
+    "tests/sim/scenarios/test_fatal_errors.py": [
+        "test_a_client_is_disconnected_",
+        "test_an_entry_",
+        "test_consensus_is_not_",
+    ],
     "tests/sim/scenarios/test_mixed_settings.py": ["test_a_lease_rests_only_on_what_was_promised"],
     "tests/sim/scenarios/test_loans.py": ["test_a_scenario_catches_"],
     "tests/sim/scenarios/test_removal.py": ["test_the_simulator_catches_"],
