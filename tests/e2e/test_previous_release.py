@@ -91,7 +91,6 @@ def test_an_older_release_is_not_joined_but_its_files_open(tmp_path: Path, level
         first.env = {}
         first.start()
         eventually(lambda: "stop them all and start them with this release" in first.text())
-        made.leader()
         assert eventually(lambda: ask(second, *write), what=made.tails) == 2
         assert first.stop() == 0
         first.env = old
@@ -101,5 +100,57 @@ def test_an_older_release_is_not_joined_but_its_files_open(tmp_path: Path, level
         restart_all(made, {})
         assert eventually(lambda: ask(first, *write), what=made.tails) == 4
         assert first.info()["raft_level"] == str(LEVEL_MIN)
+    finally:
+        made.cleanup()
+
+
+SEATS = """
+import os
+from pyraft_fast import Machine, converts, raft, write
+
+class First(Machine, name="seats"):
+    prices: dict[int, float]
+
+    @write
+    def fill(self, start: int) -> None:
+        self.prices.update(dict.fromkeys(range(start, start + 2000), 1.5))
+
+class Second(Machine, name="seats", version=2, earlier=[First]):
+    prices: dict[int, int]
+
+    @converts("prices")
+    @staticmethod
+    def to_cents(old: float) -> int:
+        return round(old * 100)
+
+    @write
+    def add(self, seat: int) -> int:
+        self.prices[seat] = 1
+        return sum(self.prices.values())
+
+kind = Second if os.environ.get("SECOND") else First
+raise SystemExit(raft.make_default_node(machines=[kind]).run())
+"""
+
+
+@pytest.mark.timeout(600)
+def test_a_conversion_that_an_older_release_began_is_finished_first(tmp_path: Path) -> None:
+    (tmp_path / "seats.py").write_text(SEATS)
+    made, count = Cluster(tmp_path, 1, [str(tmp_path / "seats.py")]), 200_000
+    (node,), old = made.nodes, released(PREVIOUS[LEVEL_MIN - 1])
+    try:
+        restart_all(made, old)
+        for start in range(0, count, 2000):
+            ask(node, "seats.fill", start)
+        assert node.stop() == 0
+        node.env = {**old, "SECOND": "1"}
+        node.start()
+        eventually(lambda: "converting" in str(ask(node, "RAFT.VERSIONS")), what=node.text)
+        node.kill()
+        node.env = {"SECOND": "1"}
+        node.start()
+        eventually(lambda: "converting" in str(ask(node, "RAFT.VERSIONS")), what=node.text)
+        assert eventually(lambda: ask(node, "seats.add", -1), what=node.text) == 150 * count + 1
+        assert node.info()["raft_level"] == str(LEVEL_MIN)
     finally:
         made.cleanup()
