@@ -64,7 +64,7 @@ MACHINES: Final[list[Bug]] = [
     bug(
         "leader-drops-argument",
         "a leader with older types computes a newer caller's write",
-        (f"{_STAGE}_start", "elif not is_own and batch.code", "elif False and batch.code"),
+        (f"{_STAGE}_start", "if not is_own and batch.code", "if False and batch.code"),
     ),
     bug(
         "unknown-field-dropped",

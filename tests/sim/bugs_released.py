@@ -21,7 +21,7 @@ RELEASED: Final[list[Bug]] = [
             "self._dispatch = id; asyncio.get_running_loop().call_later(0.1, self._exit, 1)",
         ),
         ("_consensus.driver:Driver._send_synced", "message.index > stable", "False"),
-        seeds=21,
+        seeds=59,
     ),
     bug(
         "swallowed-os-error",
@@ -52,7 +52,7 @@ RELEASED: Final[list[Bug]] = [
         "wait-drops-answer",
         "a worker's time runs out while its write takes a job",
         ("_server.clients.waiters:Waits.dismiss", "waiter.is_trying and waiter.row.write", "False"),
-        seeds=1,
+        seeds=6,
     ),
     bug(
         "restore-after-a-failover",
@@ -120,7 +120,7 @@ RELEASED: Final[list[Bug]] = [
         "crash-travels",
         "a write that has crashed its node runs unguarded on the next",
         (f"{SUPERVISOR}._id_of", "name, crc32(packb(words[1:]))", "'', 0"),
-        seeds=15,
+        seeds=23,
     ),
     bug(
         "timer-crashes-for-ever",

@@ -89,7 +89,7 @@ TRANSACTIONS: Final[list[Bug]] = [
         "exec-behind-a-change",
         "a change in place does not break a watch",
         ("_commands.state.watches:Watches.is_whole", "self._compare(key)", "pass"),
-        seeds=40,
+        # Built-in writes end a watch themselves. `test_watches.py` covers a program's handlers.
         kinds=("transactions",),
     ),
 ]

@@ -307,6 +307,8 @@ class Stage:
 
     def _has_room(self) -> bool:
         flight = self._flight
+        if self._host.store.level < LEVEL_MIN:  # the sender may have seen it rise already
+            return False
         if flight and (
             flight[-1].is_barrier or sum([sent.size for sent in flight]) > IN_FLIGHT_ITEMS_MAX
         ):
@@ -331,9 +333,7 @@ class Stage:
             return False
         staged.is_barrier |= staged.changes_meaning or staged.has_watched_call
         is_own = batch.incarnation == self._applier.incarnation
-        if self._host.store.level < LEVEL_MIN:  # from a node of the release before
-            self._seal(staged, None, 0)
-        elif not is_own and batch.code != (staged.code or 1):
+        if not is_own and batch.code != (staged.code or 1):
             self._return(staged)
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             ids = [sent.header.id for sent in self._flight if sent.header is not None]

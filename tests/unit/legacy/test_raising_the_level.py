@@ -8,7 +8,8 @@ import pytest
 
 from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast._consensus.transport.identity import Hello, Identity, judge_hello, read_hello
-from pyraft_fast._ipc.pipe import RoleStatus
+from pyraft_fast._ipc.pipe import RoleStatus, Uncomputed
+from pyraft_fast._native._entry import Batch
 from pyraft_fast._server.upgrades.agreement import Program, encode
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 from tests.unit.server.fake_peers import of_three
@@ -41,6 +42,21 @@ def test_writes_wait_until_every_member_has_reported(
         announce(node, "3", LEVEL)
         eventually(lambda: client.ask("SET key new") == "OK")
         assert node.store.level == LEVEL_MIN, "the way back stays open"
+
+
+def test_the_stage_waits_for_a_level_that_the_sender_has_seen_first(tmp_path: Path) -> None:
+    log, batch = old_log(), Batch()
+    batch.add(["set", "key", "new"], 0)
+    log.fault = lambda start, number: "drop"
+    with running(tmp_path, log) as node:
+        eventually(lambda: service(node).availability.is_current)
+        stage = service(node).shard.stage
+        node.in_loop(lambda: stage.add(Uncomputed(78, log.starts, 1, 1, 1, batch.take())))
+        node.in_loop(stage.run)
+        assert not log.proposals
+        for nid in "23":
+            announce(node, nid, LEVEL)
+        eventually(lambda: log.proposals)
 
 
 def test_a_follower_raises_the_level_for_a_leader_of_the_release_before(tmp_path: Path) -> None:
