@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TextIO
 
@@ -31,6 +32,7 @@ from pyraft_fast._tools.replay.history import History
 
 WORDS_SHOWN: Final = 32
 CHARACTERS_SHOWN: Final = 128  # of one word
+RECENT_RESULTS_MAX: Final = 1024  # more than a stage has in flight
 ZOOKEEPER_HASH: Final = re.compile(r"(?<=:)[A-Za-z0-9+/]{27}=")  # in an identity or an ACL
 DESCRIPTION: Final = """\
 List the writes in a node's folder or an archive, with the index and time of their log
@@ -70,6 +72,7 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
     earlier = [place.index for place, wall_ms in timeline.starts(past) if wall_ms < since_ms]
     sessions, is_known = Sessions(), past.first == 1
     void: set[bytes] = set()  # the ids of results without effect, on which later ones may build
+    recent: deque[ResultHeader] = deque(maxlen=RECENT_RESULTS_MAX)  # that took effect
     for entry in timeline.walk(past, max(earlier, default=0)):
         head = entry.head
         if entry.gap:
@@ -85,14 +88,19 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
             continue
         found = timeline.system_commands(entry.record, COMPUTED)
         results = [ResultHeader._make(words[1:]) for words in found]
-        if any(_is_void(one, head, void) for one in results):
-            void.update(one.id for one in results)
+        if any(_is_void(header, head, void) for header in results):
+            void.update(header.id for header in results)
             continue
         verdict = sessions.judge(head.incarnation, head.start, head.batch)
-        if is_known and verdict in (GAP, STALE):
-            void.update(one.id for one in results)
+        # Of two results that were computed from one state, only the first can take effect.
+        is_second = verdict != FRESH and any(
+            old.base == new.base and old.id != new.id for new in results for old in recent
+        )
+        if is_known and (is_second or verdict in (GAP, STALE)):
+            void.update(header.id for header in results)
             continue
-        void.difference_update(one.id for one in results)
+        recent.extend(header._replace(results=b"") for header in results)
+        void.difference_update(header.id for header in results)
         if (verdict == FRESH or not is_known) and entry.wall_ms >= since_ms:
             yield entry
 
