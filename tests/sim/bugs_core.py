@@ -665,7 +665,7 @@ LONG_MESSAGES: Final[list[Bug]] = [
         "coming-bytes-unheard",
         "a follower calls for an election in the middle of its leader's message",
         (f"{_REPLICATION}on_partial_message", "raft.election_elapsed = 0", "pass"),
-        seeds=40,
+        seeds=199,
     ),
     bug(
         "bytes-renew-lease",

@@ -36,7 +36,7 @@ RELEASED: Final[list[Bug]] = [
             'raise failed("read", snapshot.path, error) from error',
             "raise",
         ),
-        seeds=21,
+        seeds=140,
     ),
     bug(
         "consensus-death-unseen",
