@@ -23,7 +23,7 @@ import random
 import time
 
 from pyraft_fast import raft
-from pyraft_fast._server.divergence import guard
+from pyraft_fast._server.digests import guard
 
 guard.HALT_SECONDS = 1.5  # naming the handler takes an answer from another node, which may stall
 

@@ -182,12 +182,8 @@ def test_an_error_of_a_request_is_false(make: Maker) -> None:
     led(node)
     assert node.request("setnx", "lock", "me") == 1
     assert not node.request("lpush", "lock", "x")
-    asked: list[object] = []
     node.worker.handler["look"] = [lambda n, w: bool(n.request("llen", "lock")), "we", 0, 0]
-    for level in (2, 1):
-        node.store.agree(node.store.agreement._replace(level=level))
-        asked.append(node.request("look"))
-    assert asked == [False, True], "handlers act as in release 0.1 until the level rises"
+    assert node.request("look") is False, "also inside a handler"
     assert not node.add_node("2", "nonsense")
 
 
