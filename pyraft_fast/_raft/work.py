@@ -100,7 +100,7 @@ class ConfigFields:
 
 
 class PeerSettings:
-    """What another node has said about its settings.
+    """The settings that another node has reported.
 
     `lease_ms` is the longest lease that may rest on its answers to heartbeats. `commits_alone`
     means that it can commit entries before the leader does; see `replication._delegate`.

@@ -1,1 +1,1 @@
-"""What the built-in commands did at levels 1 to 4, for replaying old logs."""
+"""The built-in commands of levels 1 to 4, for replaying old logs."""

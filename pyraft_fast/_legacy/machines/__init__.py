@@ -1,1 +1,1 @@
-"""What machines need to replay a log below level 5, where every node runs every write."""
+"""Replays machines from a log below level 5, where every node runs every write."""

@@ -1,1 +1,1 @@
-"""What the serving side needs to replay logs of old levels."""
+"""The serving side's part in replaying logs of old levels."""

@@ -1,4 +1,4 @@
-"""What the program's commands mean in a log below level 3."""
+"""The meaning of the program's commands in a log below level 3."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from pyraft_fast._commands.state.agreement import Agreement, Meaning, read_value
 from pyraft_fast._commands.upgrades import MachineVersions
+from pyraft_fast._legacy import rules
 from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.small_files import read_small
@@ -14,12 +15,12 @@ from pyraft_fast._storage.small_files import read_small
 
 def has_agreements(agreement: Agreement) -> bool:
     """At level 1, the log records no versions. Each node runs the handlers in its own table."""
-    return agreement.level >= 2
+    return agreement.level >= rules.AGREEMENTS
 
 
 def is_early_pin(agreement: Agreement, name: str, key: str) -> bool:
     """Whether a name such as `orders.add@2` is in the log before all nodes understood it."""
-    return agreement.level < 3 and key != name and ":" not in key
+    return not has_catalog(agreement) and key != name and ":" not in key
 
 
 def recorded_handlers(
@@ -40,4 +41,4 @@ def recorded_handlers(
 
 def has_catalog(agreement: Agreement) -> bool:
     """Below level 3, a class may run on a state that it does not fit. Its first write migrates."""
-    return agreement.level >= 3
+    return agreement.level >= rules.MACHINE_CATALOG

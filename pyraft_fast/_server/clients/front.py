@@ -48,7 +48,7 @@ class Stats:
 
 
 class Front:
-    """What all clients share. Loop thread only.
+    """The parts that all clients share. Loop thread only.
 
     `flush_soon` settles the dirty origins at the end of the turn.
     """

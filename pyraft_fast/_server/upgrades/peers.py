@@ -1,4 +1,4 @@
-"""What the other members have announced about their programs, clocks and memory."""
+"""The programs, clocks and memory use that the other members have announced."""
 
 from __future__ import annotations
 

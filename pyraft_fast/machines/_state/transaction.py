@@ -203,7 +203,7 @@ class StoreView:
         self.is_used = False  # by the command that runs
         self.held: dict[str, Any] = {}  # values that it may change in place
         self.set_names: set[str] = set()  # those of them that it has set
-        # What is to be stored when it is done. None removes an item.
+        # The items to store when it is done. None removes an item.
         self.changes: dict[str, Any] = {}
         self.deadlines: dict[str, int | None] = {}  # in ms of the log's clock
         self.removed: set[str] = set()  # if they are set again, they move to the end
