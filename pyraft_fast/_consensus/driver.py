@@ -26,10 +26,11 @@ from pyraft_fast._consensus.log.writer import AfterJob, CallJob, LogWriter, writ
 from pyraft_fast._consensus.log_export import LogExport
 from pyraft_fast._consensus.membership.readiness import PeerReadiness
 from pyraft_fast._consensus.membership.rollback_detector import RollbackDetector
+from pyraft_fast._consensus.parent import ParentPipe
 from pyraft_fast._consensus.publisher import Publisher, SnapshotPlace
 from pyraft_fast._consensus.resend import Resender
 from pyraft_fast._consensus.scheduler import Scheduler
-from pyraft_fast._consensus.serving_side import BatchIntake, ServingSide
+from pyraft_fast._consensus.serving_side import BatchIntake
 from pyraft_fast._consensus.snapshot_fetch import SnapshotFetcher
 from pyraft_fast._consensus.ticker import TICK_MS, TickCounter
 from pyraft_fast._consensus.transport.digests import read_note, send_note
@@ -101,7 +102,7 @@ class DriverParts(NamedTuple):
 class Driver:
     """A running member: connects the core with the log writer, the links and the ring."""
 
-    def __init__(self, host: PeerHost, serving: ServingSide, parts: DriverParts) -> None:
+    def __init__(self, host: PeerHost, serving: ParentPipe, parts: DriverParts) -> None:
         self._host = host
         self._me = host.identity
         self._serving = serving
@@ -674,7 +675,13 @@ class Driver:
             self.snapshot_fetcher.arrived()
         self._prune()
 
-    # For `Control`
+    # Changes of the membership
+
+    def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int:
+        """Call `Raft.propose_change` and schedule a turn."""
+        index = self.raft.propose_change(op, nid, addr, incarnation, self.clock.now())
+        self.wake()
+        return index
 
     def changed(self) -> asyncio.Future[None]:
         """A future that completes after the next turn."""

@@ -13,7 +13,7 @@ import logging
 import random
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.call_watch import CallWatch
@@ -23,14 +23,14 @@ from pyraft_fast._consensus.event_loop import poller_of
 from pyraft_fast._consensus.log import recovery
 from pyraft_fast._consensus.log.file_watch import FileWatch
 from pyraft_fast._consensus.log.writer import ALWAYS, CallJob, LogWriter
-from pyraft_fast._consensus.membership.announcer import announce
+from pyraft_fast._consensus.membership.announcer import Announcer
 from pyraft_fast._consensus.membership.control import Control
 from pyraft_fast._consensus.membership.join import Bootstrap, Joiner, ProbeReply
 from pyraft_fast._consensus.membership.replacer import replace_silent
 from pyraft_fast._consensus.membership.rollback_detector import number_of_start
+from pyraft_fast._consensus.parent import ParentPipe, proposal_of
 from pyraft_fast._consensus.promise_file import PromiseFile
 from pyraft_fast._consensus.publisher import LAZY_SECONDS, Publisher, SnapshotPlace
-from pyraft_fast._consensus.serving_side import ServingSide
 from pyraft_fast._consensus.status import status_of
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._consensus.tasks import spawn
@@ -49,18 +49,16 @@ from pyraft_fast._consensus.transport.identity import (
     judge_hello,
 )
 from pyraft_fast._consensus.transport.peers import PeerLinks
-from pyraft_fast._consensus.transport.proposals import Proposal
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.server import PeerServer
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile
+from pyraft_fast._ipc import pipe
 from pyraft_fast._limits import ELECTION_TIMEOUT_MS_MAX
 from pyraft_fast._native._mailbox import Mailbox
 from pyraft_fast._native._ring import Ring
 from pyraft_fast._native._wire import Frame
 from pyraft_fast._raft.log import EntryLog
-from pyraft_fast._raft.membership import Membership
 from pyraft_fast._raft.raft import Raft
-from pyraft_fast._raft.transfer import is_unready
 from pyraft_fast._raft.work import RaftConfig, Role
 from pyraft_fast._serialization import convert
 from pyraft_fast._storage import names
@@ -78,35 +76,11 @@ DISK_STOP_SECONDS_MAX: Final = 0.25
 LAST_CHECK_SECONDS_MAX: Final = 1.0  # for writing back log files that were removed just now
 
 
-class Parent(ServingSide, Protocol):
-    """What the node tells the serving process."""
-
-    def ready(self, info: dict[str, object]) -> None:
-        """Report the node's identity and snapshot. The serving process replies with APPLIED."""
-        ...
-
-    def done(self, request_id: int, value: object, code: str, text: str) -> None:
-        """Answer a request. `code` is "" on success."""
-        ...
-
-    def log(self, level: int, text: str) -> None:
-        """Log a message."""
-        ...
-
-    def digests(self, nid: str, note: bytes) -> None:
-        """Deliver a note from the divergence guard of member `nid`."""
-        ...
-
-    def fatal(self, error: BaseException) -> None:
-        """Report a fatal error and exit."""
-        ...
-
-
 class ConsensusNode:
     """The consensus side of one node. It is the host of its links (`PeerHost`)."""
 
     def __init__(
-        self, settings: Settings, parent: Parent, ring: Ring, mailbox: Mailbox,
+        self, settings: Settings, parent: ParentPipe, ring: Ring, mailbox: Mailbox,
         wake_serving: Callable[[], None], system: ConsensusSystem, wakeup: int,
         lock: HeldLock | None = None,
     ) -> None:  # fmt: skip
@@ -118,7 +92,7 @@ class ConsensusNode:
         self._system = system
         self._rng = system.new_rng()
         self._mailbox = mailbox
-        self._identity = Identity(0, settings.nid, settings.addr, 0)
+        self.identity = Identity(0, settings.nid, settings.addr, 0)
         self._wakeup = wakeup  # signalled when the mailbox has a batch or the ring has room
         self._poller = poller_of(system)
         # With commit_at_once, answers wait for followers to apply entries, so never delay them.
@@ -127,14 +101,13 @@ class ConsensusNode:
         self._lazy_timer = self._poller.timer(self._publisher.wake_late)
         self._applied: int | None = None
         self._driver: Driver | None = None
+        self._control: Control | None = None  # set along with the driver
         self._joiner: Joiner | None = None
-        self._disk: LogWriter | None = None
         self._recovered: recovery.RecoveredState | None = None
         self._pool = system.make_pool(1, thread_name_prefix="snapshots")
         self.auth = make_authenticator(
-            settings, lambda: Principal(self._identity.cluster, self._identity.nid), self.log
+            settings, lambda: Principal(self.identity.cluster, self.identity.nid), self.log
         )
-        self._control = Control(self)
         self.server = PeerServer(self)
         self.links = PeerLinks(self, self._rng)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -149,7 +122,7 @@ class ConsensusNode:
     # Start
 
     def begin(self) -> None:
-        """Start working; errors end in `Parent.fatal`."""
+        """Start working; errors end in `ParentPipe.fatal`."""
         self._spawn(self._start())
 
     async def _start(self) -> None:
@@ -168,23 +141,20 @@ class ConsensusNode:
             None, PromiseFile, settings.folder, settings.nid, recovered.identity.cluster,
             settings.election_ms[0], disk,
         )  # fmt: skip
-        self._run(recovered, promises)
-        if self._driver is not None:
-            self._spawn(promises.lower())
-            self._watch = FileWatch(
-                self._driver, recovered.wal, settings.folder, settings.nid, self._lock
-            )
-            self._spawn(self._watch.run())
-            if settings.replace_after_seconds:
-                seconds = settings.replace_after_seconds
-                self._spawn(replace_silent(self._driver.raft, self, seconds))
-            await announce(self._driver, self._control, self)
+        driver = self._run(recovered, promises)
+        control = self._control = Control(driver, self)
+        self._spawn(promises.lower())
+        self._watch = FileWatch(driver, recovered.wal, settings.folder, settings.nid, self._lock)
+        self._spawn(self._watch.run())
+        if settings.replace_after_seconds:
+            self._spawn(replace_silent(driver, settings.replace_after_seconds))
+        await Announcer(driver, control, self, settings, self.links).run()
 
     async def _find_cluster(self, found: recovery.FolderContents) -> None:
         settings, system = self._settings, self._system
         incarnation = self._rng.randint(1, INCARNATION_MAX)
         cluster = self._rng.getrandbits(64) | 1
-        self._identity = self._identity._replace(incarnation=incarnation)
+        self.identity = self.identity._replace(incarnation=incarnation)
         loop = asyncio.get_running_loop()
         found_cluster = partial(
             recovery.found_cluster, settings, system, found, cluster, incarnation
@@ -205,9 +175,7 @@ class ConsensusNode:
             return
         self._report_ready(0, incarnation, 1, None)
         self._parent.role("joining", 0, "", "", False)
-        joiner = self._joiner = Joiner(
-            self._identity, settings, self._rng, self.log, auth=self.auth
-        )
+        joiner = self._joiner = Joiner(self.identity, settings, self._rng, self.log, auth=self.auth)
         if lost:
             self.log(logging.WARNING, f"{lost}; it will get the data from the other nodes")
         verdict = await joiner.run(recovery.refuse_founding(lost) if lost else None)
@@ -228,19 +196,18 @@ class ConsensusNode:
             None, recovery.join_cluster, settings, system.disk, verdict.cluster, incarnation
         )
 
-    def _run(self, recovered: recovery.RecoveredState, promises: PromiseFile) -> None:
+    def _run(self, recovered: recovery.RecoveredState, promises: PromiseFile) -> Driver:
         """Become a running member, now that the files have been read."""
         settings = self._settings
         for note in recovered.warnings:
             self.log(logging.WARNING, note)
         self._recovered = recovered
         identity = recovered.identity
-        self._identity = Identity(
+        self.identity = Identity(
             identity.cluster, settings.nid, settings.addr, identity.incarnation
         )
         warn = partial(self.log, logging.WARNING)
         disk = LogWriter(recovered.wal, settings.fsync, self.crash, warn, self._system)
-        self._disk = disk
         raft = make_raft(settings, recovered, self._rng, promises.former_ms, promises.allowed_ms)
         raft.has_waiters = self._publisher.has_waiters
         parts = DriverParts(
@@ -263,7 +230,8 @@ class ConsensusNode:
                 identity.cluster, identity.incarnation, recovered.start, recovered.snapshot
             )
         self._joiner = None
-        self._drive(Driver(self, self._parent, parts))
+        driver = Driver(self, self._parent, parts)
+        self._drive(driver)
         self.log(
             logging.INFO,
             f"node {settings.nid} of cluster {identity.cluster:016x}: log up to index "
@@ -271,112 +239,91 @@ class ConsensusNode:
         )
         if self._applied is not None:
             self._publisher.begin(self._applied, identity.incarnation)
+        return driver
 
     def _drive(self, driver: Driver) -> None:
         """Route frames and wakeups straight to `driver` from now on."""
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
         self._poller.add_wakeup(self._wakeup, driver.wake)
-        path = names.joined(self._settings.folder, names.mark_name(self.nid))
+        path = names.joined(self._settings.folder, names.mark_name(self._settings.nid))
         with contextlib.suppress(OSError):  # only programs with machines have one
             mark = self._system.map_mark(path, False)
-            self._call_watch = CallWatch(mark, driver, partial(self.digests, ""))
+            self._call_watch = CallWatch(mark, driver, partial(self._send_note, driver, ""))
 
-    def _report_ready(self, cluster: int, incarnation: int, start: int, snapshot: object) -> None:
-        file = snapshot if isinstance(snapshot, SnapshotFile) else None
-        self._publisher.named = "" if file is None else file.path
-        self._parent.ready(
-            {
-                "cluster": cluster,
-                "nid": self._settings.nid,
-                "incarnation": incarnation,
-                "start": start,
-                "snapshot_path": self._publisher.named,
-                "snapshot_index": 0 if file is None else file.index,
-            }
-        )
+    def _report_ready(
+        self, cluster: int, incarnation: int, start: int, snapshot: SnapshotFile | None
+    ) -> None:
+        path, index = ("", 0) if snapshot is None else (snapshot.path, snapshot.index)
+        self._publisher.named = path
+        self._parent.send(pipe.Ready(cluster, self._settings.nid, incarnation, start, path, index))
 
     # Messages from the serving process
 
-    def propose(self, start: int, batch: int, count: int, payload: bytes) -> None:
-        """Propose a batch that came through the pipe instead of the mailbox."""
-        if self._driver is not None:
-            self._driver.intake.propose(start, batch, count, payload)
+    def handle(self, message: pipe.ToConsensus) -> None:
+        """Act on a message. Until this node is a member, it drops batches and reads."""
+        driver = self._driver
+        match message:
+            case pipe.AppliedIndex(index):
+                self._applied = index
+                if driver is not None:
+                    self._publisher.begin(index, self.identity.incarnation)
+                    driver.wake()
+            case pipe.HasWaiters(has_waiters):
+                self._publisher.has_waiters = has_waiters
+                if driver is not None:
+                    driver.raft.has_waiters = has_waiters
+            case pipe.StatusRequest(request_id):
+                self._parent.done(request_id, self._status())
+            case _ if driver is not None:
+                self._handle_as_member(driver, message)
+            case (
+                pipe.ChangeRequest() | pipe.TransferRequest() | pipe.EntriesRequest() | pipe.Leave()
+            ):
+                self._parent.done(message.request_id, ClusterDown("this node has no cluster yet"))
 
-    def pass_on(self, proposal: Proposal) -> None:
-        """Propose a batch that is on its way to or from the stage."""
-        if self._driver is not None:
-            self._driver.intake.pass_on(proposal)
+    def _handle_as_member(self, driver: Driver, message: pipe.ToConsensus) -> None:
+        control = self._control
+        match message:
+            case pipe.Uncomputed() | pipe.Computed():
+                driver.intake.pass_on(proposal_of(message))
+            case pipe.Propose(start, batch, count, payload):
+                driver.intake.propose(start, batch, count, payload)
+            case pipe.ReadRequest(context, by_lease):
+                driver.read(context, by_lease)
+            case pipe.Digests(nid, note):
+                self._send_note(driver, nid, note)
+            case pipe.SnapshotTaken(path, index, term):
+                driver.snapshot_taken(path, index, term)
+            case pipe.Fetch(index, nid):
+                driver.snapshot_fetcher.want(index, nid)
+            case pipe.ClockUpdate(follows_wall, advance_ms):
+                driver.set_clock(follows_wall, advance_ms)
+            case pipe.EntriesRequest(request_id, index):
+                self._parent.done(request_id, driver.log_export.read(self.identity.cluster, index))
+            case pipe.ChangeRequest(request_id, op, nid, addr) if control is not None:
+                self._answer_later(request_id, control.change(op, nid, addr))
+            case pipe.TransferRequest(request_id, nid) if control is not None:
+                self._answer_later(request_id, control.transfer(nid))
+            case pipe.Leave(request_id, hands_over):
+                driver.wake()  # empty the mailbox first
+                self._answer_later(request_id, self._leave(hands_over))
+            case pipe.Shutdown():
+                driver.wake()  # likewise
 
-    def on_wakeup(self) -> None:
-        """Look at the mailbox and the ring, as after a wakeup."""
-        self._wake()
-
-    def read(self, context: int, by_lease: bool) -> None:
-        """Request a read index that came through the pipe instead of the mailbox."""
-        if self._driver is not None:
-            self._driver.read(context, by_lease)
-
-    def applied(self, index: int) -> None:
-        """Note that the serving process has applied everything up to `index`."""
-        self._applied = index
-        if self._driver is not None:
-            self._publisher.begin(index, self._identity.incarnation)
-            self._driver.wake()
-
-    def snapshot_taken(self, path: str, index: int, term: int) -> None:
-        """Adopt a snapshot that the serving process wrote."""
-        if self._driver is not None:
-            self._driver.snapshot_taken(path, index, term)
-
-    def fetch(self, index: int, nid: str) -> None:
-        """Fetch a snapshot that includes an entry the serving process cannot apply."""
-        if self._driver is not None:
-            self._driver.snapshot_fetcher.want(index, nid)
-
-    def clock(self, follows_wall: bool, advance_ms: int) -> None:
-        """Adjust the cluster clock."""
-        if self._driver is not None:
-            self._driver.set_clock(follows_wall, advance_ms)
-
-    def set_has_waiters(self, has_waiters: bool) -> None:
-        """Set whether clients of this node are waiting for other nodes' writes."""
-        self._publisher.has_waiters = has_waiters
-        if self._driver is not None:
-            self._driver.raft.has_waiters = has_waiters
-
-    def change(self, request_id: int, op: str, nid: str, addr: str) -> None:
-        """Change the membership, and answer with DONE."""
-        self._answer_later(request_id, self._control.change(op, nid, addr))
-
-    def transfer(self, request_id: int, nid: str) -> None:
-        """Transfer leadership, and answer with DONE."""
-        self._answer_later(request_id, self._control.transfer(nid))
-
-    def status(self, request_id: int) -> None:
-        """Answer at once with the figures for INFO."""
-        disk = self._disk
+    def _status(self) -> dict[str, object]:
+        """The figures for INFO."""
         value: dict[str, object] = {"role": "joining", "cluster": 0}
-        if self._driver is not None and disk is not None:
-            value = status_of(
-                self._driver, self._identity, self._settings.fsync, disk.stats(), self.links.is_up
-            )
+        if self._driver is not None:
+            value = status_of(self._driver, self.identity, self._settings.fsync, self.links.is_up)
             value["links_unproven"] = self.server.unproven()
         value["credentials"] = [] if self.auth is None else self.auth.info()
-        self._parent.done(request_id, value, "", "")
+        return value
 
-    def entries(self, request_id: int, index: int) -> None:
-        """Answer at once with committed entries from `index` on."""
-        if self._driver is None:
-            self._parent.done(request_id, None, ClusterDown.code, "this node has no cluster yet")
-        else:
-            self._parent.done(request_id, self._driver.log_export.read(self.cluster, index), "", "")
-
-    def digests(self, nid: str, note: bytes) -> None:
-        """Send a note from our serving process to other members."""
-        if self._driver is not None:
-            self._driver.readiness.sent(note)
-            send_note(self.links, self._driver.raft.membership, nid, note)
+    def _send_note(self, driver: Driver, nid: str, note: bytes) -> None:
+        """Send a note to member `nid`, or to all others if ""."""
+        driver.readiness.sent(note)
+        send_note(self.links, driver.raft.membership, nid, note)
 
     def serving_died(self) -> None:
         """This process is about to exit, because the serving process is gone."""
@@ -384,42 +331,37 @@ class ConsensusNode:
             self._call_watch.serving_died()
 
     def _answer_later(self, request_id: int, work: Coroutine[Any, Any, None]) -> None:
-        if self._driver is None:
-            work.close()
-            self._parent.done(request_id, None, ClusterDown.code, "this node has no cluster yet")
-            return
-        self._spawn(self._answer(request_id, work))
+        async def answer() -> None:
+            try:
+                await work
+                self._parent.done(request_id, True)
+            except RaftException as error:
+                self._parent.done(request_id, error)
 
-    async def _answer(self, request_id: int, work: Coroutine[Any, Any, None]) -> None:
-        try:
-            await work
-            self._parent.done(request_id, True, "", "")
-        except RaftException as error:
-            self._parent.done(request_id, None, error.code, str(error))
+        self._spawn(answer())
 
     def describe(self) -> str:
         """Summarize the state in one line, for a fatal error."""
         if self._driver is None:
-            return f"node {self._identity.nid}, looking for its cluster"
+            return f"node {self.identity.nid}, looking for its cluster"
         raft = self._driver.raft
         return (
-            f"node {self._identity.nid}, {raft.role.value} in term {raft.term}, log "
+            f"node {self.identity.nid}, {raft.role.value} in term {raft.term}, log "
             f"{raft.log.first}..{raft.log.last}, committed {raft.log.commit}, published "
             f"{self._publisher.published}"
         )
 
     # Shutdown
 
-    def leave(self, request_id: int, hands_over: bool) -> None:
-        """Start shutting down. DONE follows once the last entry is published."""
-        self._answer_later(request_id, self._leave(hands_over))
-
     async def _leave(self, hands_over: bool) -> None:
-        """Hand over leadership if this node has it, and disconnect from the others."""
+        """Hand over leadership if this node has it, and disconnect from the others.
+
+        Returns once the last entry is published.
+        """
         self._is_ending = True
         driver = self._driver
         checking = None if self._watch is None else self._spawn(self._watch.check())
-        if hands_over and driver is not None and driver.raft.role == Role.LEADER:
+        if hands_over and self._control is not None:
             try:
                 await self._control.hand_over(HANDOVER_SECONDS_MAX)
             except RaftException as error:
@@ -438,15 +380,14 @@ class ConsensusNode:
     async def shut_down(self) -> None:
         """Leave, and finish pending disk writes.
 
-        Takes at most about 2.5 s, or 0.25 s after `leave`.
+        Takes at most about 2.5 s, or 0.25 s after LEAVE.
         """
         if not self._is_ending:
             await self._leave(True)
-        if self._driver is not None:
+        if self._driver is not None and self._recovered is not None:
             self._driver.close()
-        if self._disk is not None and self._recovered is not None:
-            self._disk.submit(CallJob(self._recovered.wal.close, lambda: None))
-            if not self._disk.stop(DISK_STOP_SECONDS_MAX):
+            self._driver.disk.submit(CallJob(self._recovered.wal.close, lambda: None))
+            if not self._driver.disk.stop(DISK_STOP_SECONDS_MAX):
                 self._report_slow_disk()
 
     def _report_slow_disk(self) -> None:
@@ -458,16 +399,6 @@ class ConsensusNode:
             self.log(logging.WARNING, f"{text}; a power failure now could lose recent writes")
 
     # PeerHost
-
-    @property
-    def settings(self) -> Settings:
-        """The settings that this node was started with."""
-        return self._settings
-
-    @property
-    def identity(self) -> Identity:
-        """This node's current identity."""
-        return self._identity
 
     @property
     def start_info(self) -> StartInfo:
@@ -485,7 +416,7 @@ class ConsensusNode:
     def judge(self, hello: Hello) -> Refusal | None:
         """Return why this caller may not open a link, or None if it may."""
         driver = self._driver
-        identity = self._identity if driver is not None else self._identity._replace(cluster=0)
+        identity = self.identity if driver is not None else self.identity._replace(cluster=0)
         removed = () if driver is None else driver.raft.committed_membership.removed
         refusal = judge_hello(identity, hello, removed)
         if refusal is not None or driver is None:
@@ -529,13 +460,13 @@ class ConsensusNode:
             return self._probe_answer().value()
         if op == "INVITE":
             return self._accept_invitation(convert(args, Invitation, "an invitation").addr)
-        if self._driver is None:
-            raise TryAgain(f"node {self._identity.nid} has no cluster yet")
+        if self._control is None:
+            raise TryAgain(f"node {self.identity.nid} has no cluster yet")
         return await self._control.from_peer(op, args)
 
     def _accept_invitation(self, addr: str) -> dict[str, object]:
         if self._joiner is None:
-            raise MembershipError(f"node {self._identity.nid} is not looking for a cluster")
+            raise MembershipError(f"node {self.identity.nid} is not looking for a cluster")
         self._joiner.invite(addr)
         return {}
 
@@ -543,10 +474,10 @@ class ConsensusNode:
         if self._driver is None:
             if self._joiner is not None:
                 return self._joiner.answer()
-            raise TryAgain(f"node {self._identity.nid} is still starting")
+            raise TryAgain(f"node {self.identity.nid} is still starting")
         raft = self._driver.raft
-        me = self._identity
-        out, leader = raft.role == Role.REMOVED, self.leader_addr
+        me = self.identity
+        out, leader = raft.role == Role.REMOVED, self._driver.address_of(raft.leader)
         return ProbeReply(me.nid, me.addr, me.incarnation, me.cluster, False, out, (), leader)
 
     def log(self, level: int, text: str) -> None:
@@ -556,81 +487,6 @@ class ConsensusNode:
     def crash(self, error: BaseException) -> None:
         """Stop the process because of `error`."""
         self._parent.fatal(error)
-
-    # For `Control`
-
-    @property
-    def cluster(self) -> int:
-        """The cluster's id, 0 without one."""
-        return self._identity.cluster
-
-    @property
-    def nid(self) -> str:
-        """This node's name."""
-        return self._identity.nid
-
-    @property
-    def raft(self) -> Raft:
-        """The core. Raises ClusterDown while there is none."""
-        if self._driver is None:
-            raise ClusterDown("this node has no cluster yet")
-        return self._driver.raft
-
-    @property
-    def is_leader(self) -> bool:
-        """Whether this node is the leader."""
-        return self.raft.role == Role.LEADER
-
-    @property
-    def leader_nid(self) -> str:
-        """The leader's id, or "" if unknown."""
-        return self.raft.leader
-
-    @property
-    def leader_addr(self) -> str:
-        """The leader's address, or "" if unknown."""
-        return "" if self._driver is None else self._driver.address_of(self.raft.leader)
-
-    @property
-    def membership(self) -> Membership:
-        """The membership in force."""
-        return self.raft.membership
-
-    @property
-    def committed_membership(self) -> Membership:
-        """The newest committed membership."""
-        return self.raft.committed_membership
-
-    @property
-    def commit(self) -> int:
-        """The commit index."""
-        return self.raft.log.commit
-
-    def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int:
-        """Call `Raft.propose_change` and schedule a turn."""
-        now_ms = 0 if self._driver is None else self._driver.clock.now()
-        index = self.raft.propose_change(op, nid, addr, incarnation, now_ms)
-        self._wake()
-        return index
-
-    def is_unready(self, nid: str) -> bool:
-        """Whether this node leads, and knows that the voter `nid` could not serve in its place."""
-        return self.is_leader and is_unready(self.raft, nid)
-
-    def begin_transfer(self, nid: str) -> None:
-        """Call `Raft.transfer` and schedule a turn."""
-        self.raft.transfer(nid or None)
-        self._wake()
-
-    async def changed(self) -> None:
-        """Return after the next turn."""
-        if self._driver is None:
-            raise ClusterDown("this node has no cluster yet")
-        await self._driver.changed()
-
-    def _wake(self) -> None:
-        if self._driver is not None:
-            self._driver.wake()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = spawn(work, self.crash)

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import os
 import sys
+import traceback
 from collections.abc import Callable
 from typing import Final, NoReturn, Protocol, cast
 
@@ -26,23 +27,10 @@ EXIT_FAILURE: Final = 1
 
 
 class PipeHost(Protocol):
-    """What the serving side may ask for; see node.Node."""
+    """The node, as the pipe sees it."""
 
-    def propose(self, start: int, batch: int, count: int, payload: bytes) -> None: ...
-    def pass_on(self, proposal: Proposal) -> None: ...
-    def on_wakeup(self) -> None: ...
-    def read(self, context: int, by_lease: bool) -> None: ...
-    def applied(self, index: int) -> None: ...
-    def snapshot_taken(self, path: str, index: int, term: int) -> None: ...
-    def fetch(self, index: int, nid: str) -> None: ...
-    def clock(self, follows_wall: bool, advance_ms: int) -> None: ...
-    def set_has_waiters(self, has_waiters: bool) -> None: ...
-    def change(self, request_id: int, op: str, nid: str, addr: str) -> None: ...
-    def transfer(self, request_id: int, nid: str) -> None: ...
-    def status(self, request_id: int) -> None: ...
-    def entries(self, request_id: int, index: int) -> None: ...
-    def leave(self, request_id: int, hands_over: bool) -> None: ...
-    def digests(self, nid: str, note: bytes) -> None: ...
+    def handle(self, message: pipe.ToConsensus) -> None: ...
+
     def serving_died(self) -> None: ...
 
 
@@ -101,95 +89,63 @@ class ParentPipe(asyncio.BufferedProtocol):
 
     def _dispatch(self, message: pipe.Message) -> None:
         served = self._served
+        if not isinstance(message, pipe.ToConsensus):
+            raise ProtocolError(f"{type(message).__name__} is not for this process")
         if isinstance(message, pipe.Start):
             if served is not None:
                 raise ProtocolError("the serving side starts twice")
             self._served = self._on_start(message.settings)
         elif served is None:
             raise ProtocolError(f"{type(message).__name__} came before START")
-        elif isinstance(message, pipe.Propose):
-            served.propose(message.start, message.batch, message.count, message.payload)
-        elif isinstance(message, (pipe.Uncomputed, pipe.Computed)):
-            served.pass_on(_proposal_of(message))
-        elif isinstance(message, pipe.ReadRequest):
-            served.read(message.context, message.by_lease)
-        elif isinstance(message, pipe.AppliedIndex):
-            served.applied(message.index)
-        elif isinstance(message, pipe.SnapshotTaken):
-            served.snapshot_taken(message.path, message.index, message.term)
-        elif isinstance(message, pipe.Fetch):
-            served.fetch(message.index, message.nid)
-        elif isinstance(message, pipe.ClockUpdate):
-            served.clock(message.follows_wall, message.advance_ms)
-        elif isinstance(message, pipe.HasWaiters):
-            served.set_has_waiters(message.has_waiters)
-        elif isinstance(message, pipe.Digests):
-            served.digests(message.nid, message.note)
-        elif isinstance(message, pipe.Shutdown):
-            served.on_wakeup()  # empty the mailbox first
-            self._on_shutdown()
         else:
-            self._dispatch_request(served, message)
-
-    def _dispatch_request(self, served: PipeHost, message: pipe.Message) -> None:
-        if isinstance(message, pipe.ChangeRequest):
-            served.change(message.request_id, message.op, message.nid, message.addr)
-        elif isinstance(message, pipe.TransferRequest):
-            served.transfer(message.request_id, message.nid)
-        elif isinstance(message, pipe.StatusRequest):
-            served.status(message.request_id)
-        elif isinstance(message, pipe.EntriesRequest):
-            served.entries(message.request_id, message.index)
-        elif isinstance(message, pipe.Leave):
-            served.on_wakeup()  # empty the mailbox first
-            served.leave(message.request_id, message.hands_over)
-        else:
-            raise ProtocolError(f"{type(message).__name__} is not for this process")
-
-    def _send(self, message: pipe.Message) -> None:
-        if self._transport is not None:
-            self._transport.write(pipe.encode(message))
+            served.handle(message)
+            if isinstance(message, pipe.Shutdown):
+                self._on_shutdown()
 
     # Messages to the serving process
 
-    def ready(self, info: dict[str, object]) -> None:
-        """See node.Parent."""
-        self._send(pipe.Ready(**info))  # type: ignore[arg-type]
+    def send(self, message: pipe.Message) -> None:
+        """Send a message, however many are still unread."""
+        if self._transport is not None:
+            self._transport.write(pipe.encode(message))
 
     def role(
         self, role: str, term: int, leader_nid: str, leader_addr: str, serving_ok: bool
     ) -> None:
-        """See serving_side.Serving."""
-        self._send(pipe.RoleStatus(role, term, leader_nid, leader_addr, serving_ok))
+        """Report the node's current role."""
+        self.send(pipe.RoleStatus(role, term, leader_nid, leader_addr, serving_ok))
 
     def resend(self) -> None:
-        """See serving_side.Serving."""
-        self._send(pipe.Resend())
+        """Request all pending batches again, in order, because some may have been lost."""
+        self.send(pipe.Resend())
 
     def compute(self, one: Proposal) -> None:
-        """See serving_side.Serving."""
+        """Pass a batch to the stage, which proposes it again. It may be lost."""
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= PENDING_BYTES_MAX:
             fields = one.incarnation, one.start, one.batch, one.count, one.code, one.payload
-            self._send(pipe.Uncomputed(*fields))
+            self.send(pipe.Uncomputed(*fields))
 
     def want_snapshot(self) -> None:
-        """See serving_side.Serving."""
-        self._send(pipe.SnapshotRequest())
+        """Request a new snapshot."""
+        self.send(pipe.SnapshotRequest())
 
     def digests(self, nid: str, note: bytes) -> None:
-        """See node.Parent."""
+        """Deliver a note from the divergence guard of member `nid`."""
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() <= UNREAD_BYTES_MAX:
-            self._send(pipe.DigestsFrom(nid, note))
+            self.send(pipe.DigestsFrom(nid, note))
 
-    def done(self, request_id: int, value: object, code: str, text: str) -> None:
-        """See node.Parent."""
-        self._send(pipe.RequestResult(request_id, value, code, text))
+    def done(self, request_id: int, result: object) -> None:
+        """Answer a request with its value or its error."""
+        if isinstance(result, RaftException):
+            self.send(pipe.RequestResult(request_id, None, result.code, str(result)))
+        else:
+            self.send(pipe.RequestResult(request_id, result, "", ""))
 
     def log(self, level: int, text: str) -> None:
         """Log a message through the serving process."""
-        self._send(pipe.LogLine(level, text))
+        self.send(pipe.LogLine(level, text))
 
     def fatal(self, error: BaseException) -> NoReturn:
         """Report why this process cannot continue, and exit without another turn of the loop.
@@ -210,12 +166,13 @@ class ParentPipe(asyncio.BufferedProtocol):
             self.log(logging.ERROR, _where(error))
         if not isinstance(error, ConfigError | StartError):
             text = f"{text} [{self._describe()}]"
-        self._send(pipe.Fatal(status, text))
+        self.send(pipe.Fatal(status, text))
         if self._transport is None or self._transport.get_write_buffer_size():
             sys.stderr.write(f"pyraft-fast: {text}\n")  # the pipe is full
 
 
-def _proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
+def proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
+    """The batch in a message, on its way to or from the stage."""
     proposal = new_proposal(one.incarnation, one.start, one.batch, one.count, one.payload)
     if isinstance(one, pipe.Computed):
         proposal.time_ms = one.time_ms
@@ -226,12 +183,10 @@ def _proposal_of(one: pipe.Uncomputed | pipe.Computed) -> Proposal:
 
 def _where(error: BaseException) -> str:
     """File and line of each call that led to `error`."""
-    steps: list[str] = []
-    trace = error.__traceback__
-    while trace is not None:
-        code = trace.tb_frame.f_code
-        steps.append(f"{os.path.basename(code.co_filename)}:{trace.tb_lineno} {code.co_name}")
-        trace = trace.tb_next
+    steps = [
+        f"{os.path.basename(frame.f_code.co_filename)}:{line} {frame.f_code.co_name}"
+        for frame, line in traceback.walk_tb(error.__traceback__)
+    ]
     return f"{type(error).__name__} at {' > '.join(steps[-8:])}"
 
 

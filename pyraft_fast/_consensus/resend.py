@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from pyraft_fast._consensus.serving_side import ServingSide
+from pyraft_fast._consensus.parent import ParentPipe
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._limits import MIB
 from pyraft_fast._raft.raft import Raft
@@ -19,7 +19,7 @@ class Resender:
     """Requests pending batches again, at once or after a backoff."""
 
     def __init__(
-        self, raft: Raft, links: PeerLinks, serving: ServingSide, loop: asyncio.AbstractEventLoop
+        self, raft: Raft, links: PeerLinks, serving: ParentPipe, loop: asyncio.AbstractEventLoop
     ) -> None:
         self._raft = raft
         self._links = links

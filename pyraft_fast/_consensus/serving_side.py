@@ -1,4 +1,4 @@
-"""The driver's view of the serving process: messages to it, and batches from it.
+"""Takes in the batches of the serving process.
 
 A batch keeps growing in the mailbox until it is taken. The driver takes it as late as possible, so
 that the cost per batch is spread over more commands.
@@ -7,36 +7,9 @@ that the cost per batch is spread over more commands.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
 
 from pyraft_fast._consensus.transport.proposals import Proposal, new_proposal
 from pyraft_fast._native._mailbox import Mailbox
-
-
-class ServingSide(Protocol):
-    """What the driver tells the serving side."""
-
-    def role(
-        self, role: str, term: int, leader_nid: str, leader_addr: str, serving_ok: bool
-    ) -> None:
-        """Report the node's current role."""
-        ...
-
-    def resend(self) -> None:
-        """Request all pending batches again, in order, because some may have been lost."""
-        ...
-
-    def compute(self, proposal: Proposal) -> None:
-        """Pass a batch to the stage, which proposes it again. It may be lost."""
-        ...
-
-    def digests(self, nid: str, note: bytes) -> None:
-        """Deliver a note from the divergence guard of member `nid`."""
-        ...
-
-    def want_snapshot(self) -> None:
-        """Request a new snapshot."""
-        ...
 
 
 class BatchIntake:

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable
 
 from pyraft_fast._consensus.driver import Driver
-from pyraft_fast._consensus.log.writer import WalStats
 from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._raft.fitness import UNREPORTED
 from pyraft_fast._raft.progress import PROBE
@@ -14,7 +13,7 @@ from pyraft_fast._raft.transfer import is_fit
 
 
 def status_of(
-    driver: Driver, me: Identity, fsync: str, wal: WalStats, is_up: Callable[[str], bool]
+    driver: Driver, me: Identity, fsync: str, is_up: Callable[[str], bool]
 ) -> dict[str, object]:
     """Return the figures as one map. `is_up` tells whether the link to a peer is open.
 
@@ -43,7 +42,7 @@ def status_of(
         "peers": _peers(driver, me, is_up),
         "fsync": fsync,
         "is_disk_full": driver.disk_space.holds_up_log,
-        "wal": wal._asdict(),
+        "wal": driver.disk.stats()._asdict(),
         "cluster": me.cluster,
         "incarnation": me.incarnation,
         "clock_ms": driver.clock.now(),

@@ -36,16 +36,17 @@ class _Message(Struct, array_like=True, forbid_unknown_fields=True):
     """A list of fields, without extra ones."""
 
 
-# Serving process to consensus
+class ToConsensus(_Message):
+    """A message that the serving process may send."""
 
 
-class Start(_Message):
+class Start(ToConsensus):
     """The first message: the node's settings, checked by the receiver."""
 
     settings: dict[str, Any]
 
 
-class Propose(_Message):
+class Propose(ToConsensus):
     """Batch number `batch` of serving session `start`: `count` encoded commands."""
 
     start: Unsigned
@@ -54,7 +55,7 @@ class Propose(_Message):
     payload: bytes
 
 
-class Uncomputed(_Message):
+class Uncomputed(ToConsensus):
     """A batch on its way to the leader's stage, through the pipes of both nodes.
 
     `code` stands for the types of its calls to machines, and is never 0.
@@ -68,7 +69,7 @@ class Uncomputed(_Message):
     payload: bytes
 
 
-class Computed(_Message):
+class Computed(ToConsensus):
     """Any node's batch, as it leaves the stage. It is stamped `time_ms`, if that is possible."""
 
     incarnation: Unsigned
@@ -79,7 +80,7 @@ class Computed(_Message):
     payload: bytes
 
 
-class ReadRequest(_Message):
+class ReadRequest(ToConsensus):
     """Request a read index. The answer comes through the ring, with the same context.
 
     With `by_lease`, a leader that holds a lease need not ask a majority. Most requests go through
@@ -90,7 +91,7 @@ class ReadRequest(_Message):
     by_lease: bool = False
 
 
-class AppliedIndex(_Message):
+class AppliedIndex(ToConsensus):
     """Everything up to `index` is applied, so publishing can continue from there.
 
     Sent after READY, and again after loading a snapshot that the ring announced.
@@ -99,7 +100,7 @@ class AppliedIndex(_Message):
     index: Unsigned
 
 
-class SnapshotTaken(_Message):
+class SnapshotTaken(ToConsensus):
     """A snapshot at `index` is durable at `path`, so older entries may be deleted."""
 
     path: str
@@ -107,7 +108,7 @@ class SnapshotTaken(_Message):
     term: Unsigned
 
 
-class Fetch(_Message):
+class Fetch(ToConsensus):
     """Entry `index` cannot be applied here.
 
     Fetch a snapshot that includes it from node `nid`, and publish from there. If `nid` is this
@@ -118,20 +119,20 @@ class Fetch(_Message):
     nid: str
 
 
-class ClockUpdate(_Message):
+class ClockUpdate(ToConsensus):
     """Advance the cluster clock, and say whether it follows the wall clock or the steady one."""
 
     follows_wall: bool
     advance_ms: Unsigned
 
 
-class HasWaiters(_Message):
+class HasWaiters(ToConsensus):
     """Whether clients wait for other nodes' writes, which makes every commit urgent."""
 
     has_waiters: bool
 
 
-class ChangeRequest(_Message):
+class ChangeRequest(ToConsensus):
     """Request a membership change. `addr` may be ""."""
 
     request_id: Unsigned
@@ -140,34 +141,34 @@ class ChangeRequest(_Message):
     addr: str
 
 
-class TransferRequest(_Message):
+class TransferRequest(ToConsensus):
     """Transfer leadership to `nid`, or to the best successor if ""."""
 
     request_id: Unsigned
     nid: str
 
 
-class EntriesRequest(_Message):
+class EntriesRequest(ToConsensus):
     """Request committed entries from `index` on, for an archive."""
 
     request_id: Unsigned
     index: Unsigned
 
 
-class StatusRequest(_Message):
+class StatusRequest(ToConsensus):
     """Request the figures for INFO."""
 
     request_id: Unsigned
 
 
-class Digests(_Message):
+class Digests(ToConsensus):
     """A best-effort note for the divergence guard of node `nid`, or of all members if ""."""
 
     nid: str
     note: bytes
 
 
-class Leave(_Message):
+class Leave(ToConsensus):
     """Disconnect from the other nodes, after transferring leadership if `hands_over` is set.
 
     DONE follows once all committed entries are in the ring and no more will come.
@@ -177,7 +178,7 @@ class Leave(_Message):
     hands_over: bool
 
 
-class Shutdown(_Message):
+class Shutdown(ToConsensus):
     """Leave if that has not happened yet, finish pending writes, and exit."""
 
 
@@ -247,37 +248,7 @@ class Fatal(_Message):
     text: str
 
 
-ToConsensus: TypeAlias = (
-    Start
-    | Propose
-    | Uncomputed
-    | Computed
-    | ReadRequest
-    | AppliedIndex
-    | SnapshotTaken
-    | Fetch
-    | ClockUpdate
-    | HasWaiters
-    | ChangeRequest
-    | TransferRequest
-    | StatusRequest
-    | EntriesRequest
-    | Digests
-    | Leave
-    | Shutdown
-)
-ToServing: TypeAlias = (
-    Ready
-    | RoleStatus
-    | Resend
-    | RequestResult
-    | Uncomputed
-    | LogLine
-    | Fatal
-    | DigestsFrom
-    | SnapshotRequest
-)
-Message: TypeAlias = ToConsensus | ToServing
+Message: TypeAlias = _Message | RoleStatus
 
 _PROPOSE: Final = 2
 _TYPES: Final[dict[int, type[Message]]] = {

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from typing import Final, Protocol
+from typing import Final
 
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.driver import Driver
@@ -21,11 +21,12 @@ from pyraft_fast._consensus.membership.join import (
     PROBE_SECONDS_MAX,
     ProbeReply,
     ask_leader,
+    join_args,
     read_answer,
 )
 from pyraft_fast._consensus.transport.dialer import Unreachable, ask, look_up
 from pyraft_fast._consensus.transport.handshake import Authenticator
-from pyraft_fast._consensus.transport.identity import Identity
+from pyraft_fast._consensus.transport.identity import PeerHost
 from pyraft_fast._consensus.transport.peers import PeerLinks
 from pyraft_fast._raft.membership import OBSERVER
 from pyraft_fast._raft.work import Role
@@ -45,132 +46,117 @@ WAIT_SECONDS, UNLISTED_WAIT_SECONDS = 10.0, 2.0
 FAILURES_BEFORE_WARNING: Final = 5  # failed announcements before a warning is logged
 
 
-class Announcer(Protocol):
-    """What `announce` needs from the node."""
+class Announcer:
+    """Keeps a member and its cluster informed of each other's addresses."""
 
-    @property
-    def identity(self) -> Identity: ...
-    @property
-    def settings(self) -> Settings: ...
-    @property
-    def links(self) -> PeerLinks: ...
-    @property
-    def auth(self) -> Authenticator | None: ...
-    def log(self, level: int, text: str) -> None: ...
-    def crash(self, error: BaseException) -> None: ...
+    def __init__(
+        self, driver: Driver, control: Control, host: PeerHost, settings: Settings, links: PeerLinks
+    ) -> None:
+        self._driver, self._raft, self._control = driver, driver.raft, control
+        self._host, self._me, self._settings, self._links = host, host.identity, settings, links
+        self._strangers: set[str] = set()  # listed nodes of another cluster, already reported
 
+    async def run(self) -> None:
+        """Announce this node's address, and keep looking for unreachable members.
 
-async def announce(driver: Driver, control: Control, node: Announcer) -> None:
-    """Announce this node's address, and keep looking for unreachable members.
-
-    Returns when this node is removed or permanently refused.
-    """
-    rng = driver.system.new_rng()
-    is_announced = False
-    failures = 0
-    strangers: set[str] = set()  # listed nodes of another cluster, already reported
-    loop = asyncio.get_running_loop()
-    explain_at = loop.time() + (WAIT_SECONDS if node.settings.others else UNLISTED_WAIT_SECONDS)
-    while driver.raft.role != Role.REMOVED:
-        if driver.raft.leader or (loop.time() >= explain_at and _explain_wait(driver, node)):
-            explain_at = float("inf")
-        me = driver.raft.membership.get(node.identity.nid)
-        is_right = me is not None and (me.role == OBSERVER or not node.settings.observer)
-        if is_right and me is not None and me.addr == node.identity.addr and driver.raft.leader:
-            is_announced = True
-        try:
-            if not (is_announced and _reaches_all(driver, node)):
-                await _find_members(driver, node, strangers)
-            # Try even if no leader is known. There may be one that this node has never heard of,
-            # and that is dialling its old address.
-            is_moved = me is None or me.addr != node.identity.addr
-            if not is_announced and (driver.raft.leader or is_moved):
-                await _notify_leader(driver, control, node)
+        Returns when this node is removed or permanently refused.
+        """
+        rng = self._driver.system.new_rng()
+        is_announced = False
+        failures = 0
+        loop = asyncio.get_running_loop()
+        patience = WAIT_SECONDS if self._settings.others else UNLISTED_WAIT_SECONDS
+        explain_at = loop.time() + patience
+        while self._raft.role != Role.REMOVED:
+            if self._raft.leader or (loop.time() >= explain_at and self._explain_wait()):
+                explain_at = float("inf")
+            me = self._raft.membership.get(self._me.nid)
+            is_right = me is not None and (me.role == OBSERVER or not self._settings.observer)
+            if is_right and me is not None and me.addr == self._me.addr and self._raft.leader:
                 is_announced = True
-        except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
-            failures += 1
-            level = logging.WARNING if failures == FAILURES_BEFORE_WARNING else logging.DEBUG
-            node.log(level, f"the cluster does not know this node's address yet: {error}")
-        except RunsTwice as error:
-            node.crash(error)
+            try:
+                if not (is_announced and self._reaches_all()):
+                    await self._find_members()
+                # Try even if no leader is known. There may be one that this node has never heard
+                # of, and that is dialling its old address.
+                is_moved = me is None or me.addr != self._me.addr
+                if not is_announced and (self._raft.leader or is_moved):
+                    await self._notify_leader()
+                    is_announced = True
+            except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
+                failures += 1
+                level = logging.WARNING if failures == FAILURES_BEFORE_WARNING else logging.DEBUG
+                self._host.log(level, f"the cluster does not know this node's address yet: {error}")
+            except RunsTwice as error:
+                self._host.crash(error)
+                return
+            except RaftException as error:
+                self._host.log(logging.ERROR, f"the cluster refuses this node: {error}")
+                return
+            await asyncio.sleep(AGAIN_SECONDS * rng.uniform(0.5, 1.5))
+
+    def _explain_wait(self) -> bool:
+        """Warn if the node cannot reach a majority of its old cluster. Returns whether it did."""
+        voters = self._raft.membership.voters
+        missing = [m for m in voters if m.nid != self._me.nid and not self._links.is_up(m.nid)]
+        if not missing or 2 * len(missing) < len(voters):
+            return False
+        awaited = ", ".join(f"node {member.nid} at {member.addr}" for member in missing)
+        self._host.log(
+            logging.WARNING,
+            f"the files in {self._settings.folder} belong to a cluster of {len(voters)}, so this "
+            f"node waits for {awaited}. If they are gone for good, `pyraft-fast recover` keeps the "
+            "data. To start afresh, use an empty --dir",
+        )
+        return True
+
+    def _reaches_all(self) -> bool:
+        nids = [member.nid for member in self._raft.membership.members]
+        return all(self._links.is_up(nid) for nid in nids if nid != self._me.nid)
+
+    async def _notify_leader(self) -> None:
+        args = join_args(self._me.cluster, self._me, overwrites=False)
+        op = OBSERVE if self._settings.observer else JOIN
+        if self._raft.leader:
+            await self._control.ask_leader(op, args)
             return
-        except RaftException as error:
-            node.log(logging.ERROR, f"the cluster refuses this node: {error}")
-            return
-        await asyncio.sleep(AGAIN_SECONDS * rng.uniform(0.5, 1.5))
+        last: RaftException = Unreachable("no other member answers")
+        known = [m.addr for m in self._raft.membership.members if m.nid != self._me.nid]
+        listed = [address for _, address in self._settings.others]
+        for address in dict.fromkeys([*listed, *known]):
+            try:
+                await ask_leader(address, op, args, JOIN_SECONDS_MAX, self._host.auth)
+                return
+            except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
+                last = error
+        raise last
 
+    async def _find_members(self) -> None:
+        """Probe the listed addresses, and dial members where they are now.
 
-def _explain_wait(driver: Driver, node: Announcer) -> bool:
-    """Warn if the node cannot reach a majority of its old cluster. Returns whether it did."""
-    voters = driver.raft.membership.voters
-    missing = [m for m in voters if m.nid != node.identity.nid and not node.links.is_up(m.nid)]
-    if not missing or 2 * len(missing) < len(voters):
-        return False
-    node.log(
-        logging.WARNING,
-        f"the files in {node.settings.folder} belong to a cluster of {len(voters)}, so this node "
-        f"waits for {', '.join(f'node {m.nid} at {m.addr}' for m in missing)}. If they are gone "
-        "for good, `pyraft-fast recover` keeps the data. To start afresh, use an empty --dir",
-    )
-    return True
-
-
-def _reaches_all(driver: Driver, node: Announcer) -> bool:
-    nids = [member.nid for member in driver.raft.membership.members]
-    return all(node.links.is_up(nid) for nid in nids if nid != node.identity.nid)
-
-
-async def _notify_leader(driver: Driver, control: Control, node: Announcer) -> None:
-    args: dict[str, object] = {
-        "cluster": node.identity.cluster,
-        "nid": node.identity.nid,
-        "addr": node.identity.addr,
-        "incarnation": node.identity.incarnation,
-        "overwrite": False,
-        "agrees": True,  # release 0.5 demands it
-    }
-    op = OBSERVE if node.settings.observer else JOIN
-    if driver.raft.leader:
-        await control.ask_leader(op, args)
-        return
-    last: RaftException = Unreachable("no other member answers")
-    known = [m.addr for m in driver.raft.membership.members if m.nid != node.identity.nid]
-    listed = [address for _, address in node.settings.others]
-    for address in dict.fromkeys([*listed, *known]):
-        try:
-            await ask_leader(address, op, args, JOIN_SECONDS_MAX, node.auth)
-            return
-        except (Unreachable, ProtocolError, TryAgain, ClusterDown) as error:
-            last = error
-    raise last
-
-
-async def _find_members(driver: Driver, node: Announcer, strangers: set[str]) -> None:
-    """Probe the listed addresses, and dial members where they are now.
-
-    Also warn about nodes of other clusters: users may start each node alone, and expect that
-    listing them afterwards will merge them.
-    """
-    own = node.identity.cluster
-    for _, text in node.settings.others:
-        for answer in await _probe_all(text, node.auth):
-            member = driver.raft.membership.get(answer.nid)
-            if (
-                member is not None
-                and answer.cluster == own
-                and answer.incarnation == member.incarnation
-                and answer.addr != member.addr
-            ):
-                node.links.hint(answer.nid, answer.addr)
-            if answer.cluster not in (0, own) and text not in strangers:
-                strangers.add(text)
-                node.log(
-                    logging.WARNING,
-                    f"{text} is listed, but is node {answer.nid} of another cluster, "
-                    f"{answer.cluster:016x}; this node has files and stays in its own, "
-                    f"{own:016x}. To combine them, empty the folder of one and start it "
-                    "with -e",
-                )
+        Also warn about nodes of other clusters: users may start each node alone, and expect that
+        listing them afterwards will merge them.
+        """
+        own = self._me.cluster
+        for _, text in self._settings.others:
+            for answer in await _probe_all(text, self._host.auth):
+                member = self._raft.membership.get(answer.nid)
+                if (
+                    member is not None
+                    and answer.cluster == own
+                    and answer.incarnation == member.incarnation
+                    and answer.addr != member.addr
+                ):
+                    self._links.hint(answer.nid, answer.addr)
+                if answer.cluster not in (0, own) and text not in self._strangers:
+                    self._strangers.add(text)
+                    self._host.log(
+                        logging.WARNING,
+                        f"{text} is listed, but is node {answer.nid} of another cluster, "
+                        f"{answer.cluster:016x}; this node has files and stays in its own, "
+                        f"{own:016x}. To combine them, empty the folder of one and start it "
+                        "with -e",
+                    )
 
 
 async def _probe_all(text: str, auth: Authenticator | None = None) -> list[ProbeReply]:

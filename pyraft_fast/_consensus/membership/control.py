@@ -11,16 +11,23 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
 from pyraft_fast._config.address import check_nid, parse_address
-from pyraft_fast._consensus.membership.join import PROBE_SECONDS_MAX, ask_leader, read_answer
+from pyraft_fast._consensus.driver import Driver
+from pyraft_fast._consensus.membership.join import (
+    PROBE_SECONDS_MAX,
+    ProbeReply,
+    ask_leader,
+    read_answer,
+)
 from pyraft_fast._consensus.membership.rollback_detector import twice
 from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask_any
 from pyraft_fast._consensus.transport.frames import ChangeArgs, ControlArgs, JoinArgs, TransferArgs
-from pyraft_fast._consensus.transport.handshake import Authenticator
+from pyraft_fast._consensus.transport.identity import PeerHost
 from pyraft_fast._ipc.pipe import OPS
-from pyraft_fast._raft.membership import OBSERVER, Member, Membership
+from pyraft_fast._raft.membership import OBSERVER, Member
+from pyraft_fast._raft.transfer import is_unready
 from pyraft_fast._serialization import convert
 from pyraft_fast.errors import (
     ClusterDown,
@@ -42,54 +49,27 @@ JOIN: Final = "JOIN"
 OBSERVE: Final = "OBSERVE"
 
 
-class ControlHost(Protocol):
-    """What `Control` needs from the running node."""
-
-    @property
-    def cluster(self) -> int: ...
-    @property
-    def nid(self) -> str: ...
-    @property
-    def is_leader(self) -> bool: ...
-    @property
-    def auth(self) -> Authenticator | None: ...
-    @property
-    def leader_nid(self) -> str: ...
-    @property
-    def leader_addr(self) -> str: ...
-    @property
-    def committed_membership(self) -> Membership: ...
-    @property
-    def commit(self) -> int: ...
-    @property
-    def membership(self) -> Membership: ...
-    def propose_change(self, op: str, nid: str, addr: str, incarnation: int) -> int: ...
-    def is_unready(self, nid: str) -> bool: ...
-    def begin_transfer(self, nid: str) -> None: ...
-    async def changed(self) -> None:
-        """Return after the next turn that moved commit, role or membership."""
-        ...
-
-    def log(self, level: int, text: str) -> None: ...
-
-
 class Control:
     """Executes control requests on the leader, and forwards them on other nodes."""
 
-    def __init__(self, member: ControlHost) -> None:
-        self._member = member
+    def __init__(self, driver: Driver, host: PeerHost) -> None:
+        self._driver, self._raft = driver, driver.raft
+        self._cluster, self._auth = host.identity.cluster, host.auth
         self._observers: set[int] = set()  # incarnations invited as observers
+
+    @property
+    def _leader_addr(self) -> str:
+        return self._driver.address_of(self._raft.leader)
 
     async def from_peer(self, op: str, args: dict[str, object]) -> dict[str, object]:
         """Answer JOIN, OBSERVE, CHANGE or TRANSFER of another node. Raises RaftException."""
         what = f"a {op} request"
-        if convert(args, ControlArgs, what).cluster != self._member.cluster:
+        if convert(args, ControlArgs, what).cluster != self._cluster:
             raise MembershipError(
-                f"node {self._member.nid} belongs to a different cluster "
-                f"({self._member.cluster:016x})"
+                f"node {self._raft.nid} belongs to a different cluster ({self._cluster:016x})"
             )
-        if not self._member.is_leader:
-            return {"redirect": self._member.leader_addr}
+        if not self._raft.is_leader:
+            return {"redirect": self._leader_addr}
         if op in (JOIN, OBSERVE):
             try:
                 return await self._join(convert(args, JoinArgs, what), op == OBSERVE)
@@ -116,15 +96,14 @@ class Control:
 
     async def ask_leader(self, op: str, args: dict[str, object]) -> None:
         """Have the leader, which may be this node, execute `op`. Raises RaftException."""
-        member = self._member
-        args = {"cluster": member.cluster, **args}
+        args = {"cluster": self._cluster, **args}
         value = await self.from_peer(op, args)
         if "redirect" not in value:
             return
-        if not member.leader_addr:
+        if not self._leader_addr:
             raise ClusterDown("no leader is known; nothing was changed")
         try:
-            await ask_leader(member.leader_addr, op, args, FORWARD_SECONDS_MAX, member.auth)
+            await ask_leader(self._leader_addr, op, args, FORWARD_SECONDS_MAX, self._auth)
         except Unanswered as error:
             kind = TryAgain if op in (JOIN, OBSERVE) else Uncertain
             raise kind(f"the leader may still do it: {error}") from error
@@ -135,7 +114,7 @@ class Control:
         nid, addr, incarnation = check_nid(args.nid), args.addr, args.incarnation
         parse_address(addr)
         observes = observes or incarnation in self._observers
-        known = self._member.membership.get(nid)
+        known = self._raft.membership.get(nid)
         if known is None:
             await self._check_reachable(nid, addr, incarnation)
             await self._commit_change("observe" if observes else "add", nid, addr, incarnation)
@@ -148,11 +127,9 @@ class Control:
             elif observes and known.role != OBSERVER:
                 await self._commit_change("observe", nid, addr, incarnation)
             else:
-                await self._wait_for_commit(
-                    lambda: _has(self._member.committed_membership, nid, incarnation)
-                )
+                await self._wait_for_member(nid, incarnation)
         elif known.addr == addr or args.overwrite:
-            self._member.log(
+            self._driver.log(
                 logging.WARNING,
                 f"node {nid} at {addr} has returned without its files; it starts over as a learner",
             )
@@ -165,23 +142,24 @@ class Control:
             )
         return {}
 
+    async def _probe(self, addr: str) -> ProbeReply:
+        return read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, self._auth))
+
     async def _check_reachable(self, nid: str, addr: str, incarnation: int) -> None:
         """Raise TryAgain unless the node is reachable at the address it advertises."""
-        auth = self._member.auth
         advice = f"start node {nid} with -a set to the address at which others reach it"
         try:
-            found = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, auth))
+            found = await self._probe(addr)
         except (Unreachable, ProtocolError) as error:
-            text = f"node {self._member.nid} does not find it at {addr} ({error})"
+            text = f"node {self._raft.nid} does not find it at {addr} ({error})"
             raise TryAgain(f"{text}; {advice}") from error
         if (found.nid, found.incarnation) != (nid, incarnation):
             raise TryAgain(f"at {addr} there is node {found.nid}; {advice}")
 
     async def _check_old_address(self, known: Member, addr: str) -> None:
         """Raise RunsTwice if a node that has moved still answers at its old address."""
-        auth = self._member.auth
         try:
-            found = read_answer(await ask_any(known.addr, "PROBE", {}, PROBE_SECONDS_MAX, auth))
+            found = await self._probe(known.addr)
         except RaftException:
             return
         if found.incarnation == known.incarnation and found.addr != addr:
@@ -199,12 +177,11 @@ class Control:
 
     async def _invite(self, nid: str, addr: str, observes: bool) -> None:
         """Add a running node that is looking for a cluster, by telling it whom to ask."""
-        member = self._member
-        known = member.membership.get(nid)
+        known = self._raft.membership.get(nid)
         if known is not None:
             raise MembershipError(f"node {nid} is a member already, at {known.addr}")
         try:
-            answer = read_answer(await ask_any(addr, "PROBE", {}, PROBE_SECONDS_MAX, member.auth))
+            answer = await self._probe(addr)
             if answer.nid != nid:
                 raise MembershipError(f"the node at {addr} is {answer.nid}, not {nid}")
             if answer.removed:
@@ -216,16 +193,14 @@ class Control:
                 raise MembershipError(f"node {nid} at {addr} belongs to a cluster already")
             if observes:
                 self._observers.add(answer.incarnation)
-            invitation: dict[str, object] = {"addr": member.leader_addr}
-            await ask_any(addr, "INVITE", invitation, PROBE_SECONDS_MAX, member.auth)
+            invitation: dict[str, object] = {"addr": self._leader_addr}
+            await ask_any(addr, "INVITE", invitation, PROBE_SECONDS_MAX, self._auth)
         except (Unreachable, ProtocolError) as error:
             raise MembershipError(
                 f"node {nid} does not answer at {addr}; start it first, with -e naming a member"
             ) from error
         try:
-            await self._wait_for_commit(
-                lambda: _has(self._member.committed_membership, nid, answer.incarnation)
-            )
+            await self._wait_for_member(nid, answer.incarnation)
         finally:
             self._observers.discard(answer.incarnation)
 
@@ -233,7 +208,7 @@ class Control:
         # A node that was just promoted is ready in a moment. One that replays its log may not be.
         loop = asyncio.get_running_loop()
         began = loop.time()
-        while self._member.is_unready(nid):
+        while self._raft.is_leader and is_unready(self._raft, nid):
             if loop.time() - began >= READY_SECONDS_MAX:
                 raise TryAgain(f"node {nid} is not ready to serve clients; nothing was changed")
             await asyncio.sleep(READY_POLL_SECONDS)
@@ -242,44 +217,45 @@ class Control:
 
     async def _hand_over(self, nid: str, seconds: float) -> None:
         async def moved() -> None:
-            while self._member.is_leader or not self._member.leader_nid:
-                await self._member.changed()
+            while self._raft.is_leader or not self._raft.leader:
+                await self._driver.changed()
 
-        self._member.begin_transfer(nid)
+        self._raft.transfer(nid or None)
+        self._driver.wake()
         try:
             await asyncio.wait_for(moved(), seconds)
         except asyncio.TimeoutError as error:
             raise TryAgain("no node took over leadership in time") from error
 
     async def hand_over(self, seconds: float) -> None:
-        """Transfer leadership to the best successor, if there is another voter.
+        """Transfer leadership to the best successor, if this node leads and there is another voter.
 
         Raises TryAgain if no node takes over within `seconds`.
         """
-        if len(self._member.membership.voters) > 1:
+        if self._raft.is_leader and len(self._raft.membership.voters) > 1:
             await self._hand_over("", seconds)
 
     async def _commit_change(self, op: str, nid: str, addr: str, incarnation: int) -> None:
-        member = self._member
-        index = member.propose_change(op, nid, addr, incarnation)
-        await self._wait_for_commit(lambda: member.commit >= index)
+        index = self._driver.propose_change(op, nid, addr, incarnation)
+        await self._wait_for_commit(lambda: self._raft.log.commit >= index)
+
+    async def _wait_for_member(self, nid: str, incarnation: int) -> None:
+        def is_member() -> bool:
+            found = self._raft.committed_membership.get(nid)
+            return found is not None and found.incarnation == incarnation
+
+        await self._wait_for_commit(is_member)
 
     async def _wait_for_commit(self, condition: Callable[[], bool]) -> None:
         """Wait until a commit makes `condition` true. Raises Uncertain."""
-        member = self._member
 
         async def settled() -> None:
             while not condition():
-                if not member.is_leader:
+                if not self._raft.is_leader:
                     raise Uncertain("the leadership moved; the change may still take effect")
-                await member.changed()
+                await self._driver.changed()
 
         try:
             await asyncio.wait_for(settled(), COMMIT_SECONDS_MAX)
         except asyncio.TimeoutError as error:
             raise Uncertain("no majority answered; the change may still take effect") from error
-
-
-def _has(membership: Membership, nid: str, incarnation: int) -> bool:
-    found: Member | None = membership.get(nid)
-    return found is not None and found.incarnation == incarnation

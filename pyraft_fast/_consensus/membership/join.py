@@ -28,7 +28,7 @@ from pyraft_fast._config.address import Address
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.throttled_log import ThrottledLog
 from pyraft_fast._consensus.transport.dialer import Unanswered, Unreachable, ask, ask_any, look_up
-from pyraft_fast._consensus.transport.frames import Incarnation, Name
+from pyraft_fast._consensus.transport.frames import Incarnation, JoinArgs, Name
 from pyraft_fast._consensus.transport.handshake import Authenticator
 from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._limits import MEMBERS_MAX
@@ -57,8 +57,6 @@ class ProbeReply(Struct, frozen=True):
     - `backup`: identifies that backup by its contents.
     - `names`: the listed host names under which it has found other nodes.
     - `observes`: it will not be a voter.
-
-    Release 0.1 does not send the last three.
     """
 
     nid: Name
@@ -331,14 +329,7 @@ class Joiner:
 
     async def _join(self, verdict: Join) -> str:
         """Ask to be added. Returns "" on success, or else the reason for the delay."""
-        args: dict[str, object] = {
-            "cluster": verdict.cluster,
-            "nid": self._me.nid,
-            "addr": self._me.addr,
-            "incarnation": self._me.incarnation,
-            "overwrite": self._overwrite_peer,
-            "agrees": True,  # release 0.5 demands it
-        }
+        args = join_args(verdict.cluster, self._me, self._overwrite_peer)
         reason = "nobody answered the request to join"
         for address in verdict.addresses:
             try:
@@ -354,6 +345,12 @@ class Joiner:
     def _why(self, silent: Sequence[str]) -> str:
         whys = [self._silent[address] for address in silent if address in self._silent]
         return f" ({'; '.join(whys[:WHYS_MAX])})" if whys else ""
+
+
+def join_args(cluster: int, me: Identity | ProbeReply, overwrites: bool) -> dict[str, object]:
+    """The arguments of a request to join, or to be reached at a new address."""
+    args = JoinArgs(cluster, me.nid, me.addr, me.incarnation, overwrites)
+    return {**structs.asdict(args), "agrees": True}  # release 0.5 demands it
 
 
 async def ask_leader(

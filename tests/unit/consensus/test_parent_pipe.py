@@ -5,6 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+from msgspec.structs import astuple
+
 from pyraft_fast._consensus.parent import UNREAD_BYTES_MAX, ParentPipe
 from pyraft_fast._consensus.serving_side import BatchIntake
 from pyraft_fast._consensus.transport.proposals import Proposal
@@ -24,7 +26,7 @@ def test_no_batch_in_the_mailbox_passes_one_that_was_just_read_from_the_pipe() -
     taker = Mailbox.attach(giver.fd)
     taken: list[Proposal] = []
     intake = BatchIntake(taker, 5, taken.append)
-    served: Any = SimpleNamespace(propose=intake.propose)
+    served: Any = SimpleNamespace(handle=lambda message: intake.propose(*astuple(message)))
     given = heard = 0
 
     def receive(count: int) -> None:

@@ -29,6 +29,7 @@ from pyraft_fast._consensus.transport.identity import Identity
 from pyraft_fast._consensus.transport.proposals import Proposal, decode_forward, new_proposal
 from pyraft_fast._consensus.transport.receiver import Caller
 from pyraft_fast._consensus.transport.snapshots import SnapshotFile, SnapshotOffer
+from pyraft_fast._ipc import pipe
 from pyraft_fast._ipc.ring import clear, make_wakeup, wake
 from pyraft_fast._limits import PEER_FRAME_BYTES_MAX
 from pyraft_fast._native._mailbox import Mailbox
@@ -302,16 +303,17 @@ class Half(ConsensusNode):
         self._publisher = publisher
         self._parent = parent
         self._applied = None
-        self._identity = Identity(7, ME, "", OWN)
+        self._control = None
+        self.identity = Identity(7, ME, "", OWN)
         self._settings: Any = SimpleNamespace(nid=ME, folder="/nowhere")
         self._system = OS
         self._poller: Any = SimpleNamespace(add_wakeup=idle)  # `Process` reads the wakeup itself
         self._wakeup = -1
         self.dropped = False
 
-    def propose(self, start: int, batch: int, count: int, payload: bytes) -> None:
-        self.dropped = self.dropped or self._driver is None
-        super().propose(start, batch, count, payload)
+    def handle(self, message: pipe.ToConsensus) -> None:
+        self.dropped |= isinstance(message, pipe.Propose) and self._driver is None
+        super().handle(message)
 
 
 class Pipe(ParentPipe):
@@ -391,7 +393,8 @@ class Process:
 
     def _wakeup(self) -> None:
         clear(self.to_consensus)
-        self.node.on_wakeup()
+        if self.chief is not None:
+            self.chief.wake()
 
     def _readable(self) -> None:
         room = self.parent.get_buffer(-1)
