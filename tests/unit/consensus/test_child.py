@@ -189,7 +189,7 @@ def test_bad_settings_are_fatal_with_status_2(make: Make) -> None:
     assert node.fatal.exit_status == 2
     assert "sometimes" in node.fatal.text
     assert node.child is not None
-    assert node.child.wait(10) == 2
+    assert node.child.wait(10) == pipe.EXIT_FATAL
 
 
 def test_a_damaged_log_is_fatal_and_named(one: FakeServing) -> None:
