@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from pyraft_fast._ipc.system import System
-from pyraft_fast._storage import names
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import read_small, write_small
 
 MOVED_MS: Final = 100  # how far the offset may drift before the file is rewritten
@@ -36,7 +36,7 @@ class ClusterClock:
         self._system = system
         self._source = source
         self._cluster = cluster
-        self._path = names.joined(folder, names.clock_name(nid))
+        self._path = NodeFile.CLOCK.path(folder, nid)
         self._read_steady_ms = system.steady_ms
         self.steady_ms = system.steady_ms()
         self._now_ms = source.clock_ms  # the cluster time at `steady_ms`

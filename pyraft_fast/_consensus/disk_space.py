@@ -22,7 +22,7 @@ from pyraft_fast._consensus.transport.snapshots import SnapshotFile
 from pyraft_fast._limits import MIB, SNAPSHOTS_KEPT
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk
+from pyraft_fast._storage.disk import ENDLESS_BYTES, Disk, opened
 from pyraft_fast.errors import RaftException, StorageError
 
 TAIL_BYTES: Final = 64 * MIB  # log kept for lagging peers although a snapshot covers it
@@ -191,13 +191,10 @@ def _measure(disk: Disk, folder: str, nid: str, newest: str) -> DiskUsage:
 def _size(disk: Disk, path: str) -> int:
     """Length of a file, 0 for one that is gone. Raises OSError."""
     try:
-        fd = disk.open(path)
+        with opened(disk, path) as fd:
+            return disk.size(fd)
     except FileNotFoundError:
         return 0
-    try:
-        return disk.size(fd)
-    finally:
-        disk.close(fd)
 
 
 def _shown(count: int) -> str:

@@ -669,9 +669,7 @@ class Driver:
             self.raft.step(_arrived(offer, nid, self._me.nid))
             self.wake()
         if known < offer.index <= self.raft.log.commit:  # a leader installs no snapshot
-            self.snapshot = SnapshotFile(
-                path, offer.index, offer.term, offer.time_ms, offer.membership
-            )
+            self.snapshot = SnapshotFile.of(path, offer)
             self.snapshot_fetcher.arrived()
         self._prune()
 

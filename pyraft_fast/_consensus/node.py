@@ -61,8 +61,8 @@ from pyraft_fast._raft.log import EntryLog
 from pyraft_fast._raft.raft import Raft
 from pyraft_fast._raft.work import RaftConfig, Role
 from pyraft_fast._serialization import convert
-from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import HeldLock
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import (
     ClusterDown,
     MembershipError,
@@ -246,7 +246,7 @@ class ConsensusNode:
         self._driver = driver
         self.peer_frame = driver.peer_frame  # type: ignore[method-assign]
         self._poller.add_wakeup(self._wakeup, driver.wake)
-        path = names.joined(self._settings.folder, names.mark_name(self._settings.nid))
+        path = NodeFile.CALL.path(self._settings.folder, self._settings.nid)
         with contextlib.suppress(OSError):  # only programs with machines have one
             mark = self._system.map_mark(path, False)
             self._call_watch = CallWatch(mark, driver, partial(self._send_note, driver, ""))

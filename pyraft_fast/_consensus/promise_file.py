@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import read_small, write_small
 
 ASSUMED_MS: Final = 300  # part of the file format: it must not follow the default setting
@@ -25,7 +25,7 @@ class PromiseFile:
     """
 
     def __init__(self, folder: str, nid: str, cluster: int, wanted_ms: int, disk: Disk) -> None:
-        self._path = names.joined(folder, names.promise_name(nid))
+        self._path = NodeFile.PROMISE.path(folder, nid)
         self._cluster = cluster
         self._disk = disk
         self.former_ms = self._read()

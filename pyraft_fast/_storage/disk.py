@@ -168,6 +168,15 @@ def failed(doing: str, path: str, error: OSError) -> StorageError:
     return StorageError(f"cannot {doing} {path}: {reason}", errno=error.errno)
 
 
+@contextlib.contextmanager
+def failing(doing: str, path: str) -> Iterator[None]:
+    """Turn the block's OSError into the StorageError of `failed`."""
+    try:
+        yield
+    except OSError as error:
+        raise failed(doing, path, error) from error
+
+
 def too_new(path: str, reason: NewerFile) -> NewerFile:
     """Build the error for a file written by a newer version.
 
@@ -245,3 +254,25 @@ def read_exactly(disk: Disk, fd: int, size: int, offset: int) -> bytes:
         parts.append(disk.pread(fd, size - got, offset + got))
         got += len(parts[-1])
     return b"".join(parts)
+
+
+@contextlib.contextmanager
+def opened(disk: Disk, path: str) -> Iterator[int]:
+    """Keep an existing file open for reading. Raises OSError."""
+    fd = disk.open(path)
+    try:
+        yield fd
+    finally:
+        disk.close(fd)
+
+
+def read_file(disk: Disk, path: str, bytes_max: int = ENDLESS_BYTES) -> bytes:
+    """Read a file, or its first `bytes_max`. Raises OSError."""
+    with opened(disk, path) as fd:
+        return read_exactly(disk, fd, min(disk.size(fd), bytes_max), 0)
+
+
+def list_folder(disk: Disk, folder: str) -> list[str]:
+    """The names in a folder. Raises StorageError."""
+    with failing("list", folder):
+        return disk.listdir(folder)

@@ -19,7 +19,7 @@ from pyraft_fast._native._entry import (
 )
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._storage import legacy, names, snapshot
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly
+from pyraft_fast._storage.disk import OS_DISK, Disk, failing, read_file
 from pyraft_fast._storage.write_groups import (
     BrokenGroup,
     WriteGroup,
@@ -45,14 +45,8 @@ def lines(path: str, disk: Disk = OS_DISK) -> Iterator[str]:
     Raises StorageError if the file is unreadable or none of these. Damage does not raise; the
     output then ends with a line that starts with DAMAGED.
     """
-    try:
-        fd = disk.open(path)
-        try:
-            top = read_exactly(disk, fd, _HEAD_BYTES, 0)
-        finally:
-            disk.close(fd)
-    except OSError as error:
-        raise failed("read", path, error) from error
+    with failing("read", path):
+        top = read_file(disk, path, _HEAD_BYTES)
     if top.lstrip()[:1] == b"{":
         return _legacy_lines(path)
     if snapshot.MAGIC.encode() in top or path.endswith(names.SNAPSHOT):
@@ -63,7 +57,8 @@ def lines(path: str, disk: Disk = OS_DISK) -> Iterator[str]:
 
 
 def _log_lines(path: str, disk: Disk) -> Iterator[str]:
-    data = _read_all(path, disk)
+    with failing("read", path):
+        data = read_file(disk, path)
     try:
         head, offset = decode_head(data)
     except StorageError as error:
@@ -159,17 +154,6 @@ def _legacy_lines(path: str) -> Iterator[str]:
     for key, value in found.items.items():
         deadline = f" until {found.ttl[key]}" if key in found.ttl else ""
         yield one_line(f"{shown_word(key)}{deadline} {value!r}")
-
-
-def _read_all(path: str, disk: Disk) -> bytes:
-    try:
-        fd = disk.open(path)
-        try:
-            return read_exactly(disk, fd, disk.size(fd), 0)
-        finally:
-            disk.close(fd)
-    except OSError as error:
-        raise failed("read", path, error) from error
 
 
 def shown_word(word: Any) -> str:

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple, TextIO
 
 from pyraft_fast._limits import LEGACY_BYTES_MAX
 from pyraft_fast._storage import names
+from pyraft_fast._storage.disk import failing
 from pyraft_fast.errors import StorageError
 
 META_KEY = "_META_"
@@ -39,14 +40,12 @@ def read(path: str) -> LegacySnapshot:
 
     Raises StorageError if it is unreadable, malformed or longer than LEGACY_BYTES_MAX.
     """
-    try:
+    with failing("read", path):
         size = os.path.getsize(path)
         if size > LEGACY_BYTES_MAX:
             raise StorageError(f"{path} has {size} bytes, more than the {LEGACY_BYTES_MAX} allowed")
         with open(path, "rb") as file:
             data = file.read(LEGACY_BYTES_MAX + 1)
-    except OSError as error:
-        raise StorageError(f"cannot read {path}: {error.strerror}", error.errno) from error
     try:
         return parse(data.decode("utf-8", "surrogateescape"))
     except StorageError as error:

@@ -13,7 +13,7 @@ import os
 import time
 from typing import Final
 
-from pyraft_fast._storage.names import lock_name
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import StartError
 
 LOCK_SECONDS: Final = 2.0  # how long to wait for a stopping node to release its folder
@@ -36,7 +36,7 @@ def lock_folder(
     that is open for writing.
     Raises StartError with the folder, the holder's pid if known, and `advice`.
     """
-    path = os.path.join(folder, lock_name(nid))
+    path = NodeFile.LOCK.path(folder, nid)
     try:
         fd = os.open(path, os.O_RDONLY if traceless else os.O_RDWR | os.O_CREAT, 0o644)
     except FileNotFoundError as error:
@@ -96,7 +96,7 @@ class HeldLock:
     @property
     def is_in_place(self) -> bool:
         """Whether the lock file in the folder is the one that is held. Raises OSError."""
-        return leads_to(os.path.join(self._folder, lock_name(self._nid)), self._fd)
+        return leads_to(NodeFile.LOCK.path(self._folder, self._nid), self._fd)
 
     def renew(self) -> None:
         """Lock a new file if the old one is gone.

@@ -9,7 +9,8 @@ never ahead of the log.
 from __future__ import annotations
 
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed
+from pyraft_fast._storage.disk import OS_DISK, Disk, failing, list_folder
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segments import find_segments
 from pyraft_fast._storage.small_files import read_small, write_small
 from pyraft_fast._storage.write_groups import Head
@@ -23,7 +24,7 @@ def write_manifest(folder: str, newest: Head, disk: Disk = OS_DISK) -> bool:
     except OSError:
         return False
     cluster, nid, incarnation = newest.identity
-    path = names.joined(folder, names.manifest_name(nid))
+    path = NodeFile.MANIFEST.path(folder, nid)
     return write_small(path, [cluster, incarnation, newest.sequence], disk)
 
 
@@ -34,7 +35,7 @@ def check_log_end(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
         return
     last = segments[-1]
     identity = last.head.identity
-    match read_small(names.joined(folder, names.manifest_name(nid)), disk):
+    match read_small(NodeFile.MANIFEST.path(folder, nid), disk):
         case [identity.cluster, identity.incarnation, int(newest)] if newest > last.head.sequence:
             raise DamagedFile(
                 f"the log files after {last.path} are missing, and the node may have acknowledged "
@@ -46,15 +47,11 @@ def check_log_end(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
 
 def remains(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:
     """The names of the files which show that this node has had a log. Raises StorageError."""
-    try:
-        listed = disk.listdir(folder)
-    except OSError as error:
-        raise failed("list", folder, error) from error
-    found = names.renamed(listed, nid)
-    for name in names.notes(nid):
-        match read_small(names.joined(folder, name), disk):
+    found = names.renamed(list_folder(disk, folder), nid)
+    for note in names.NOTES:
+        match read_small(note.path(folder, nid), disk):
             case [int(cluster), *_] if cluster:  # 0 while a new node waits for the others
-                found.append(name)
+                found.append(note.name_for(nid))
     return sorted(found)
 
 
@@ -62,7 +59,5 @@ def forget_log(folder: str, nid: str, disk: Disk = OS_DISK) -> None:
     """Set aside the remains of a lost log, because the user asked for a new cluster here."""
     for name in remains(folder, nid, disk):
         path = names.joined(folder, name)
-        try:
+        with failing("rename", path):
             disk.rename(path, path + names.KEPT)
-        except OSError as error:
-            raise failed("rename", path, error) from error

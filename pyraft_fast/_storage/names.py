@@ -17,6 +17,7 @@ make two nodes share a name or put a file outside the folder.
     raft_<nid>.program                                 which program applied the log
     raft_<nid>.outcomes, raft_<nid>.outcomes.old       the outcomes of the log's entries
     raft_<nid>.discarded.dat                           the data that a repair replaced
+    raft_<nid>.diverged                                why a node with wrong data was stopped
     raft_<nid>.clock                                   the log's time, relative to this boot
     raft_<nid>.promise                                 an election timeout above the default
     raft_<nid>.call                                    the machine's write that is running
@@ -35,6 +36,7 @@ import hashlib
 import os
 import re
 from dataclasses import dataclass
+from enum import Enum
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
@@ -54,6 +56,35 @@ _SNAPSHOT = re.compile(r"raft_([^_]+)_(\d{1,20})_(\d{1,20})\.dat", re.ASCII)
 _PARTIAL = re.compile(r"raft_([^_]+)_(\d{1,20})_(\d{1,20})_(\d{1,20})\.part", re.ASCII)
 _LOAD = re.compile(r"raft_([^_]+)\.load", re.ASCII)
 _RECOVER_MARK = re.compile(r"raft_([^_]+)\.recover-(?:out|in)", re.ASCII)
+
+
+class NodeFile(Enum):
+    """The files of which a node has at most one, by their ending. The table above explains them."""
+
+    CALL = "call"
+    CLOCK = "clock"
+    DISCARDED = "discarded.dat"
+    DIVERGED = "diverged"
+    LOAD = "load"
+    LOCK = "lock"
+    MANIFEST = "manifest"
+    PROGRAM = "program"
+    PROMISE = "promise"
+    RECOVER = "recover"
+    RESTORE = "restore"
+    USERS = "users"
+
+    def name_for(self, nid: str) -> str:
+        """The name of this file of a node."""
+        return f"raft_{quoted(nid)}.{self.value}"
+
+    def path(self, folder: str, nid: str) -> str:
+        """Its path in the node's folder."""
+        return joined(folder, self.name_for(nid))
+
+
+# The small files whose value starts with the id of the node's cluster.
+NOTES = (NodeFile.MANIFEST, NodeFile.CLOCK, NodeFile.PROMISE, NodeFile.PROGRAM, NodeFile.USERS)
 
 
 class SegmentName(NamedTuple):
@@ -127,61 +158,9 @@ def temporary_segment_name(nid: str, number: int) -> str:
     return f"{prefix(nid)}{number}{LOG}{TEMPORARY}"
 
 
-def clock_name(nid: str) -> str:
-    """The name of the file that relates the log's time to this machine's current boot."""
-    return f"raft_{quoted(nid)}.clock"
-
-
-def mark_name(nid: str) -> str:
-    """The name of the file that names the running write of a machine."""
-    return f"raft_{quoted(nid)}.call"
-
-
-def promise_name(nid: str) -> str:
-    """The name of the file that records how long the node may have promised not to vote."""
-    return f"raft_{quoted(nid)}.promise"
-
-
-def program_name(nid: str) -> str:
-    """The name of the file that records which program applied the log."""
-    return f"raft_{quoted(nid)}.program"
-
-
 def outcome_names(nid: str) -> tuple[str, str]:
     """The names of the current and the previous file with the outcomes of entries."""
     return f"raft_{quoted(nid)}.outcomes", f"raft_{quoted(nid)}.outcomes.old"
-
-
-def users_name(nid: str) -> str:
-    """The name of the file that holds a copy of the cluster's users."""
-    return f"raft_{quoted(nid)}.users"
-
-
-def manifest_name(nid: str) -> str:
-    """The name of the file that records the newest segment of the log."""
-    return f"raft_{quoted(nid)}.manifest"
-
-
-def notes(nid: str) -> list[str]:
-    """The names of the small files whose value starts with the id of the node's cluster."""
-    return [
-        name(nid) for name in (manifest_name, clock_name, promise_name, program_name, users_name)
-    ]
-
-
-def load_name(nid: str) -> str:
-    """The name of the backup that a new cluster starts from."""
-    return f"raft_{quoted(nid)}.load"
-
-
-def restore_name(nid: str) -> str:
-    """The name of the file that records which backup `restore` put in the folder."""
-    return f"raft_{quoted(nid)}.restore"
-
-
-def lock_name(nid: str) -> str:
-    """The name of the file a running node holds locked."""
-    return f"raft_{quoted(nid)}.lock"
 
 
 def socket_name(nid: str) -> str:
@@ -189,21 +168,6 @@ def socket_name(nid: str) -> str:
     if len(prefix(nid)) > SOCKET_NAME_BYTES_MAX:
         nid = hashlib.sha256(prefix(nid).encode()).hexdigest()
     return f"{prefix(nid)}.sock"
-
-
-def diverged_name(nid: str) -> str:
-    """The name of the file that says why a node with wrong data was stopped."""
-    return f"raft_{quoted(nid)}.diverged"
-
-
-def discarded_name(nid: str) -> str:
-    """The name of the snapshot with the data that the last repair replaced on this node."""
-    return f"raft_{quoted(nid)}.discarded{SNAPSHOT}"
-
-
-def recover_folder_name(nid: str) -> str:
-    """The folder in which `recover` makes a node's new files."""
-    return f"raft_{quoted(nid)}.recover"
 
 
 def recover_marks(nid: str) -> tuple[str, str]:

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import OS_DISK, Disk, read_exactly, write_all
+from pyraft_fast._storage.disk import OS_DISK, Disk, opened, read_file, write_all
 
 BODY: Final = struct.Struct("<5Q")
 CHECK_BYTES: Final = 4
@@ -51,13 +51,9 @@ class OutcomeFiles:
         """Yield the intact records, oldest first."""
         for path in (self._previous, self.path):
             try:
-                fd = self._disk.open(path)
+                data = read_file(self._disk, path)
             except FileNotFoundError:
                 continue
-            try:
-                data = read_exactly(self._disk, fd, self._disk.size(fd), 0)
-            finally:
-                self._disk.close(fd)
             for at in range(0, len(data) - RECORD_BYTES + 1, RECORD_BYTES):
                 fields = BODY.unpack_from(data, at)
                 if self.encode(*fields) == data[at : at + RECORD_BYTES]:
@@ -88,12 +84,8 @@ class OutcomeFiles:
         """Make the records durable. It opens the files itself, so `close` need not wait for it."""
         is_new, self._is_new = self._is_new, False
         for path in (self._previous, self.path) if is_new else (self.path,):
-            with contextlib.suppress(FileNotFoundError):
-                fd = self._disk.open(path)
-                try:
-                    self._disk.fdatasync(fd)
-                finally:
-                    self._disk.close(fd)
+            with contextlib.suppress(FileNotFoundError), opened(self._disk, path) as fd:
+                self._disk.fdatasync(fd)
         if is_new:
             self._disk.fsync_dir(self._folder)
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pyraft_fast._native._entry import HEADER_SIZE, header, verify
 from pyraft_fast._native._wire import Entry, entry_of
-from pyraft_fast._storage.disk import Disk, failed, read_exactly
+from pyraft_fast._storage.disk import Disk, failing, read_exactly
 from pyraft_fast._storage.segments import Positions, damaged
 from pyraft_fast._storage.write_groups import Head
 
@@ -90,7 +90,5 @@ def _read_run(
 
 
 def _pread(disk: Disk, file: OpenSegment, size: int, offset: int) -> bytes:
-    try:
+    with failing("read", file.path):
         return read_exactly(disk, file.fd, min(size, file.head.size_bytes - offset), offset)
-    except OSError as error:
-        raise failed("read", file.path, error) from error

@@ -23,7 +23,7 @@ from pyraft_fast._native._entry import KIND_CONFIG, KIND_RESET, Header
 from pyraft_fast._native._queues import Numbers
 from pyraft_fast._native._wire import Entry, HardState, entry_of
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import Disk, failed, read_exactly, too_new
+from pyraft_fast._storage.disk import Disk, failing, list_folder, opened, read_exactly, too_new
 from pyraft_fast._storage.write_groups import (
     BrokenGroup,
     Head,
@@ -34,20 +34,6 @@ from pyraft_fast._storage.write_groups import (
     parse_group,
 )
 from pyraft_fast.errors import DamagedFile, NewerFile, StorageError, broken
-
-__all__ = [
-    "LogIdentity",
-    "LogOnDisk",
-    "Positions",
-    "RecoveredLog",
-    "Segment",
-    "TornTail",
-    "damaged",
-    "find_segments",
-    "is_blank",
-    "read_log",
-    "read_segment",
-]
 
 _HEAD_BYTES_MAX = 4096
 _OFFSET_BITS = 40
@@ -187,10 +173,7 @@ def find_segments(disk: Disk, folder: str, nid: str) -> list[Segment]:
     Raises DamagedFile if a segment or its header is missing, NewerFile for an unknown format, and
     StorageError if the log is unreadable or belongs to another node.
     """
-    try:
-        listed = names.segments(disk.listdir(folder), nid)
-    except OSError as error:
-        raise failed("list", folder, error) from error
+    listed = names.segments(list_folder(disk, folder), nid)
     found = [_read_head(disk, names.joined(folder, each.name)) for each in listed]
     found.sort(key=lambda segment: segment.head.sequence)
     for older, newer in pairwise(found):
@@ -211,15 +194,9 @@ def find_segments(disk: Disk, folder: str, nid: str) -> list[Segment]:
 
 
 def _read_head(disk: Disk, path: str) -> Segment:
-    try:
-        fd = disk.open(path)
-        try:
-            data = read_exactly(disk, fd, _HEAD_BYTES_MAX, 0)
-            size = disk.size(fd)
-        finally:
-            disk.close(fd)
-    except OSError as error:
-        raise failed("read", path, error) from error
+    with failing("read", path), opened(disk, path) as fd:
+        data = read_exactly(disk, fd, _HEAD_BYTES_MAX, 0)
+        size = disk.size(fd)
     try:
         head, begin = decode_head(data)
     except NewerFile as error:
@@ -233,14 +210,8 @@ def _read_head(disk: Disk, path: str) -> Segment:
 
 def read_segment(disk: Disk, segment: Segment) -> bytes:
     """All bytes of a segment. Raises StorageError, DamagedFile if the file got shorter."""
-    try:
-        fd = disk.open(segment.path)
-        try:
-            data = read_exactly(disk, fd, segment.head.size_bytes, 0)
-        finally:
-            disk.close(fd)
-    except OSError as error:
-        raise failed("read", segment.path, error) from error
+    with failing("read", segment.path), opened(disk, segment.path) as fd:
+        data = read_exactly(disk, fd, segment.head.size_bytes, 0)
     if len(data) != segment.head.size_bytes:
         raise damaged(segment.path, len(data), "the file ends here")
     return data

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from pyraft_fast._native._entry import crc32c
 from pyraft_fast._serialization import packb, unpackb
-from pyraft_fast._storage.disk import OS_DISK, Disk, read_exactly, replace_file
+from pyraft_fast._storage.disk import OS_DISK, Disk, read_file, replace_file
 from pyraft_fast.errors import RaftException
 
 CHECK_BYTES: Final = 4
@@ -31,11 +31,7 @@ def write_small(path: str, value: Any, disk: Disk = OS_DISK) -> bool:
 def read_small(path: str, disk: Disk = OS_DISK) -> Any:
     """Return the file's value, or None if the file is missing or damaged."""
     try:
-        fd = disk.open(path)
-        try:
-            data = read_exactly(disk, fd, min(disk.size(fd), SMALL_BYTES_MAX), 0)
-        finally:
-            disk.close(fd)
+        data = read_file(disk, path, SMALL_BYTES_MAX)
         check, data = data[:CHECK_BYTES], data[CHECK_BYTES:]
         if crc32c(data).to_bytes(CHECK_BYTES, "little") != check:
             return None

@@ -39,7 +39,17 @@ from pyraft_fast._native._entry import (
 )
 from pyraft_fast._serialization import convert, packb, unpackb
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly, too_new, write_all
+from pyraft_fast._storage.disk import (
+    OS_DISK,
+    Disk,
+    failed,
+    failing,
+    list_folder,
+    opened,
+    read_exactly,
+    too_new,
+    write_all,
+)
 from pyraft_fast._storage.parts import Item as Item
 from pyraft_fast._storage.parts import PartJoiner
 from pyraft_fast.errors import (
@@ -131,10 +141,8 @@ def write_snapshot(
     Raises SnapshotError with the key that cannot be encoded, or StorageError on a disk error.
     """
     temporary = path + names.TEMPORARY
-    try:
+    with failing("make", temporary):
         fd = disk.create(temporary)
-    except OSError as error:
-        raise failed("make", temporary, error) from error
     try:
         size = _write_records(disk, fd, meta, items, check_abort)
         disk.fdatasync(fd)
@@ -260,7 +268,7 @@ def newest_valid(
     Raises StorageError if the folder or a file is unreadable, or has a newer format.
     """
     complaints: list[str] = []
-    for name in names.snapshots(_listed(folder, disk), nid):
+    for name in names.snapshots(list_folder(disk, folder), nid):
         path = names.joined(folder, name.name)
         try:
             meta = verify_snapshot(path, disk)
@@ -284,7 +292,7 @@ def prune(
 
     Paths in `besides` are always kept. Returns the deleted paths. Raises StorageError.
     """
-    listed = _listed(folder, disk)
+    listed = list_folder(disk, folder)
     known = names.snapshots(listed, nid)
     old = [found.name for found in known[kept:]]
     if known:  # a transfer that is not newer than our snapshot will never resume
@@ -306,15 +314,13 @@ def remove_leftovers(folder: str, nid: str, disk: Disk = OS_DISK) -> list[str]:
 
     Raises StorageError.
     """
-    try:
+    with failing("clean up", folder):
         gone = [
             names.joined(folder, name)
             for name in names.temporary_snapshots(disk.listdir(folder), nid)
         ]
         for path in gone:
             disk.unlink(path)
-    except OSError as error:
-        raise failed("clean up", folder, error) from error
     return gone
 
 
@@ -347,18 +353,16 @@ class PartialSnapshot:
         self._disk = disk
         name = names.partial_name(nid, index, term, total_bytes)
         self._path = names.joined(folder, name)
-        try:
+        with failing("receive", self._path):
             known = names.partials(disk.listdir(folder), nid)
             for other in known:
                 if other.name != name:
                     disk.unlink(names.joined(folder, other.name))
             exists = any(other.name == name for other in known)
             self._fd = disk.open(self._path, writable=True) if exists else disk.create(self._path)
-            self._offset = disk.size(self._fd)
+            self.offset = disk.size(self._fd)  # how many bytes have arrived
             free_bytes = disk.free_bytes(folder)
-        except OSError as error:
-            raise failed("receive", self._path, error) from error
-        if free_bytes < total_bytes - self._offset:  # do not use up the log's space
+        if free_bytes < total_bytes - self.offset:  # do not use up the log's space
             self.close()
             raise StorageError(
                 f"it has {total_bytes} bytes, and {free_bytes} are free in {folder}: make room "
@@ -366,24 +370,17 @@ class PartialSnapshot:
                 errno.ENOSPC,
             )
 
-    @property
-    def offset(self) -> int:
-        """How many bytes have arrived; the next chunk begins here."""
-        return self._offset
-
     def write(self, offset: int, data: bytes | memoryview) -> bool:
         """Append a chunk.
 
         Returns False and writes nothing if it does not start at `self.offset` or runs past the end.
         The caller should then tell the sender where to resume.
         """
-        if offset != self._offset or offset + len(data) > self.total_bytes:
+        if offset != self.offset or offset + len(data) > self.total_bytes:
             return False
-        try:
+        with failing("write", self._path):
             write_all(self._disk, self._fd, data, offset)
-        except OSError as error:
-            raise failed("write", self._path, error) from error
-        self._offset += len(data)
+        self.offset += len(data)
         return True
 
     def finish(self) -> str:
@@ -395,8 +392,8 @@ class PartialSnapshot:
         as successful.
         """
         try:
-            if self._offset != self.total_bytes:
-                raise DamagedFile(f"{self._path} has {self._offset} of {self.total_bytes} bytes")
+            if self.offset != self.total_bytes:
+                raise DamagedFile(f"{self._path} has {self.offset} of {self.total_bytes} bytes")
             meta = verify_snapshot(self._path, self._disk)
             if (meta.index, meta.term) != (self.index, self.term):
                 raise DamagedFile(f"{self._path} has index {meta.index}, term {meta.term}")
@@ -410,12 +407,10 @@ class PartialSnapshot:
             raise
         # Name the file after the time of its data, not of its arrival.
         path = snapshot_path(self._folder, self._nid, meta.time_ms // 1000, self.index)
-        try:
+        with failing("keep", self._path):
             self.close()
             self._disk.rename(self._path, path)
             self._disk.fsync_dir(self._folder)
-        except OSError as error:
-            raise failed("keep", self._path, error) from error
         return path
 
     def close(self) -> None:
@@ -432,28 +427,15 @@ class PartialSnapshot:
             self._disk.unlink(self._path)
 
 
-def _listed(folder: str, disk: Disk) -> list[str]:
-    try:
-        return disk.listdir(folder)
-    except OSError as error:
-        raise failed("list", folder, error) from error
-
-
 def _records(path: str, disk: Disk) -> Iterator[bytes]:
     """The records of a file one by one, each verified. Raises StorageError, DamagedFile."""
-    try:
-        fd = disk.open(path)
-        try:
-            size = disk.size(fd)
-            offset = 0
-            while offset < size:
-                record = _read_record(disk, fd, path, offset, size)
-                yield record
-                offset += len(record)
-        finally:
-            disk.close(fd)
-    except OSError as error:
-        raise failed("read", path, error) from error
+    with failing("read", path), opened(disk, path) as fd:
+        size = disk.size(fd)
+        offset = 0
+        while offset < size:
+            record = _read_record(disk, fd, path, offset, size)
+            yield record
+            offset += len(record)
 
 
 def _read_record(disk: Disk, fd: int, path: str, offset: int, size: int) -> bytes:

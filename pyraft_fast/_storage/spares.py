@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import Disk, failed, write_zeros
+from pyraft_fast._storage.disk import Disk, failed, failing, write_zeros
 from pyraft_fast.errors import StorageError
 
 BLOCK_BYTES = 4096
@@ -107,10 +107,8 @@ class Spares:
         return min(size_bytes, _whole_blocks(max(free_bytes // FREE_SHARE, SHORTEST_BYTES)))
 
     def _free_bytes(self) -> int:
-        try:
+        with failing("check the free space in", self._folder):
             return self._disk.free_bytes(self._folder)
-        except OSError as error:
-            raise failed("check the free space in", self._folder, error) from error
 
     def take(self, least_bytes: int, size_bytes: int = 0, is_urgent: bool = False) -> Spare:
         """Return a file of at least `least_bytes`.
@@ -172,10 +170,8 @@ class Spares:
             self._made += 1
             name = names.temporary_segment_name(self._nid, self._made)
         path = names.joined(self._folder, name)
-        try:
+        with failing("make", path):
             fd = self._disk.create(path)
-        except OSError as error:
-            raise failed("make", path, error) from error
         spare = Spare(fd, path, size_bytes)
         try:
             if not (uncached and self._fill_uncached(spare)):
@@ -214,11 +210,9 @@ class Spares:
 
 def remove_temporary(disk: Disk, folder: str, nid: str) -> None:
     """Remove unfinished segments left by an earlier process. Raises StorageError."""
-    try:
+    with failing("clean up", folder):
         for name in names.temporary_segments(disk.listdir(folder), nid):
             disk.unlink(names.joined(folder, name))
-    except OSError as error:
-        raise failed("clean up", folder, error) from error
 
 
 def _whole_blocks(size_bytes: int) -> int:

@@ -22,10 +22,10 @@ from typing import Final, NamedTuple
 from pyraft_fast._consensus.driver import Driver
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.log.writer import CallJob
-from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk
 from pyraft_fast._storage.lock import HeldLock
 from pyraft_fast._storage.manifest import write_manifest
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segment_repair import is_in_place
 from pyraft_fast.errors import RaftException, StartError, StorageError
 
@@ -53,7 +53,7 @@ class FileWatch:
         self._disk = driver.system.disk
         self._wal = wal
         self._folder = folder
-        self._manifest = names.joined(folder, names.manifest_name(nid))
+        self._manifest = NodeFile.MANIFEST.path(folder, nid)
         self._lock = lock
         self._checking = asyncio.Lock()
         self._recorded = 0  # the segment that the manifest names

@@ -21,9 +21,11 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
-from pyraft_fast._storage.disk import Disk, failed
+from pyraft_fast._storage.disk import Disk, failing
 from pyraft_fast._storage.manifest import check_log_end, remains
-from pyraft_fast._storage.segments import LogIdentity, is_blank
+from pyraft_fast._storage.names import NodeFile
+from pyraft_fast._storage.segments import is_blank
+from pyraft_fast._storage.write_groups import LogIdentity
 from pyraft_fast.errors import DamagedFile, StartError, StorageError
 
 REMAINS_SHOWN: Final = 3
@@ -65,7 +67,7 @@ def scan_folder(settings: Settings, disk: Disk) -> FolderContents:
     newest, damaged = snapshots.newest_valid(settings.folder, settings.nid, disk)
     snapshot, cluster = None, 0
     if newest is not None:
-        snapshot = _file_of(newest.path, newest.meta)
+        snapshot = SnapshotFile.of(newest.path, newest.meta)
         cluster = newest.meta.cluster
     if log is None and snapshot is not None:
         raise StartError(
@@ -97,12 +99,8 @@ def refuse_founding(lost: str) -> StartError:
 
 
 def _backup(settings: Settings, disk: Disk) -> SnapshotFile:
-    path = names.joined(settings.folder, names.load_name(settings.nid))
-    return _file_of(path, snapshots.verify_snapshot(path, disk))
-
-
-def _file_of(path: str, meta: snapshots.Meta) -> SnapshotFile:
-    return SnapshotFile(path, meta.index, meta.term, meta.time_ms, meta.membership)
+    path = NodeFile.LOAD.path(settings.folder, settings.nid)
+    return SnapshotFile.of(path, snapshots.verify_snapshot(path, disk))
 
 
 def open_log(
@@ -158,19 +156,17 @@ def _prune(settings: Settings, disk: Disk) -> list[str]:
 
 def _forget_backup(settings: Settings, disk: Disk) -> None:
     """Delete the backup, which has been loaded or was superseded by the cluster's data."""
-    for name in (names.restore_name(settings.nid), names.load_name(settings.nid)):
+    for file in (NodeFile.RESTORE, NodeFile.LOAD):
         with contextlib.suppress(OSError):
-            disk.unlink(names.joined(settings.folder, name))
+            disk.unlink(file.path(settings.folder, settings.nid))
 
 
 def _set_aside(settings: Settings, disk: Disk) -> None:
     """Rename snapshots that predate this node's cluster. Raises StorageError."""
-    try:
+    with failing("set aside the snapshots in", settings.folder):
         for found in names.snapshots(disk.listdir(settings.folder), settings.nid):
             path = names.joined(settings.folder, found.name)
             disk.rename(path, path + names.KEPT)
-    except OSError as error:
-        raise failed("set aside the snapshots in", settings.folder, error) from error
 
 
 class ReadableLog(Protocol):
@@ -218,11 +214,9 @@ def discard_blank_log(settings: Settings, disk: Disk) -> None:
     """Remove the log if nothing was ever in it. Raises StorageError, DamagedFile."""
     if not is_blank(disk, settings.folder, settings.nid):
         return
-    try:
+    with failing("clear", settings.folder):
         for segment in names.segments(disk.listdir(settings.folder), settings.nid):
             disk.unlink(names.joined(settings.folder, segment.name))
-    except OSError as error:
-        raise failed("clear", settings.folder, error) from error
 
 
 def found_cluster(
@@ -243,14 +237,7 @@ def found_cluster(
         index, term = max(found.snapshot.index, 1), max(found.snapshot.term, 1)
         time_ms = found.snapshot.time_ms
         _adopt_snapshot(settings, system, found.snapshot, membership, index, term)
-    wal, _ = Wal.open(
-        settings.folder,
-        settings.nid,
-        cluster=cluster,
-        incarnation=incarnation,
-        disk=disk,
-        segment_bytes=settings.segment_bytes,
-    )
+    wal = _create_log(settings, disk, cluster, incarnation)
     hard = HardState(term + 1, settings.nid, index)
     if index:
         wal.reset(index, term, hard)
@@ -276,8 +263,7 @@ def _adopt_snapshot(
     )
     path = snapshots.snapshot_path(settings.folder, settings.nid, system.wall_ms() // 1000, index)
     items = snapshots.read_items(snapshot.path, system.disk)
-    plain = ((item.key, item.code, item.value, item.deadline_ms) for item in items)
-    snapshots.write_snapshot(path, own, plain, disk=system.disk)
+    snapshots.write_snapshot(path, own, items, system.disk)
 
 
 def join_cluster(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> None:
@@ -286,14 +272,18 @@ def join_cluster(settings: Settings, disk: Disk, cluster: int, incarnation: int)
     It starts in term 1 rather than 0, to distinguish it from a log whose creation was interrupted.
     """
     _set_aside(settings, disk)
-    wal, _ = Wal.open(
+    wal = _create_log(settings, disk, cluster, incarnation)
+    wal.append(HardState(1, "", 0), [])
+    wal.sync()
+    wal.close()
+
+
+def _create_log(settings: Settings, disk: Disk, cluster: int, incarnation: int) -> Wal:
+    return Wal.open(
         settings.folder,
         settings.nid,
         cluster=cluster,
         incarnation=incarnation,
         disk=disk,
         segment_bytes=settings.segment_bytes,
-    )
-    wal.append(HardState(1, "", 0), [])
-    wal.sync()
-    wal.close()
+    )[0]

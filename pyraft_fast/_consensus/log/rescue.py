@@ -34,9 +34,11 @@ from pyraft_fast._native._wire import Entry, HardState
 from pyraft_fast._raft.membership import VOTER, Member, Membership
 from pyraft_fast._storage import names
 from pyraft_fast._storage import snapshot as snapshots
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed, read_exactly, replace_file
+from pyraft_fast._storage.disk import OS_DISK, Disk, failed, failing, read_file, replace_file
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.reader import OpenSegment, read_entries
-from pyraft_fast._storage.segments import LogIdentity, LogOnDisk, read_log
+from pyraft_fast._storage.segments import LogOnDisk, read_log
+from pyraft_fast._storage.write_groups import LogIdentity
 from pyraft_fast.errors import DamagedFile, RaftException, StartError
 
 READ_BYTES: Final = 4 * MIB
@@ -146,20 +148,17 @@ def examine(folder: str, nid: str, disk: Disk = OS_DISK) -> Survivor:
     found, warnings = snapshots.newest_valid(folder, nid, disk)
     if log.torn is not None:
         warnings.append(str(log.torn))
-    if names.diverged_name(nid) in _listed(disk, folder):
+    if NodeFile.DIVERGED.name_for(nid) in _listed(disk, folder):
         warnings.append(
             "this node was stopped because its data were wrong; recover another one if you can "
-            f"({names.diverged_name(nid)} has details; it is kept and blocks every start)"
+            f"({NodeFile.DIVERGED.name_for(nid)} has details; it is kept and blocks every start)"
         )
     identity = log.segments[0].head.identity
-    file = None if found is None else _file_of(found)
+    file = None if found is None else SnapshotFile.of(*found)
     cluster = 0 if found is None else found.meta.cluster
     check_joins(folder, identity.cluster, log.positions.first, file, cluster)
-    reader = _LogReader(disk, log)
-    try:
+    with contextlib.closing(_LogReader(disk, log)) as reader:
         return _examine(folder, identity, log, reader, found, warnings)
-    finally:
-        reader.close()
 
 
 def _examine(
@@ -168,7 +167,7 @@ def _examine(
 ) -> Survivor:  # fmt: skip
     last, last_term, time_ms, base = reader.last, log.last_term, 0, 0
     membership = Membership(identity.cluster)
-    joins = found is None or agrees(reader, _file_of(found))
+    joins = found is None or agrees(reader, SnapshotFile.of(*found))
     if found is not None:
         base, time_ms = found.meta.index, found.meta.time_ms
         if found.meta.membership:
@@ -242,10 +241,10 @@ def rescue(
     tells which.
     """
     folder, nid = survivor.folder, survivor.identity.nid
-    stage = names.joined(folder, names.recover_folder_name(nid))
+    stage = NodeFile.RECOVER.path(folder, nid)
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     backup = names.backup_folder_name(nid, stamp)
-    try:
+    with failing("recover in", folder):
         _empty(disk, stage)
         if not os.path.isdir(stage):
             make_folder(stage)
@@ -259,8 +258,6 @@ def rescue(
         make_folder(names.joined(folder, backup))
         disk.fsync_dir(folder)
         _write_mark(disk, folder, nid, backup)
-    except OSError as error:
-        raise failed("recover in", folder, error) from error
     return finish(folder, nid, disk)
 
 
@@ -270,8 +267,8 @@ def finish(folder: str, nid: str, disk: Disk = OS_DISK) -> str:
     Safe to repeat. Raises StorageError or DamagedFile.
     """
     out, into = (names.joined(folder, name) for name in names.recover_marks(nid))
-    stage = names.joined(folder, names.recover_folder_name(nid))
-    try:
+    stage = NodeFile.RECOVER.path(folder, nid)
+    with failing("recover in", folder):
         listed = _listed(disk, folder)
         if os.path.basename(out) in listed:
             backup = _read_mark(disk, folder, out)
@@ -289,8 +286,6 @@ def finish(folder: str, nid: str, disk: Disk = OS_DISK) -> str:
         disk.fsync_dir(stage)
         disk.unlink(into)
         disk.fsync_dir(folder)
-    except OSError as error:
-        raise failed("recover in", folder, error) from error
     with contextlib.suppress(OSError):  # an empty folder does no harm
         os.rmdir(stage)
     return backup
@@ -306,10 +301,7 @@ def _write_snapshot(survivor: Survivor, cluster: int, stage: str, disk: Disk) ->
         membership = _adapted(meta.membership, survivor.identity, cluster)
         meta = meta._replace(membership=membership.encode())
     path = names.joined(stage, os.path.basename(found.path))
-    items = snapshots.read_items(found.path, disk)
-    snapshots.write_snapshot(
-        path, meta, ((item.key, item.code, item.value, item.deadline_ms) for item in items), disk
-    )
+    snapshots.write_snapshot(path, meta, snapshots.read_items(found.path, disk), disk)
 
 
 def _write_log(
@@ -353,13 +345,10 @@ def _copy_entries(
     log = read_log(disk, survivor.folder, survivor.identity.nid)
     if log is None:
         raise StartError(f"the log in {survivor.folder} is gone")
-    reader = _LogReader(disk, log)
-    try:
+    with contextlib.closing(_LogReader(disk, log)) as reader:
         for run in reader.runs(first):
             entries = [_for_cluster(entry, survivor.identity, cluster) for entry in run]
             wal.append(state, [entry.record for entry in entries])
-    finally:
-        reader.close()
 
 
 def _for_cluster(entry: Entry, me: LogIdentity, cluster: int) -> Entry:
@@ -380,11 +369,6 @@ def _adapted(payload: bytes, me: LogIdentity, cluster: int) -> Membership:
     return old._replace(cluster=cluster, removed=removed)
 
 
-def _file_of(found: snapshots.VerifiedSnapshot) -> SnapshotFile:
-    meta = found.meta
-    return SnapshotFile(found.path, meta.index, meta.term, meta.time_ms, meta.membership)
-
-
 def _write_mark(disk: Disk, folder: str, nid: str, backup: str) -> None:
     """Write the marker. Once it is durable, there is no way back. Raises OSError."""
     path = names.joined(folder, names.recover_marks(nid)[0])
@@ -393,12 +377,7 @@ def _write_mark(disk: Disk, folder: str, nid: str, backup: str) -> None:
 
 def _read_mark(disk: Disk, folder: str, path: str) -> str:
     """The path of the backup folder. Raises OSError, DamagedFile."""
-    fd = disk.open(path)
-    try:
-        data = read_exactly(disk, fd, _MARK_BYTES_MAX, 0)
-    finally:
-        disk.close(fd)
-    name = data.decode("utf-8", "surrogateescape")
+    name = read_file(disk, path, _MARK_BYTES_MAX).decode("utf-8", "surrogateescape")
     if not name.startswith(names.BACKUP) or os.path.basename(name) != name:
         raise DamagedFile(f"{path} is damaged: it does not name the folder of the old files")
     return names.joined(folder, name)

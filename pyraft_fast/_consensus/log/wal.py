@@ -51,7 +51,6 @@ from pyraft_fast._storage.old_files import OldFiles
 from pyraft_fast._storage.reader import OpenSegment, read_entries
 from pyraft_fast._storage.segment_repair import is_in_place, rewrite
 from pyraft_fast._storage.segments import (
-    LogIdentity,
     LogOnDisk,
     Positions,
     RecoveredLog,
@@ -60,7 +59,14 @@ from pyraft_fast._storage.segments import (
     read_log,
 )
 from pyraft_fast._storage.spares import Spares, remove_temporary
-from pyraft_fast._storage.write_groups import TRAILER, Head, encode_group, encode_head, padded
+from pyraft_fast._storage.write_groups import (
+    TRAILER,
+    Head,
+    LogIdentity,
+    encode_group,
+    encode_head,
+    padded,
+)
 from pyraft_fast.errors import StorageError, broken, check
 
 START_RANDOM_BITS: Final = 10  # random low bits of a start number

@@ -30,7 +30,7 @@ from pyraft_fast._native import _entry
 from pyraft_fast._native._wire import Frame, encode_frame
 from pyraft_fast._raft.membership import Membership
 from pyraft_fast._serialization import Unsigned, convert
-from pyraft_fast._storage.disk import OS_DISK, Disk, failed
+from pyraft_fast._storage.disk import OS_DISK, Disk, failed, failing
 from pyraft_fast._storage.snapshot import Meta, PartialSnapshot, prune, verify_snapshot
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
 
@@ -49,6 +49,11 @@ class SnapshotFile:
     term: int
     time_ms: int
     membership: bytes
+
+    @classmethod
+    def of(cls, path: str, head: Meta | SnapshotOffer) -> SnapshotFile:
+        """The file at `path`, as its header or its sender describes it."""
+        return cls(path, head.index, head.term, head.time_ms, head.membership)
 
 
 class SnapshotOffer(Struct, frozen=True):
@@ -130,10 +135,8 @@ class SnapshotSender:
         """
         if nid in self._transfers:
             return
-        try:
+        with failing("open", snapshot.path):
             fd = self._disk.open(snapshot.path)
-        except OSError as error:
-            raise failed("open", snapshot.path, error) from error
         try:
             size_bytes = self._disk.size(fd)
         except OSError as error:
@@ -255,10 +258,8 @@ class SnapshotSender:
 
 
 def _read_chunk(disk: Disk, fd: int, path: str, offset: int) -> tuple[int, bytes]:
-    try:
+    with failing("read", path):
         data = disk.pread(fd, SNAPSHOT_CHUNK_BYTES, offset)
-    except OSError as error:
-        raise failed("read", path, error) from error
     if not data:
         raise DamagedFile(f"{path} has shrunk to {offset} bytes")
     return offset, data

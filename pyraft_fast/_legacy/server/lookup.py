@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from pyraft_fast._commands.state.agreement import Agreement, Meaning, read_value
 from pyraft_fast._commands.upgrades import MachineVersions
 from pyraft_fast._legacy import rules
-from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import read_small
 
 
@@ -27,7 +27,7 @@ def recorded_handlers(
     folder: str, nid: str, cluster: int, machines: MachineVersions, disk: Disk
 ) -> Mapping[str, Meaning]:
     """The handlers with which this node ran a log of level 1, as it noted them in a small file."""
-    match read_small(names.joined(folder, names.program_name(nid)), disk):
+    match read_small(NodeFile.PROGRAM.path(folder, nid), disk):
         case [int(noted), dict(commands)] if noted == cluster != 0:
             with contextlib.suppress(TypeError, ValueError):
                 meanings = {str(name): read_value(value) for name, value in commands.items()}

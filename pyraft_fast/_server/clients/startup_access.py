@@ -16,8 +16,8 @@ from pyraft_fast._commands.words import Words
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.shard.readiness import Readiness
 from pyraft_fast._server.shard.shard import Shard
-from pyraft_fast._storage import names
 from pyraft_fast._storage.disk import Disk
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.small_files import SMALL_BYTES_MAX, read_small, write_small
 from pyraft_fast.errors import ClusterDown, Loading, RaftException
 
@@ -37,7 +37,7 @@ class StartupAccess:
         self._link, self._roles, self._availability = shard.link, shard.roles, shard.availability
         self._gate, self._applier, self._stall = shard.reader.gate, shard.applier, shard.stall
         self._users = host.store.databases.users
-        self._path = names.joined(folder, names.users_name(host.nid))
+        self._path = NodeFile.USERS.path(folder, host.nid)
         self._grace_until = float("inf")
         self._cluster = 0
         self.has_copy = False

@@ -7,10 +7,8 @@ while that file exists.
 
 from __future__ import annotations
 
-import os
-
 from pyraft_fast._storage.disk import OS_DISK, Disk, replace_file
-from pyraft_fast._storage.names import diverged_name
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import StartError
 
 MARK_BYTES_MAX = 4096
@@ -19,12 +17,12 @@ MARK_BYTES_MAX = 4096
 def mark_diverged(folder: str, nid: str, text: str, disk: Disk = OS_DISK) -> None:
     """Leave the mark, durable when this returns. Raises OSError."""
     data = (text.replace("\n", " ") + "\n").encode("utf-8", "replace")[:MARK_BYTES_MAX]
-    replace_file(disk, os.path.join(folder, diverged_name(nid)), [data])
+    replace_file(disk, NodeFile.DIVERGED.path(folder, nid), [data])
 
 
 def refuse_diverged(folder: str, nid: str) -> None:
     """Raise StartError when the mark is there."""
-    path = os.path.join(folder, diverged_name(nid))
+    path = NodeFile.DIVERGED.path(folder, nid)
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             why = file.read(MARK_BYTES_MAX).strip()
@@ -39,6 +37,6 @@ def way_on(folder: str, nid: str) -> str:
     """The advice for a stopped node, which cannot know whether any other node has survived."""
     return (
         "Keep this node's files: if all nodes have stopped, they may be the best copy. When the "
-        f"cause is fixed, remove only {os.path.join(folder, diverged_name(nid))} and start the "
+        f"cause is fixed, remove only {NodeFile.DIVERGED.path(folder, nid)} and start the "
         "node. The cluster then repairs the difference, unless it has --on-divergence stop"
     )

@@ -27,7 +27,8 @@ from pyraft_fast._native._entry import crc32c
 from pyraft_fast._server.process.startup import make_folder
 from pyraft_fast._server.sharding.backups import refuse_old_groups, refuse_part
 from pyraft_fast._storage import legacy, names, snapshot
-from pyraft_fast._storage.disk import OS_DISK, failed, replace_file
+from pyraft_fast._storage.disk import OS_DISK, failed, failing, replace_file
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._storage.segments import is_blank
 from pyraft_fast.errors import CommandError, StorageError
 
@@ -52,10 +53,8 @@ def import_snapshot(path: str, settings: Settings) -> str:
 
 def locate(path: str, settings: Settings) -> str:
     """Move pyraft's files out of the node's way, and return where `path` is then."""
-    try:
+    with failing("move pyraft's files in", settings.folder):
         legacy.set_aside(settings.folder, settings.nid)
-    except OSError as error:
-        raise failed("move pyraft's files in", settings.folder, error) from error
     moved = os.path.join(os.path.dirname(path), legacy.KEPT, os.path.basename(path))
     return moved if os.path.exists(moved) and not os.path.exists(path) else path
 
@@ -70,7 +69,8 @@ def put_beside(path: str, folder: str, nid: str, edit: Callable[[Items], Items] 
 
     Its items pass through `edit`. Raises StorageError if `path` is not a snapshot.
     """
-    top = _top(path)
+    with failing("read", path), open(path, "rb") as file:
+        top = file.read(_TOP_BYTES)  # enough to tell its format
     if top.lstrip().startswith(_TEXT_STARTS):
         items, now = legacy_items(path, legacy.read(path)), time.time_ns() // 1_000_000
     elif snapshot.MAGIC.encode() not in top and not path.endswith(names.SNAPSHOT):
@@ -93,7 +93,7 @@ def write_first(store: Store, folder: str, nid: str) -> None:
 
 
 def _write(items: Items, now: int, folder: str, nid: str) -> None:
-    target = names.joined(folder, names.load_name(nid))
+    target = NodeFile.LOAD.path(folder, nid)
     head = snapshot.Meta(
         cluster=0, index=1, term=1, time_ms=now, membership=b"", sessions={}, keys=0
     )
@@ -106,22 +106,20 @@ def restore(path: str, folder: str, nid: str, edit: Callable[[Items], Items] = i
     """Prepare a node's next start from this backup. Raises StorageError."""
     refuse_old_groups(folder)
     message = put_beside(path, folder, nid, edit)
-    mark = names.joined(folder, names.restore_name(nid))
-    try:
+    mark = NodeFile.RESTORE.path(folder, nid)
+    with failing("write", mark):
         replace_file(OS_DISK, mark, [message.encode()])
-    except OSError as error:
-        raise failed("write", mark, error) from error
 
 
 def restored(folder: str, nid: str) -> str:
     """Return the fingerprint of the backup that `restore` prepared for this start, or ""."""
     try:
-        with open(names.joined(folder, names.restore_name(nid))) as file:
+        with open(NodeFile.RESTORE.path(folder, nid)) as file:
             message = file.read(_TOP_BYTES)
     except FileNotFoundError:
         return ""
     except OSError as error:
-        raise failed("read", names.restore_name(nid), error) from error
+        raise failed("read", NodeFile.RESTORE.name_for(nid), error) from error
     return "" if has_log(folder, nid) else message
 
 
@@ -143,23 +141,11 @@ def _by_the_wall(items: Items, shift_ms: int) -> Items:
 def _fingerprint(path: str) -> str:
     """Identify a file by its size and checksum. Raises StorageError."""
     size = checksum = 0
-    try:
-        with open(path, "rb") as file:
-            while part := file.read(MIB):
-                size += len(part)
-                checksum = crc32c(part, checksum)
-    except OSError as error:
-        raise StorageError(f"cannot read {path}: {error.strerror}") from None
+    with failing("read", path), open(path, "rb") as file:
+        while part := file.read(MIB):
+            size += len(part)
+            checksum = crc32c(part, checksum)
     return f"{size} bytes, crc32c {checksum:08x}"
-
-
-def _top(path: str) -> bytes:
-    """Read enough of a file's start to tell its format. Raises StorageError."""
-    try:
-        with open(path, "rb") as file:
-            return file.read(_TOP_BYTES)
-    except OSError as error:
-        raise StorageError(f"cannot read {path}: {error.strerror}") from None
 
 
 def legacy_items(path: str, found: legacy.LegacySnapshot) -> Items:

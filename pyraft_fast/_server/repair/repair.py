@@ -25,7 +25,7 @@ from pyraft_fast._server.digests.guard import CURE
 from pyraft_fast._server.digests.peers import Stuck
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.repair.reload import POLL_SECONDS, Overruled, Reload, Replica, nodes
-from pyraft_fast._storage import names
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.future import Future
 
 UNDECIDED_SECONDS: Final = 0.5  # for the other voters to take sides, before clients are held
@@ -215,7 +215,7 @@ class Repair:
             if now - self._outvoted_at < RECURS_MS / 1000:
                 guard.halt("data differ from the majority's again", lambda: declaration.text)
             self._outvoted_at = now
-        path = names.joined(self._settings.folder, names.discarded_name(self._host.nid))
+        path = NodeFile.DISCARDED.path(self._settings.folder, self._host.nid)
         self._saving.write_aside(path)
         text = f"entry {index} of the log replaces this node's data, which are kept in {path}"
         cure = "If you have changed the code or a setting, undo that on one node and start it"

@@ -27,7 +27,7 @@ from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.link import Link
 from pyraft_fast._server.stage.suspects import GUILTY_COMMAND_SECONDS, CallId, Suspects, Trial
 from pyraft_fast._server.stage.watchdog import Watchdog, where
-from pyraft_fast._storage import names
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.errors import CommandError, ProtocolError, TryAgain
 
 logger = logging.getLogger(__name__)
@@ -60,7 +60,7 @@ class CallSupervisor:
         """Map the mark, and suspect the call that the previous process did not finish."""
         if not self._executor.codes:
             return
-        path = names.joined(self._settings.folder, names.mark_name(self._host.nid))
+        path = NodeFile.CALL.path(self._settings.folder, self._host.nid)
         try:
             self._mark = self._system.map_mark(path, True)
         except OSError as error:

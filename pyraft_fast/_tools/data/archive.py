@@ -17,7 +17,7 @@ from datetime import datetime, timezone
 from typing import Final, NamedTuple
 
 from pyraft_fast._native._entry import header, records
-from pyraft_fast._storage.disk import failed
+from pyraft_fast._storage.disk import failing
 from pyraft_fast._storage.snapshot import read_meta
 from pyraft_fast._tools.replay.history import History
 from pyraft_fast.errors import DamagedFile, ProtocolError, StorageError
@@ -38,11 +38,8 @@ class EntriesFile(NamedTuple):
 
     def read(self) -> Iterator[bytes]:
         """Yield the verified records. Raises StorageError after the last good one."""
-        try:
-            with open(self.path, "rb") as file:
-                data = file.read()
-        except OSError as error:
-            raise failed("read", self.path, error) from error
+        with failing("read", self.path), open(self.path, "rb") as file:
+            data = file.read()
         index = self.first
         with contextlib.suppress(ProtocolError):
             for record in records(data, 0, 1):
@@ -68,10 +65,8 @@ class Archive:
     def __init__(self, folder: str) -> None:
         self.entries: list[EntriesFile] = []
         self.backups: list[BackupFile] = []
-        try:
+        with failing("list", folder):
             found = [match for name in os.listdir(folder) if (match := NAME.fullmatch(name))]
-        except OSError as error:
-            raise failed("list", folder, error) from error
         clusters = sorted({match[1] for match in found})
         if len(clusters) > 1:
             raise StorageError(

@@ -20,7 +20,7 @@ from pyraft_fast._commands.words import raw
 from pyraft_fast._limits import MIB
 from pyraft_fast._native._entry import header, records
 from pyraft_fast._server.process.startup import make_folder
-from pyraft_fast._storage.disk import FULL, failed
+from pyraft_fast._storage.disk import FULL, failed, failing
 from pyraft_fast._storage.names import TEMPORARY
 from pyraft_fast._tools.data.archive import NAME, Archive, backup_name, entries_name
 from pyraft_fast._tools.data.download import download, replacing, shown, write_file
@@ -48,7 +48,7 @@ def locked(folder: str) -> Iterator[None]:
     """Create an archive's folder, keep other writers out, and remove unfinished files."""
     make_folder(folder)
     with contextlib.ExitStack() as stack:
-        try:
+        with failing("clean up", folder):
             fd = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
             stack.callback(os.close, fd)
             try:
@@ -60,8 +60,6 @@ def locked(folder: str) -> Iterator[None]:
             for name in os.listdir(folder):
                 if name.endswith(TEMPORARY) and (name.startswith(INCOMING) or NAME.match(name)):
                     os.unlink(os.path.join(folder, name))
-        except OSError as error:
-            raise failed("clean up", folder, error) from error
         yield
 
 
@@ -237,11 +235,9 @@ class Archiver:
         if f"{meta.cluster:016x}" != self._cluster:
             raise StorageError("it belongs to another cluster")
         path = os.path.join(self._folder, backup_name(self._cluster, meta.index, time.time()))
-        try:
+        with failing("write", path):
             os.rename(incoming, path)
             self._log_bytes_left = max(SNAPSHOT_LOG_BYTES, os.path.getsize(path))
-        except OSError as error:
-            raise failed("write", path, error) from error
         self._snapshot_index = meta.index
         self._snapshot_at = time.monotonic() + min(self._keep_seconds / 4, SNAPSHOT_SECONDS_MAX)
         self._say(f"{path}: {shown(path, meta)}")

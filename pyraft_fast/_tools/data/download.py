@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from pyraft_fast._commands.words import raw
-from pyraft_fast._storage.disk import OsDisk, failed, replacing_file
+from pyraft_fast._storage.disk import OsDisk, failing, replacing_file
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._tools.data.progress import ProgressLine, size_of
 from pyraft_fast._tools.data.timeline import wall_ms_of
@@ -54,11 +54,8 @@ def download(client: Client, name: str, progress: ProgressLine, title: str = "")
 @contextlib.contextmanager
 def replacing(path: str, pieces: Iterable[bytes]) -> Iterator[str]:
     """Write a temporary file and yield its path. It becomes `path` if the block succeeds."""
-    try:
-        with replacing_file(OsDisk(mode=0o600), path, pieces) as temporary:
-            yield temporary
-    except OSError as error:
-        raise failed("write", path, error) from error
+    with failing("write", path), replacing_file(OsDisk(mode=0o600), path, pieces) as temporary:
+        yield temporary
 
 
 def write_file(path: str, pieces: Iterable[bytes]) -> Meta:

@@ -16,7 +16,7 @@ from pyraft_fast._native._entry import HEADER_SIZE, KIND_CONFIG, KIND_RESET, hea
 from pyraft_fast._platform import DESCRIPTORS
 from pyraft_fast._server.link.members import Members, read_members
 from pyraft_fast._storage import names
-from pyraft_fast._storage.disk import OsDisk, failed
+from pyraft_fast._storage.disk import OsDisk, failing
 from pyraft_fast._storage.segments import find_segments, read_segment
 from pyraft_fast._storage.snapshot import Meta, verify_snapshot
 from pyraft_fast._storage.write_groups import BrokenGroup, parse_group
@@ -42,10 +42,8 @@ class _PinningDisk(OsDisk):
         for name in shown:
             if name.endswith((names.LOG, names.SNAPSHOT)):
                 path = names.joined(folder, name)
-                try:
+                with failing("read", path):
                     self._held[path] = super().open(path)
-                except OSError as error:
-                    raise failed("read", path, error) from error
 
     def lasting(self, path: str) -> str:
         """A path to the file that stays valid in this process and its forks."""

@@ -11,6 +11,7 @@ from pyraft_fast import raft
 from pyraft_fast._config.flags import FlagParser
 from pyraft_fast._storage import names
 from pyraft_fast._storage.lock import lock_folder
+from pyraft_fast._storage.names import NodeFile
 
 OLD, NEW = "127.0.0.1:5010", "127.0.0.1:5020"
 
@@ -31,7 +32,7 @@ def nid_of(flags: str) -> str:
         ("unrelated.log", "", NEW),
         (names.segment_name(OLD, 1), "", OLD),
         (names.segment_name("1", 1), "", "1"),
-        (names.load_name("1"), "", "1"),
+        (NodeFile.LOAD.name_for("1"), "", "1"),
         (names.segment_name("old-host", 1), "-i HOSTNAME", "old-host"),
         (names.segment_name(OLD, 1), "-e 127.0.0.1:5030", OLD),
         (names.segment_name("1", 1), f"-e 1/{NEW},2/127.0.0.1:5030", "1"),

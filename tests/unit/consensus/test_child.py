@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from pyraft_fast._ipc import pipe
-from pyraft_fast._storage import names
 from pyraft_fast._storage.manifest import forget_log
+from pyraft_fast._storage.names import NodeFile
 from tests.e2e.cluster import Node
 from tests.e2e.shim import Knob, Shim
 from tests.support.platform import LINUX_ONLY
@@ -238,7 +238,7 @@ def test_a_snapshot_to_load_founds_a_new_cluster(one: FakeServing) -> None:
     one.kill()
     for log in one.folder.glob("*.log"):
         log.unlink()
-    shutil.copy(backup, one.folder / names.load_name("n1"))
+    shutil.copy(backup, one.folder / NodeFile.LOAD.name_for("n1"))
     forget_log(str(one.folder), "n1")
     one.reset()
     one.settings["load"] = "some bytes"
@@ -249,7 +249,7 @@ def test_a_snapshot_to_load_founds_a_new_cluster(one: FakeServing) -> None:
     assert one.ready is not None
     assert old is not None
     assert one.ready.cluster != old.cluster
-    assert not (one.folder / names.load_name("n1")).exists()
+    assert not (one.folder / NodeFile.LOAD.name_for("n1")).exists()
     assert Path(f"{backup}.kept").exists(), "it is of another cluster, and somebody's backup"
 
 

@@ -15,7 +15,8 @@ from pyraft_fast._commands.state.agreement import Agreement, Meaning
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._server.process.restore import put_beside
 from pyraft_fast._server.tasks.lease import TaskLock
-from pyraft_fast._storage import names, snapshot
+from pyraft_fast._storage import snapshot
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast.machines._classes.shape import shape_of
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.schema import schema_of
@@ -65,7 +66,7 @@ def restored(folder: Path) -> Iterator[Any]:
     with started(folder, *MACHINES) as node:
         with node.data_lock:
             store = node.store
-            for item in snapshot.read_items(str(folder / names.load_name("new"))):
+            for item in snapshot.read_items(str(folder / NodeFile.LOAD.name_for("new"))):
                 if item.code == DATABASE:
                     store = store.databases.load(item.key, item.value)
                 else:

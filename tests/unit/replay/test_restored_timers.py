@@ -9,7 +9,8 @@ import pytest
 from pyraft_fast import Machine, Timers, write
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.codes import DATABASE
-from pyraft_fast._storage import names, snapshot
+from pyraft_fast._storage import snapshot
+from pyraft_fast._storage.names import NodeFile
 from pyraft_fast._tools.data.archive import backup_name
 from tests.e2e.command_line import command
 from tests.unit.machines.bench import Bench
@@ -39,7 +40,7 @@ def restored(source: Path, folder: Path, *flags: object) -> tuple[Bench, str]:
     assert status == 0, said
     run = Bench(Desk)
     store = run.store
-    for item in snapshot.read_items(str(folder / names.load_name("1"))):
+    for item in snapshot.read_items(str(folder / NodeFile.LOAD.name_for("1"))):
         if item[1] == DATABASE:
             store = run.store.databases.load(item[0], item[2])
         else:

@@ -4,6 +4,7 @@ from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.process.restore import import_snapshot
 from pyraft_fast._storage import names, snapshot
+from pyraft_fast._storage.names import NodeFile
 
 DAY_MS = 86_400_000
 
@@ -26,7 +27,7 @@ def test_deadlines_are_kept_when_the_clocks_of_the_clusters_differ(tmp_path):
 
     assert import_snapshot(backup, new)
 
-    path = names.joined(new.folder, names.load_name("new"))
+    path = NodeFile.LOAD.path(new.folder, "new")
     assert snapshot.verify_snapshot(path).time_ms == 1_000_000 + DAY_MS
     found = {item.key: item.deadline_ms for item in snapshot.read_items(path)}
     assert found == {"in 5 s": ends_ms, "at a date": ends_ms, "never": None}
