@@ -15,7 +15,8 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from importlib import import_module
 
 from pyraft_fast.errors import ConfigError, RaftException, StartError, StorageError
 
@@ -182,20 +183,6 @@ def replay(argv: Sequence[str]) -> int:
     return run(argv, _put_out, sys.stderr)
 
 
-def backup(argv: Sequence[str]) -> int:
-    """Fetch a backup from a running cluster, or check one; see `_tools.data.backup`."""
-    from pyraft_fast._tools.data.backup import run
-
-    return run(argv, sys.stdout, sys.stderr)
-
-
-def restore(argv: Sequence[str]) -> int:
-    """Prepare a new node to start from a backup; see `_tools.data.restore`."""
-    from pyraft_fast._tools.data.restore import run
-
-    return run(argv, sys.stdout, sys.stderr)
-
-
 def show_log(argv: Sequence[str]) -> int:
     """Print the commands in a node's folder or an archive; see `_tools.data.log`."""
     from pyraft_fast._tools.data.log import run
@@ -203,53 +190,26 @@ def show_log(argv: Sequence[str]) -> int:
     return run(argv, _put_out, sys.stderr)
 
 
-def import_data(argv: Sequence[str]) -> int:
-    """Copy the data of Redis into a cluster; see `_tools.data.importer`."""
-    from pyraft_fast._tools.data.importer import run
-
-    return run(argv, sys.stdout, sys.stderr)
+def _tool(module: str) -> Callable[[Sequence[str]], int]:
+    """The command that calls `run(argv, out)` in this module of `_tools`."""
+    return lambda argv: import_module(f"pyraft_fast._tools.{module}").run(argv, sys.stdout)
 
 
-def rebalance(argv: Sequence[str]) -> int:
-    """Move slots between groups; see `_tools.data.rebalance`."""
-    from pyraft_fast._tools.data.rebalance import run
-
-    return run(argv, sys.stdout)
-
-
-def versions(argv: Sequence[str]) -> int:
-    """Show the versions of a running cluster; see `versions`."""
-    from pyraft_fast._tools.versions import run
-
-    return run(argv, sys.stdout, sys.stderr)
-
-
-def dev(argv: Sequence[str]) -> int:
-    """Run a cluster in this terminal; see `_tools.console.dev`."""
-    from pyraft_fast._tools.console.dev import run
-
-    return run(argv, sys.stdout)
-
-
-def status(argv: Sequence[str]) -> int:
-    """Show the members of a running cluster; see `_tools.console.status`."""
-    from pyraft_fast._tools.console.status import run
-
-    return run(argv, sys.stdout)
-
-
-def state(argv: Sequence[str]) -> int:
-    """Show the state of a machine; see `_tools.console.state`."""
-    from pyraft_fast._tools.console.state import run
-
-    return run(argv, sys.stdout)
-
-
-COMMANDS = {
-    "backup": backup, "bench": bench, "dev": dev, "dump": dump_files, "import": import_data,
-    "rebalance": rebalance, "recover": recover_node, "replay": replay, "restore": restore,
-    "log": show_log, "state": state, "status": status, "versions": versions,
-}  # fmt: skip
+COMMANDS: dict[str, Callable[[Sequence[str]], int]] = {
+    "backup": _tool("data.backup"),
+    "bench": bench,
+    "dev": _tool("console.dev"),
+    "dump": dump_files,
+    "import": _tool("data.importer"),
+    "rebalance": _tool("data.rebalance"),
+    "recover": recover_node,
+    "replay": replay,
+    "restore": _tool("data.restore"),
+    "log": show_log,
+    "state": _tool("console.state"),
+    "status": _tool("console.status"),
+    "versions": _tool("versions"),
+}
 
 
 def _no_command(word: str) -> ConfigError:

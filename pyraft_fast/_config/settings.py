@@ -296,7 +296,7 @@ class Setting(NamedTuple):
     help: str
     read: Callable[[Any], Any] = bool
     config: str = ""
-    show: Callable[[Any], str] = str
+    show: Callable[[Any], str] = lambda value: "" if value is None else str(value)
     changes: bool = False
     secret: bool = False
 
@@ -468,7 +468,6 @@ class Settings:
             "users of this node, as in Redis; they override the cluster's users of the same names",
             _file,
             "aclfile",
-            lambda file: file or "",
         ),
     ] = None
     idle_seconds_max: Annotated[
@@ -697,7 +696,6 @@ class Settings:
             "serve a status page, metrics and probes; :PORT listens on this machine only",
             _own_address,
             "http",
-            lambda address: address or "",
         ),
     ] = None
     zookeeper_port: Annotated[
@@ -758,7 +756,6 @@ class Settings:
             "this node's certificate, followed by any intermediate certificates (PEM)",
             _file,
             "tls-cert-file",
-            lambda file: file or "",
             changes=True,
         ),
     ] = None
@@ -770,7 +767,6 @@ class Settings:
             "private key of that certificate (PEM)",
             _file,
             "tls-key-file",
-            lambda file: file or "",
             changes=True,
         ),
     ] = None
@@ -800,7 +796,6 @@ class Settings:
             "certificates of the authorities that sign for clients and nodes (PEM)",
             _file,
             "tls-ca-cert-file",
-            lambda file: file or "",
             changes=True,
         ),
     ] = None
@@ -827,7 +822,6 @@ class Settings:
             "ciphers for TLS 1.2, in OpenSSL's notation",
             _text,
             "tls-ciphers",
-            lambda ciphers: ciphers or "",
         ),
     ] = None
     tls_cluster: Annotated[
@@ -849,7 +843,6 @@ class Settings:
             "secret that authenticates nodes; the first line is used, and all lines are accepted",
             _file,
             "raft-cluster-secret-file",
-            lambda file: file or "",
         ),
     ] = None
     accept_unproven: Annotated[

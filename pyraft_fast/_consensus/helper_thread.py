@@ -10,16 +10,7 @@ import queue
 import threading
 from collections.abc import Callable
 
-
-def call_in_loop(
-    loop: asyncio.AbstractEventLoop, function: Callable[..., None], argument: object
-) -> bool:
-    """Schedule `function` on the loop from another thread. Returns False if the loop is closed."""
-    try:
-        loop.call_soon_threadsafe(function, argument)
-    except RuntimeError:
-        return False
-    return True
+from pyraft_fast._ipc.loop import soon
 
 
 class Helper:
@@ -52,5 +43,5 @@ class Helper:
                 call()
             except BaseException as caught:
                 error = caught
-            if not call_in_loop(self._loop, self._on_done, error):
+            if not soon(self._loop, self._on_done, error):
                 return

@@ -1,4 +1,4 @@
-"""The event loop that both processes run on."""
+"""Event loops, and the ways into them from other threads."""
 
 from __future__ import annotations
 
@@ -6,8 +6,11 @@ import asyncio
 import concurrent.futures.thread  # noqa: F401  # too late once a program's main thread has ended
 import signal
 import threading
+from collections.abc import Callable
+from typing import Any
 
 from pyraft_fast._ipc.os_threads import start_thread
+from pyraft_fast.future import Future
 
 
 def new_loop() -> asyncio.AbstractEventLoop:
@@ -18,6 +21,26 @@ def new_loop() -> asyncio.AbstractEventLoop:
         return asyncio.new_event_loop()
     loop: asyncio.AbstractEventLoop = uvloop.new_event_loop()
     return loop
+
+
+def soon(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *given: object) -> bool:
+    """Call a function in a loop, from any thread. Returns False if the loop is closed."""
+    try:
+        loop.call_soon_threadsafe(function, *given)
+    except RuntimeError:
+        return False
+    return True
+
+
+async def value_of(future: Future, caller: Future | None = None) -> Any:
+    """Wait for a value or an error. The future is paused and abandoned along with `caller`."""
+    loop = asyncio.get_running_loop()
+    arrived = asyncio.Event()
+    future.add_done_callback(lambda _: soon(loop, arrived.set))
+    if caller is not None:
+        caller.depend_on(future)
+    await arrived.wait()
+    return future.value
 
 
 class LoopThread:

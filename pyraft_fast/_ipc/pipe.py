@@ -350,16 +350,6 @@ class Decoder:
         if self._end > len(self._buffer):
             raise broken("read past the pipe's buffer", count)
 
-    def feed(self, data: bytes | bytearray | memoryview) -> None:
-        """Add bytes that were received elsewhere."""
-        view, at = memoryview(data), 0
-        while at < len(view):
-            buffer = self.get_buffer()
-            count = min(len(buffer), len(view) - at)
-            buffer[:count] = view[at : at + count]
-            self.buffer_updated(count)
-            at += count
-
     def messages(self) -> Iterator[Message]:
         """Complete messages received so far, each once. Raises ProtocolError at a bad frame."""
         while (message := self.next_message()) is not None:

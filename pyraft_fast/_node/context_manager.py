@@ -112,9 +112,8 @@ class NodeContextManager(Lifecycle):
     def _finish(self) -> None:
         """Stop the node, which may still be starting."""
         while self._with_block.starting is not None and not self._with_block.starting.done():
-            if (
-                self.engine.running or self.engine.remote
-            ):  # start() would overlook an earlier shutdown()
+            # Before that, start() would overlook a shutdown().
+            if self.engine.running or self.engine.remote:
                 self.shutdown()
             with contextlib.suppress(Exception):
                 self._with_block.starting.get(POLL_SECONDS)

@@ -87,9 +87,7 @@ class Lifecycle(DataView):
         self.logger = logging.getLogger("pyraft_fast")
         self._exit = Exit()
         self.shutdown_event = threading.Event()
-        self._shutdown_lock = (
-            threading.RLock()
-        )  # a signal handler may interrupt the thread that holds it
+        self._shutdown_lock = threading.RLock()  # a signal handler may interrupt its holder
         self._stopped = threading.Event()
         self._stopped.set()
         self._this_run = _Run()
@@ -262,7 +260,7 @@ class Lifecycle(DataView):
             return web
 
         self._web = start_apart(start)
-        to_whom = ", for everyone who may call INFO" if self._web.is_public else ""
+        to_whom = "" if self._web.is_private else ", for everyone who may call INFO"
         self.log_info(f"status page at http://{self.settings.http}/{to_whom}")
 
     def _stop_web(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import sys
 import tempfile
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, TextIO
@@ -34,13 +35,13 @@ answer; 2 invalid flags, or a program that does not start.
 """
 
 
-def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
+def run(argv: Sequence[str], out: TextIO) -> int:
     """Carry out the command; returns the exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     with tempfile.TemporaryDirectory(prefix="pyraft-fast-versions-") as folder:
         path = os.path.join(folder, "backup")
         client = Client(args.address, **client_options(args))
-        with explained(), ProgressLine(err) as progress, client:
+        with explained(), ProgressLine(sys.stderr) as progress, client:
             report = client.command("RAFT.VERSIONS")
             if args.program is not None:
                 write_file(path, fetch(client, progress))

@@ -284,7 +284,11 @@ def answer_of(reply: Any, module: str = "") -> Any:
     """Decode what RAFT.ONCE returns inside the process. An error is returned, not raised."""
     if type(reply) is not dict or reply.keys() != {"bypass"}:
         return reply
-    raw = reply["bypass"]
+    return decode_reply(reply["bypass"], module)
+
+
+def decode_reply(raw: bytes, module: str = "") -> Any:
+    """Decode a reply in RESP3. An error is returned, not raised."""
     if isinstance(raw, Failure) and (raw.error is not None or raw.details):
         return failure_of(ReplyError(raw.details), OURS, module) if raw.error is None else raw.error
     parser = ReplyParser(text=True, line_bytes_max=ANSWER_BYTES_MAX)

@@ -13,26 +13,22 @@ from pyraft_fast._native._resp import ReplyParser
 from pyraft_fast.errors import ProtocolError
 
 
-def secured(sock: socket.socket, context: ssl.SSLContext, host: str) -> socket.socket:
-    """Wrap a socket in TLS, and close it if the handshake fails."""
-    try:
-        return context.wrap_socket(sock, server_hostname=host)
-    except BaseException:
-        sock.close()
-        raise
-
-
 class ServerConnection:
-    """One connection. Methods raise OSError if it fails, including TimeoutError if it is silent."""
+    """One connection. Methods raise OSError if it fails, including TimeoutError if it is silent.
+
+    Without a `parser`, strings in replies are decoded as text.
+    """
 
     def __init__(
-        self, member: Address, seconds: float, context: ssl.SSLContext | None = None
-    ) -> None:
+        self, member: Address, seconds: float, context: ssl.SSLContext | None = None,
+        parser: ReplyParser | None = None,
+    ) -> None:  # fmt: skip
         self.member = member
-        self._parser = ReplyParser(text=True)
+        self._parser = ReplyParser(text=True) if parser is None else parser
         self._socket = socket.create_connection(member, seconds)
         if context is not None:
-            self._socket = secured(self._socket, context, member.host)
+            with self._socket as plain:  # the TLS socket takes over its descriptor
+                self._socket = context.wrap_socket(plain, server_hostname=member.host)
         self._seconds = seconds
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)

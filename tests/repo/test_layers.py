@@ -42,7 +42,7 @@ LAYERS: dict[str, set[str]] = {
     "_server.sharding": SERVER - {"_ipc"} | {"client"},  # the server gives it a replica
     "_server.relay": SERVER | {"_server", "client", "machines"},
     "_server.tasks": {"_ipc", "machines"},
-    "_server.web": {"_config"},  # asks its node for the status
+    "_server.web": {"_config", "_ipc"},  # asks its node for the status
     "_server.zookeeper": {"__init__", "_commands", "client", "machines"},
     "_node": {"_commands", "_config", "_ipc", "machines", "worker"}
     | {"_server", "_server.relay", "_server.tasks", "_server.web"},

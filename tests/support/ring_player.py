@@ -23,6 +23,7 @@ from typing import Any
 from pyraft_fast._ipc import pipe, spawn
 from pyraft_fast._ipc.ring import clear, wake
 from pyraft_fast._native._ring import Ring
+from tests.support.pipes import feed
 
 WAIT_SECONDS = 60.0  # reached only when a wake-up was lost
 TAKE_BYTES = 16384
@@ -201,7 +202,7 @@ def receive(link: socket.socket) -> Any:
         data = link.recv(65536)
         if not data:
             raise Gone
-        decoder.feed(data)
+        feed(decoder, data)
 
 
 def send(link: socket.socket, message: Any) -> None:

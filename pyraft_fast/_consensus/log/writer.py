@@ -33,9 +33,9 @@ from threading import Thread
 from typing import Final, NamedTuple
 
 from pyraft_fast._consensus.event_loop import poller_of
-from pyraft_fast._consensus.helper_thread import call_in_loop
 from pyraft_fast._consensus.log.wal import Wal
 from pyraft_fast._consensus.system import OS, ConsensusSystem
+from pyraft_fast._ipc.loop import soon
 from pyraft_fast._native._queues import Numbers, Queue
 from pyraft_fast._native._wire import HardState
 from pyraft_fast._storage.disk import FULL
@@ -486,7 +486,7 @@ class LogWriter:
             self._wal.delete_old()
             self._prepare_next()
         except BaseException as error:
-            call_in_loop(self._loop, self._fail, error)
+            soon(self._loop, self._fail, error)
 
     def _prepare_next(self) -> None:
         try:
@@ -495,6 +495,4 @@ class LogWriter:
             self._upkeep_not_before = self._poller.time() + PREPARE_AGAIN_SECONDS
             if error.errno in FULL:
                 return  # `DiskSpace` handles a full disk
-            call_in_loop(
-                self._loop, self._on_warning, f"the next log segment cannot be made yet: {error}"
-            )
+            soon(self._loop, self._on_warning, f"the next log segment cannot be made yet: {error}")

@@ -147,11 +147,9 @@ class GroupReplica(Replica):
 
     def figures(self) -> dict[str, object]:
         """The figures for monitoring."""
-        return (
-            {}
-            if self.agent is None or self.router.is_joining
-            else TopologyView(self.agent).figures()
-        )
+        if self.agent is None or self.router.is_joining:
+            return {}
+        return TopologyView(self.agent).figures()
 
     @property
     def is_idle(self) -> bool:

@@ -29,7 +29,7 @@ from typing import Any, Final
 from pyraft_fast._native._resp import encode
 from pyraft_fast._server.relay.values import pack, unpack
 from pyraft_fast.client._failures import OURS, failure_of
-from pyraft_fast.client._retrier import answer_of
+from pyraft_fast.client._retrier import decode_reply
 from pyraft_fast.errors import CommandError, HandlerError, RaftException, ReplyError
 from pyraft_fast.protocol._failures import with_details
 
@@ -61,18 +61,9 @@ def read_answer(kind: int, data: Any) -> Any:
     if kind == ERROR:
         return failure_of(ReplyError(data), OURS, failed_as=HandlerError)
     try:
-        return answer_of({"bypass": data}) if kind == RESP else unpack(data)
+        return decode_reply(data) if kind == RESP else unpack(data)
     except RaftException as error:
         return CommandError(f"the command ran, but its answer is lost: {error}")
-
-
-def soon(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *given: object) -> bool:
-    """Call a function in a loop, from any thread. Returns False if the loop is closed."""
-    try:
-        loop.call_soon_threadsafe(function, *given)
-    except RuntimeError:
-        return False
-    return True
 
 
 class Channel(asyncio.Protocol):

@@ -5,69 +5,41 @@ Methods return errors instead of raising them. Relay loop only.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from itertools import count
-from typing import Any, Protocol
+from typing import Any, TypeAlias
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._server.process.engine import Engine
-from pyraft_fast._server.relay.channel import Channel, frame, read_answer, soon
+from pyraft_fast._server.relay.channel import Channel, frame, read_answer
 from pyraft_fast._server.relay.mirror import Mirror
 from pyraft_fast._server.relay.values import unpack
 from pyraft_fast.errors import TryAgain, Uncertain
 from pyraft_fast.future import Future
 
 
-class Link(Protocol):
-    """A way to the node."""
-
-    is_leaving: bool  # the node stops, or the connection is gone
-
-    def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
-        """Run a command, whose words are `prefix` and then the packed `words`."""
-
-    def catch_up(self) -> Future:
-        """See `Engine.catch_up`."""
-
-    async def read(
-        self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
-    ) -> object:
-        """See `Engine.read`. `on_wait` may be called when the function has to wait."""
-
-
-async def value_of(future: Future, caller: Future | None = None) -> Any:
-    """Wait for a value or an error. The future is paused and abandoned along with `caller`."""
-    loop = asyncio.get_running_loop()
-    arrived = asyncio.Event()
-    future.add_done_callback(lambda _: soon(loop, arrived.set))
-    if caller is not None:
-        caller.depend_on(future)
-    await arrived.wait()
-    return future.value
-
-
 class LocalLink:
     """The node in this process."""
 
-    is_leaving = False
+    is_leaving = False  # the node stops, or the connection is gone
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
-        """See `Link`."""
+        """Run a command, whose words are `prefix` and then the packed `words`."""
         return self._engine.submit_here([*prefix, *unpack(words)], offset)
 
     def catch_up(self) -> Future:
-        """See `Link`."""
+        """See `Engine.catch_up`."""
         return self._engine.catch_up_here()
 
     async def read(
         self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
     ) -> object:
-        """See `Link`."""
+        """See `Engine.read`. `on_wait` may be called when the function has to wait."""
         pending = self._engine.read_here(name, function)
         try:
             return await value_of(pending)
@@ -142,11 +114,11 @@ class OwnerLink(Channel):
             self.send(frame("interest", number, request.is_paused, request.is_abandoned))
 
     def submit(self, prefix: Sequence[object], words: bytes, offset: int) -> Future:
-        """See `Link`."""
+        """See `LocalLink`."""
         return self._ask("submit", prefix, words, offset)
 
     def catch_up(self) -> Future:
-        """See `Link`."""
+        """See `LocalLink`."""
         return self._ask("catch_up")
 
     def sync(self) -> Future:
@@ -156,7 +128,7 @@ class OwnerLink(Channel):
     async def read(
         self, name: str, function: Callable[[], object], on_wait: Callable[[Wait], None]
     ) -> object:
-        """See `Link`."""
+        """See `LocalLink`."""
         while (error := await value_of(self.sync())) is None:
             while self._mirror.is_loaded:
                 value = self._mirror.run(name, function)
@@ -165,3 +137,6 @@ class OwnerLink(Channel):
                 on_wait(value)
                 await self._mirror.wait(value)
         return error
+
+
+Link: TypeAlias = LocalLink | OwnerLink

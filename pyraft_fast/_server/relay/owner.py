@@ -8,9 +8,10 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from pyraft_fast._ipc.loop import soon
 from pyraft_fast._platform import peer_of
 from pyraft_fast._server.clients.acceptor import ClientPort
-from pyraft_fast._server.relay.channel import Channel, answer_frame, frame, soon
+from pyraft_fast._server.relay.channel import Channel, answer_frame, frame
 from pyraft_fast._server.relay.code_stamp import CodeStamp
 from pyraft_fast._server.relay.family import shares_namespace
 from pyraft_fast._server.relay.journal import Follower, Journal

@@ -20,11 +20,11 @@ from typing import Any, Final
 from pyraft_fast._commands.blocking import PendingRead, Wait
 from pyraft_fast._commands.data.once import END, IN_PROCESS, NAME, WRAPPED_AT
 from pyraft_fast._commands.words import Words
+from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._limits import CALLS_MAX
 from pyraft_fast._server.clients.calls import too_many_calls
 from pyraft_fast._server.host import Host
-from pyraft_fast._server.relay.channel import soon
-from pyraft_fast._server.relay.links import Link, OwnerLink, value_of
+from pyraft_fast._server.relay.links import Link, OwnerLink
 from pyraft_fast._server.relay.mirror import Mirror
 from pyraft_fast._server.relay.values import pack
 from pyraft_fast.client._retrier import answer_of

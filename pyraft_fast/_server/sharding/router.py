@@ -327,7 +327,6 @@ class Router:
         status = self.table[slot_of(key)]
         touched = self.touched
         if touched is not None and (status == LEAVING or key in touched.followed):
-            touched.expired(
-                key, database, fields
-            )  # its copy lives a little longer, and must not return
+            # Its copy lives a little longer, and must not return.
+            touched.expired(key, database, fields)
         return status >= ARRIVING

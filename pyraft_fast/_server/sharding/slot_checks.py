@@ -52,11 +52,9 @@ def slot_checked(router: Router, spec: CommandSpec, run: Handler, writes: bool) 
         return partial(router.run_script, name, run)
     if name == ONCE:
         return once
-    return (
-        checked
-        if spec.group_refusal or spec.is_blocking
-        else RoutedHandler(route, run, checked).run
-    )
+    if spec.group_refusal or spec.is_blocking:
+        return checked
+    return RoutedHandler(route, run, checked).run
 
 
 def slot_checked_entry(router: Router, name: str, handler: Handler | None) -> Handler | None:

@@ -6,14 +6,14 @@ A task that raises is logged and restarted with exponential backoff. A task that
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import inspect
 import logging
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, TypeAlias
 
+from pyraft_fast._ipc.loop import soon
 from pyraft_fast.errors import ConfigError
 
 logger = logging.getLogger(__name__)
@@ -21,19 +21,6 @@ logger = logging.getLogger(__name__)
 PAUSE_SECONDS: Final = 1.0  # before a failed task restarts; doubles each time
 PAUSE_SECONDS_MAX: Final = 30.0
 Task = Callable[..., Any]
-
-
-class TaskRun(Protocol):
-    """A task that was started."""
-
-    title: str
-
-    @property
-    def has_ended(self) -> bool:
-        """Whether it has stopped completely."""
-
-    def cancel(self) -> None:
-        """Ask it to end."""
 
 
 def title_of(task: Task) -> str:
@@ -89,7 +76,7 @@ class LoopRun:
         self._on_done = on_done
         self._running: asyncio.Task[None] | None = None
         self._is_done = False
-        self._in_loop(self._begin)
+        soon(self._loop, self._begin)
 
     @property
     def has_ended(self) -> bool:
@@ -98,11 +85,7 @@ class LoopRun:
 
     def cancel(self) -> None:
         """Cancel the coroutine."""
-        self._in_loop(self._cancel)
-
-    def _in_loop(self, action: Callable[[], None]) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(action)
+        soon(self._loop, self._cancel)
 
     def _begin(self) -> None:
         self._running = self._loop.create_task(self._run())
@@ -156,3 +139,6 @@ class ThreadRun:
         finally:
             self.has_ended = True
             self._on_done()
+
+
+TaskRun: TypeAlias = LoopRun | ThreadRun

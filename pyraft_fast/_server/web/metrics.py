@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from prometheus_client import CollectorRegistry, Metric
+from prometheus_client import Metric
 from prometheus_client.exposition import choose_encoder
 
 from pyraft_fast._version import VERSION
@@ -403,7 +403,5 @@ class _Once:
 
 def expose(info: NodeInfo, accept: str) -> tuple[bytes, str]:
     """Return the metrics in the format that the `Accept` header asks for, and its content type."""
-    registry = CollectorRegistry(auto_describe=False)
-    registry.register(_Once(info))
     encode, content_type = choose_encoder(accept)
-    return encode(registry), content_type
+    return encode(_Once(info)), content_type

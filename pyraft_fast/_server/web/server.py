@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import contextlib
 import ipaddress
 import json
 import socket
@@ -29,6 +28,7 @@ from aiohttp import hdrs, web
 from aiohttp.web_protocol import RequestHandler
 
 from pyraft_fast._config.address import is_loopback
+from pyraft_fast._ipc.loop import soon, value_of
 from pyraft_fast._limits import (
     HTTP_CONNECTION_SECONDS_MAX,
     HTTP_CONNECTIONS_MAX,
@@ -105,7 +105,7 @@ class Web:
     def __init__(self, node: WebHost, listener: socket.socket) -> None:
         self._node = node
         self._listener = listener
-        self._is_private = is_loopback(str(listener.getsockname()[0]))
+        self.is_private = is_loopback(str(listener.getsockname()[0]))  # to this machine
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._run, name="pyraft-http", daemon=True)
         self._connections: OrderedDict[RequestHandler, None] = OrderedDict()
@@ -119,19 +119,13 @@ class Web:
             for path, (name, kind) in PAGE.items()
         }
 
-    @property
-    def is_public(self) -> bool:
-        """Whether other machines can reach it."""
-        return not self._is_private
-
     def start(self) -> None:
         """Start serving."""
         self._thread.start()
 
     def stop(self) -> None:
         """Close the port and all connections, including those of open pages."""
-        with contextlib.suppress(RuntimeError):  # it has ended already
-            self._loop.call_soon_threadsafe(self._loop.stop)
+        soon(self._loop, self._loop.stop)
         self._thread.join(2 * END_SECONDS)
 
     def forked(self) -> None:
@@ -212,9 +206,9 @@ class Web:
 
     def _check(self, request: web.Request) -> None:
         """Refuse unauthorised users, and foreign host names on loopback (DNS rebinding)."""
-        if self._is_private and not _is_own_name(request.host):
+        if self.is_private and not _is_own_name(request.host):
             raise web.HTTPForbidden(reason="Use localhost or an IP address for this port")
-        if self._is_private or request.path in ("/livez", "/readyz", "/leader"):
+        if self.is_private or request.path in ("/livez", "/readyz", "/leader"):
             return
         if not self._node.knows_users:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
@@ -231,11 +225,11 @@ class Web:
         has_tls, given = (await self._needed())["tls_port"], _login_of(request)
         if not self._node.knows_users:
             raise web.HTTPServiceUnavailable(reason="the node is starting")
-        is_local = self._is_private and not any(name in request.headers for name in PROXIED)
+        is_local = self.is_private and not any(name in request.headers for name in PROXIED)
         if (has_tls or not is_local) and self._node.may_view(given.login, ""):
             raise _log_in("Log in as a user who has a password")
         if self._node.may_view(given.login, given.password):
-            verdict = await _answer(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
+            verdict = await value_of(self._node.submit(["ACL", "DRYRUN", given.login, *words]))
             if not isinstance(verdict, Exception) and verdict == "OK":
                 return
         raise _log_in("Log in as a user who may call INFO, and RAFT.STATE for this machine")
@@ -276,7 +270,7 @@ class Web:
         if "field" in query:
             words += [query["field"], "FROM", query.get("from", "0")]
         await self._check_reader(request, words)
-        state = await _answer(self._node.submit(words))
+        state = await value_of(self._node.submit(words))
         if isinstance(state, Exception):
             status = 400 if isinstance(state, CommandError) else 503
             return web.Response(status=status, text=f"{printable(str(state))}\n")
@@ -300,7 +294,7 @@ class Web:
         return {**self._info, "age": 0.0 if age <= FRESH_SECONDS else age} if self._info else {}
 
     async def _ask(self) -> None:
-        info = await _answer(self._node.observe())
+        info = await value_of(self._node.observe())
         if isinstance(info, dict):
             self._info, self._taken = info, time.monotonic()
 
@@ -310,20 +304,6 @@ class Web:
             if info and info["age"] <= ANSWER_SECONDS:
                 self._history.take(info)
             await asyncio.sleep(SAMPLE_SECONDS)
-
-
-async def _answer(future: Future) -> Any:
-    """Await a node's future. Errors are returned, not raised."""
-    loop = asyncio.get_running_loop()
-    done = asyncio.Event()
-
-    def on_done(_: Future) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has closed
-            loop.call_soon_threadsafe(done.set)
-
-    future.add_done_callback(on_done)
-    await done.wait()
-    return future.value
 
 
 def _login_of(request: web.Request) -> Credentials:

@@ -140,10 +140,8 @@ def copy_tree(
         raise StorageError(f"cannot read from {place[0]}:{place[1]}: {error}") from None
     if source.ephemerals:
         warn(f"left out {source.ephemerals:,} ephemeral znodes, which belong to their sessions")
-    if others := {entry.scheme for copy in copies for entry in copy.znode.acl} - {
-        "world",
-        "digest",
-    }:
+    schemes = {entry.scheme for copy in copies for entry in copy.znode.acl}
+    if others := schemes - {"world", "digest"}:
         warn(f"ACL entries of the schemes {sorted(others)} are copied, but let no client in")
     done = 0
     for batch in _batches(copies):

@@ -12,7 +12,7 @@ from pyraft_fast._native._resp import encode_command
 from pyraft_fast._tools.data.connection_flags import client_options, explained
 from pyraft_fast.client._addresses import ParsedAddresses, read_members
 from pyraft_fast.client._server_connection import ServerConnection
-from pyraft_fast.errors import NoAnswer, NoAuth, ProtocolError, RaftException, ReplyError
+from pyraft_fast.errors import NoAnswer, NoAuth, RaftException, ReplyError
 
 DEV_PORTS: Final = "5010,5020,5030"  # any one of these nodes may have been killed
 ANSWER_SECONDS: Final = 4.0  # longer than a node waits for its cluster
@@ -34,13 +34,10 @@ def ask(named: ParsedAddresses, member: Address, *words: Any) -> Any:
     commands = [["AUTH", named.user, named.password]] if named.password else []
     commands.append([*words])
     try:
-        line = ServerConnection(member, ANSWER_SECONDS, named.context)
-        try:
+        with contextlib.closing(ServerConnection(member, ANSWER_SECONDS, named.context)) as line:
             line.send(b"".join(map(encode_command, commands)))
             *login, reply = line.receive(len(commands))
-        finally:
-            line.close()
-    except (OSError, ProtocolError) as error:
+    except OSError as error:
         reason = getattr(error, "strerror", None) or error
         raise NoAnswer(f"no node answers at {member} ({reason})") from None
     if not isinstance(reply, ReplyError):

@@ -62,7 +62,7 @@ exit status: 0 the backup is intact; 1 it is damaged or could not be made; 2 inv
 """
 
 
-def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
+def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if args.check is not None:
@@ -77,22 +77,17 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     if args.file is None or "://" in args.file:
         raise ConfigError("name the cluster, then the file: pyraft-fast backup ADDRESS FILE")
     if args.follow:
-        return _follow(args, err or sys.stderr)
+        return _follow(args)
     if args.keep is not None or args.http is not None or os.path.isdir(args.file):
         raise ConfigError(
             "a folder, --keep and --http are for an archive; add --follow, or name a file"
         )
     if args.file == PIPE and sys.stdout.isatty():
         raise ConfigError("standard output is a terminal; name a file, or use a pipe")
-    options, progress = client_options(args), ProgressLine(err)
+    options, progress = client_options(args), ProgressLine(sys.stderr)
     connect = partial(Client, args.address, **options)
     client = connect()
-
-    def warn(text: str) -> None:
-        progress.clear()
-        (err or sys.stderr).write(f"warning: {text}\n")
-
-    with explained(RULES), progress, Outages(args.address, options, warn), client:
+    with explained(RULES), progress, Outages(args.address, options, progress.warn), client:
         if groups := client.groups():
             beside = None if args.file == PIPE else os.path.dirname(args.file) or "."
             pieces = fetch_groups(connect, groups, progress, beside)
@@ -108,12 +103,12 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
     return 0
 
 
-def _follow(args: argparse.Namespace, err: TextIO) -> int:
+def _follow(args: argparse.Namespace) -> int:
     """Keep an archive until Ctrl-C or SIGTERM."""
 
     def say(text: str) -> None:
         with contextlib.suppress(OSError):  # it may go to a file on the archive's full disk
-            err.write(text + "\n")
+            sys.stderr.write(text + "\n")
 
     keep = re.fullmatch(r"([1-9][0-9]{0,5})([mhd])", KEEP if args.keep is None else args.keep)
     if keep is None:

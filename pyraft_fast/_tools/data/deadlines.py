@@ -29,7 +29,7 @@ class Deadlines:
     def read(self, keys: list[str]) -> list[Any]:
         """Return a deadline, NEVER, GONE or a ReplyError for each key."""
         if self._has_expiretime:
-            ends = list(self._source.ask_all([["PEXPIRETIME", key] for key in keys]))
+            ends = self._source.ask_all([["PEXPIRETIME", key] for key in keys])
             self._has_expiretime = not all(isinstance(end, ReplyError) for end in ends)
         if not self._has_expiretime:
             ends = self._from_ttls(keys)
@@ -43,7 +43,7 @@ class Deadlines:
             asked, inexact = inexact, []
             commands = [command for key in asked for command in (["PTTL", key], ["TIME"])]
             local_ms = time.time_ns() // 1_000_000  # for a source that refuses TIME
-            replies = list(self._source.ask_all([["TIME"], *commands]))
+            replies = self._source.ask_all([["TIME"], *commands])
             times = [_time_ms(reply) or local_ms for reply in replies[::2]]
             for at, (key, ttl) in enumerate(zip(asked, replies[1::2], strict=True)):
                 expires = isinstance(ttl, int) and ttl >= 0

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import argparse
 import signal
+import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from types import FrameType
 from typing import Final, TextIO
 
@@ -53,7 +54,7 @@ exit status: 0 everything was imported; 1 something was not, or the import faile
 """
 
 
-def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
+def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     if not is_url(args.source) and (args.follow or args.delete):
@@ -63,18 +64,13 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
         raise ConfigError("--follow and --delete do not work with a ZooKeeper as the source")
     options = client_options(args)
     target = ImportTarget(read_cluster(args.to), options)
-    progress = ProgressLine(err)
-
-    def warn(text: str) -> None:
-        progress.clear()
-        (err or out).write(f"warning: {text}\n")
-
-    with explained(), progress, Outages(args.to, options, warn), target:
+    progress = ProgressLine(sys.stderr or out)
+    with explained(), progress, Outages(args.to, options, progress.warn), target:
         if is_zookeeper:
             from pyraft_fast._server.zookeeper.importer import copy_tree
 
             password = read_password(args.source_password_file, PASSWORD_VARIABLE)
-            count = copy_tree(args.source, password, target.client(0), progress.show, warn)
+            count = copy_tree(args.source, password, target.client(0), progress.show, progress.warn)
             progress.clear()
             out.write(f"{count:,} znodes were written\n")
             return 0
@@ -83,11 +79,11 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO | None) -> int:
             password = named.password or read_password(args.source_password_file, PASSWORD_VARIABLE)
             with ImportSource(named._replace(password=password)) as source:
                 if warning := clock_warning(source, target.client(0)):
-                    warn(warning)
-                removed = _copy_server(source, target, args, progress, warn)
+                    progress.warn(warning)
+                removed = _copy_server(source, target, args, progress)
         else:
             removed = 0
-            copy_file(args.source, target, progress.show, warn)
+            copy_file(args.source, target, progress.show, progress.warn)
         progress.clear()
         gone = f", and {removed:,} removed" if removed else ""
         out.write(f"{target.taken:,} keys were written{gone}\n")
@@ -140,11 +136,7 @@ class Switch:
 
 
 def _copy_server(
-    source: ImportSource,
-    target: ImportTarget,
-    args: argparse.Namespace,
-    progress: ProgressLine,
-    warn: Callable[[str], None],
+    source: ImportSource, target: ImportTarget, args: argparse.Namespace, progress: ProgressLine
 ) -> int:
     """Copy a running server, and return the number of keys removed."""
 
@@ -154,7 +146,7 @@ def _copy_server(
     copier = Copier(source, target, on_progress)
     removed = _round(copier, progress)[0].removed
     if args.delete:
-        removed += _remove_others(copier.find_others(), target, progress, warn)
+        removed += _remove_others(copier.find_others(), target, progress)
     if not args.follow:
         return removed
     switch = Switch()
@@ -169,16 +161,16 @@ def _copy_server(
     return removed
 
 
-def _remove_others(
-    others: UncopiedKeys, target: ImportTarget, progress: ProgressLine, warn: Callable[[str], None]
-) -> int:
+def _remove_others(others: UncopiedKeys, target: ImportTarget, progress: ProgressLine) -> int:
     """Say which keys `--delete` is about to remove, remove them, and return their number."""
     if others.unknown:
-        warn(f"keeping {others.unknown:,} keys that belong to other masters or are not readable")
+        progress.warn(
+            f"keeping {others.unknown:,} keys that belong to other masters or are not readable"
+        )
     if not others.absent:
         return 0
     examples = ", ".join(f"{key!r:.60}" for _, key in others.absent[:EXAMPLES_SHOWN])
-    warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
+    progress.warn(f"removing {len(others.absent):,} keys that the source lacks, such as {examples}")
     if progress.is_watched:
         progress.print_line(f"To keep them, press Ctrl-C within {DELETE_DELAY_SECONDS} seconds.")
         time.sleep(DELETE_DELAY_SECONDS)

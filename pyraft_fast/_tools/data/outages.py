@@ -48,13 +48,10 @@ class Outages:
                 self._take(groups)
 
     def _take(self, groups: list[dict[str, Any]]) -> None:
+        members = {group["group"]: group["addresses"] for group in groups if not group["is_up"]}
         down = {
-            group[
-                "group"
-            ]: f"group {group['group']} ({', '.join(group['addresses'])}) has no leader or "
-            "cannot be reached"
-            for group in groups
-            if not group["is_up"]
+            group: f"group {group} ({', '.join(addresses)}) has no leader or cannot be reached"
+            for group, addresses in members.items()
         }
         for group in sorted(down.keys() - self._down.keys()):
             if not self._is_over.is_set():

@@ -15,6 +15,7 @@ class ProgressLine:
     """Redraws the line at most every SHOW_SECONDS."""
 
     def __init__(self, err: TextIO | None) -> None:
+        self._warnings = err
         self._err = err if err is not None and err.isatty() else None
         self._next = 0.0
         self._is_shown = False
@@ -48,6 +49,12 @@ class ProgressLine:
         if self._err is not None:
             self.clear()
             self._err.write(text + "\n")
+
+    def warn(self, text: str) -> None:
+        """Print a warning, even if the output goes to no terminal."""
+        self.clear()
+        if self._warnings is not None:
+            self._warnings.write(f"warning: {text}\n")
 
     def clear(self) -> None:
         """Erase the progress line."""

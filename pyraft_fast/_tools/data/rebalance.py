@@ -61,12 +61,7 @@ def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     options, progress = client_options(args), ProgressLine(sys.stderr)
-
-    def warn(text: str) -> None:
-        progress.clear()
-        sys.stderr.write(f"warning: {text}\n")
-
-    outages = Outages(args.address, options, warn)
+    outages = Outages(args.address, options, progress.warn)
     with explained(), progress, outages, contextlib.ExitStack() as stack:
         groups = stack.enter_context(Client(args.address, **options)).groups()
         if not groups:
@@ -88,9 +83,8 @@ def run(argv: Sequence[str], out: TextIO) -> int:
             out.flush()
             if not args.dry_run:
                 show = partial(_show, progress, f"move {at} of {len(steps)}", done, total)
-                _move(
-                    clients[step.source], _describe(clients[step.target])["leader_id"], step, show
-                )
+                leader_id = _describe(clients[step.target])["leader_id"]
+                _move(clients[step.source], leader_id, step, show)
             done += len(step.slots)
         progress.clear()
         for group in () if args.dry_run else sorted(set(args.remove)):

@@ -12,6 +12,7 @@ import contextlib
 import os
 import shlex
 import socket
+import sys
 from collections.abc import Iterator, Sequence
 from typing import Final, TextIO
 
@@ -49,13 +50,13 @@ exit status: 0 the node is ready to start; 1 nothing was changed; 2 invalid flag
 """
 
 
-def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
+def run(argv: Sequence[str], out: TextIO) -> int:
     """Run the command and return its exit status. Raises RaftException."""
     args = _parser().parse_args(argv)
     folder, nid = args.folder, socket.gethostname() if args.nid == "HOSTNAME" else args.nid
     args.timers = RestoredTimers(args.hold_timers or min(args.before_index, args.until) < NEVER)
     if os.path.isdir(args.file):
-        nid, what = _restore_moment(args, nid, err)
+        nid, what = _restore_moment(args, nid)
     else:
         with unpacked(args.file) as path:
             if args.program or (args.before_index, args.until) != (NEVER, NEVER):
@@ -77,14 +78,14 @@ def run(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     return 0
 
 
-def _restore_moment(args: argparse.Namespace, nid: str | None, err: TextIO) -> tuple[str, str]:
+def _restore_moment(args: argparse.Namespace, nid: str | None) -> tuple[str, str]:
     """Restore from a node's folder or an archive. Returns the node's id, and what it gets."""
     past = open_history(args.file, nid)
     nid = past.nid if nid is None else nid
     try:
         moment = find_moment(past, args.before_index, args.until)
     finally:
-        err.writelines(f"warning: {text}\n" for text in past.warnings)
+        sys.stderr.writelines(f"warning: {text}\n" for text in past.warnings)
     with _empty_node(args.folder, nid):
         # Under this name, a start or the next restore removes it if we are killed.
         path = snapshot_path(args.folder, nid, 0, moment.last) + names.TEMPORARY

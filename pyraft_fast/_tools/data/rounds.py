@@ -125,7 +125,7 @@ class Copier:
         """Yield each key with the source's answer to EXISTS, which may be an error."""
         for begin in range(0, len(keys), ASKED_MAX):
             some = keys[begin : begin + ASKED_MAX]
-            answers = list(self._source.ask_all([["EXISTS", key] for key in some]))
+            answers = self._source.ask_all([["EXISTS", key] for key in some])
             yield from zip(some, answers, strict=True)
 
     def find_others(self) -> UncopiedKeys:
@@ -169,7 +169,7 @@ class Copier:
     def _copy(self, database: int, keys: list[str], before: SentKeys, now: SentKeys) -> None:
         """Send the keys that have changed, and record all that still exist."""
         ends = self._deadlines.read(keys)
-        payloads = list(self._source.ask_all([["DUMP", key] for key in keys]))
+        payloads = self._source.ask_all([["DUMP", key] for key in keys])
         target, nbytes = self._target, 0
         for key, end_ms, payload in zip(keys, ends, payloads, strict=True):
             old, old_end_ms = before.take(key)

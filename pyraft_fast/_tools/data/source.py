@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 
 from pyraft_fast._native._resp import ReplyParser, encode_command
 from pyraft_fast.client._addresses import ParsedAddresses, read_members
-from pyraft_fast.client._server_connection import secured
-from pyraft_fast.errors import ConfigError, ProtocolError, ReplyError, StorageError
+from pyraft_fast.client._server_connection import ServerConnection
+from pyraft_fast.errors import ConfigError, ReplyError, StorageError
 
 SCHEMES: Final = {"redis": "redis", "valkey": "redis", "rediss": "rediss", "valkeys": "rediss"}
 PASSWORD_VARIABLE: Final = "PYRAFT_FAST_SOURCE_PASSWORD"
@@ -42,26 +41,23 @@ class ImportSource:
     def __init__(self, named: ParsedAddresses) -> None:
         self.place = named.members[0]
         self.database = named.database
-        self._parser = ReplyParser(bulk_bytes_max=REPLY_BYTES_MAX)
+        parser = ReplyParser(bulk_bytes_max=REPLY_BYTES_MAX)
         try:
-            line = socket.create_connection(self.place, SILENCE_SECONDS)
-            if named.context is not None:
-                line = secured(line, named.context, self.place.host)
+            self._connection = ServerConnection(self.place, SILENCE_SECONDS, named.context, parser)
         except OSError as error:  # includes TLS errors
             raise StorageError(f"cannot connect to {self.place}: {error}") from None
-        self._line = line
         if named.password:
             user = [named.user] if named.user else []
             (reply,) = self.ask_all([["AUTH", *user, named.password]])
             if isinstance(reply, ReplyError):  # not shown, since it may quote the command
-                line.close()
+                self._connection.close()
                 raise ReplyError(f"{self.place} rejected the user name or password")
 
     def __enter__(self) -> ImportSource:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._line.close()
+        self._connection.close()
 
     def ask(self, *words: Any) -> Any:
         """Run one command and return its reply. Raises ReplyError for an error reply."""
@@ -75,18 +71,10 @@ class ImportSource:
             raise ReplyError(f"{self.place} answers {words[0]}: {reply}")
         return reply
 
-    def ask_all(self, commands: Sequence[Sequence[Any]]) -> Iterator[Any]:
-        """Pipeline commands and yield their replies, including errors, as they arrive."""
-        left = len(commands)
+    def ask_all(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
+        """Pipeline commands and return their replies, including errors."""
         try:
-            self._line.sendall(b"".join(map(encode_command, commands)))
-            while left:
-                size = self._line.recv_into(self._parser.get_buffer())
-                if not size:
-                    raise ConnectionResetError("it closed the connection")
-                self._parser.buffer_updated(size)
-                for reply in self._parser.take():
-                    left -= 1
-                    yield reply
-        except (OSError, ProtocolError) as error:
+            self._connection.send(b"".join(map(encode_command, commands)))
+            return self._connection.receive(len(commands))
+        except OSError as error:
             raise StorageError(f"reading from {self.place} failed: {error}") from None

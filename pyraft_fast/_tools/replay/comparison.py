@@ -159,9 +159,7 @@ def with_program(past: NodeHistory, before: str, after: str) -> Verdict:
             verdict.commands[name] = CommandDifferences(run.count, total, examples)
         both = zip(writers, writers_now, strict=True)
         known = (then if then[1] else now for then, now in both)
-        others = [
-            by for by in known if by[1] not in verdict.commands
-        ]  # the rest is already reported
+        others = [by for by in known if by[1] not in verdict.commands]  # those are reported above
         verdict.keys = _by_writer(others, old.held, new.held, plain)
     return verdict
 

@@ -177,9 +177,8 @@ def _listed(files: Sequence[str]) -> tuple[str, list[str]]:
     return folders.pop(), [os.path.basename(path) for path in files]
 
 
-def _chosen_node(files: Sequence[str], shown: Sequence[str], nid: str | None) -> str:
-    parsed = [names.parse_segment(name) for name in shown]
-    found = sorted({segment.nid for segment in parsed if segment is not None})
+def _chosen_node(files: Sequence[str], shown: list[str], nid: str | None) -> str:
+    found = names.nids(shown)
     where = files[0] if len(files) == 1 else "these files"
     if not found:
         raise ConfigError(f"no log of a node is in {where}")

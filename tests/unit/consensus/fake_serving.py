@@ -21,6 +21,7 @@ from pyraft_fast._ipc.spawn import Child, start_child
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.sessions import FRESH, Sessions
 from pyraft_fast._storage import snapshot as snapshots
+from tests.support.pipes import feed
 
 WAIT_SECONDS = 60.0
 RING_BYTES = 1 << 20
@@ -149,7 +150,7 @@ class FakeServing:
         assert self.child is not None
         try:
             while data := self.child.pipe.recv(1 << 16):
-                self._decoder.feed(data)
+                feed(self._decoder, data)
             self.is_gone = True
         except BlockingIOError:
             pass

@@ -38,6 +38,7 @@ from pyraft_fast._ipc.pipe import (
 from pyraft_fast._limits import PIPE_FRAME_BYTES_MAX
 from pyraft_fast._native import _entry
 from pyraft_fast.errors import CommandError, InvariantError, ProtocolError
+from tests.support.pipes import feed
 from tests.support.samples import examples
 
 MESSAGES: list[Message] = [
@@ -69,7 +70,7 @@ MESSAGES: list[Message] = [
 
 def decode(data: bytes) -> list[Message]:
     decoder = Decoder()
-    decoder.feed(data)
+    feed(decoder, data)
     return list(decoder.messages())
 
 
@@ -91,7 +92,7 @@ def test_every_message_comes_back_as_it_was(message: Message) -> None:
 def test_messages_come_byte_by_byte_each_once() -> None:
     decoder, got = Decoder(), []
     for byte in b"".join(map(encode, MESSAGES)):
-        decoder.feed(bytes([byte]))
+        feed(decoder, bytes([byte]))
         got += list(decoder.messages())
     assert got == MESSAGES
     assert decoder.pending == 0
@@ -101,7 +102,7 @@ def test_pending_counts_the_bytes_of_an_incomplete_message() -> None:
     raw = b"".join(map(encode, MESSAGES))
     assert decode(raw) == MESSAGES
     decoder = Decoder()
-    decoder.feed(raw[:-1])
+    feed(decoder, raw[:-1])
     assert list(decoder.messages()) == MESSAGES[:-1]
     assert decoder.pending == len(encode(MESSAGES[-1])) - 1
 
@@ -128,7 +129,7 @@ def test_large_batches_pass_and_the_buffer_shrinks_again() -> None:
     for message in sent:
         raw = memoryview(encode(message))
         for at in range(0, len(raw), 70_001):
-            decoder.feed(raw[at : at + 70_001])
+            feed(decoder, raw[at : at + 70_001])
             got += list(decoder.messages())
     assert got == sent
     assert len(decoder.get_buffer()) == READ_BYTES
@@ -136,7 +137,7 @@ def test_large_batches_pass_and_the_buffer_shrinks_again() -> None:
 
 def test_the_buffer_grows_with_what_arrived_not_with_what_is_claimed() -> None:
     decoder = Decoder()
-    decoder.feed(struct.pack("<IB", PIPE_FRAME_BYTES_MAX, 2))
+    feed(decoder, struct.pack("<IB", PIPE_FRAME_BYTES_MAX, 2))
     assert list(decoder.messages()) == []
     assert len(decoder.get_buffer()) < READ_BYTES
 
@@ -185,7 +186,7 @@ def test_a_message_that_cannot_be_encoded_is_not_sent() -> None:
 )
 def test_bad_frames_are_refused_and_stay_refused(raw: bytes) -> None:
     decoder = Decoder()
-    decoder.feed(encode(StatusRequest(1)) + raw)
+    feed(decoder, encode(StatusRequest(1)) + raw)
     messages = decoder.messages()
     assert next(messages) == StatusRequest(1)
     with pytest.raises(ProtocolError):
@@ -196,7 +197,7 @@ def test_bad_frames_are_refused_and_stay_refused(raw: bytes) -> None:
 
 def test_the_bound_can_be_narrower() -> None:
     decoder = Decoder(frame_bytes_max=10)
-    decoder.feed(encode(LogLine(1, "a longer line")))
+    feed(decoder, encode(LogLine(1, "a longer line")))
     with pytest.raises(ProtocolError, match="claims 16 bytes"):
         list(decoder.messages())
 

@@ -1,0 +1,16 @@
+"""Helps tests that stand at one end of the pipe between a node's processes."""
+
+from __future__ import annotations
+
+from pyraft_fast._ipc.pipe import Decoder
+
+
+def feed(decoder: Decoder, data: bytes | bytearray | memoryview) -> None:
+    """Pass bytes to a decoder as a socket would."""
+    left = memoryview(data)
+    while left:
+        buffer = decoder.get_buffer()
+        count = min(len(buffer), len(left))
+        buffer[:count] = left[:count]
+        decoder.buffer_updated(count)
+        left = left[count:]
