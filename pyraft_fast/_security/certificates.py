@@ -12,11 +12,14 @@ from __future__ import annotations
 import contextlib
 import ssl
 import time
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from pyraft_fast._config.passwords import trim
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._security.pem import CERTIFICATE, KEY, Certificate, PemFile
+from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast.errors import ConfigError
 
 CHAIN_LENGTH_MAX: Final = 8
@@ -186,6 +189,14 @@ class NodeContexts(Contexts):
                 f"{self._cert.name} is for servers only, which the other nodes would refuse; "
                 "give all nodes the same --cluster-secret-file first"
             )
+
+
+def watch_node_contexts(
+    what: str, settings: Settings, warn: Callable[[str], None]
+) -> Reloadable[NodeContexts]:
+    """The contexts for other nodes, reloaded when their files change. Raises ConfigError."""
+    load, files = partial(NodeContexts, settings), partial(files_of, settings)
+    return Reloadable(what, load, NodeContexts.check_successor, files, warn)
 
 
 def _wrong_dates(name: str, certificate: Certificate) -> str:

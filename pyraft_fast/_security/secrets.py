@@ -10,10 +10,13 @@ operator rotate the secret while any two nodes always have one line in common.
 from __future__ import annotations
 
 import hmac
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeAlias
 
-from pyraft_fast._config.passwords import BOM, read_text, trim
+from pyraft_fast._config.passwords import read_text, trim
+from pyraft_fast._config.settings import Settings
+from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast.errors import ConfigError
 
 NONCE_BYTES: Final = 32
@@ -24,17 +27,20 @@ CALLING: Final = "calling"
 CALLED: Final = "called"
 
 
-class Secret(NamedTuple):
-    """The keys that a node accepts, and those it tries, in order, when it calls another node."""
+Secret: TypeAlias = list[bytes]  # the keys that a node accepts; it calls others with the first
 
-    accepted: list[bytes]
-    offered: list[bytes]
 
-    def check_successor(self, new: Secret) -> None:
-        """Raise ConfigError if `new` looks like a half-written copy of this secret."""
-        for key in set(new.accepted) - set(self.accepted):
-            if any(old.startswith(key) for old in set(self.accepted) - set(new.accepted)):
-                raise ConfigError("its file is incomplete: it ends in the middle of a secret")
+def watch_secret(what: str, settings: Settings, warn: Callable[[str], None]) -> Reloadable[Secret]:
+    """The secret that the settings name, reloaded when its file changes. Raises ConfigError."""
+    load = partial(read_secret, settings.cluster_secret, settings.cluster_secret_file)
+    return Reloadable(what, load, _check_successor, lambda: [settings.cluster_secret_file], warn)
+
+
+def _check_successor(old: Secret, new: Secret) -> None:
+    """Raise ConfigError if `new` looks like a half-written copy of the secret."""
+    for key in set(new) - set(old):
+        if any(dropped.startswith(key) for dropped in set(old) - set(new)):
+            raise ConfigError("its file is incomplete: it ends in the middle of a secret")
 
 
 def read_secret(text: str | None, file: str | None) -> Secret:
@@ -42,8 +48,7 @@ def read_secret(text: str | None, file: str | None) -> Secret:
     if text is None and file is not None:
         text = read_text(file)
     where = "the cluster secret" if file is None else file
-    lines = [line.strip() for line in (text or "").splitlines() if trim(line)]
-    found = [_encode(trim(line)) for line in lines]
+    found = [_encode(trim(line)) for line in (text or "").splitlines() if trim(line)]
     if not found:
         raise ConfigError(f"{where} is empty; make a secret with: openssl rand -hex 32")
     if min(map(len, found)) < CHARACTERS_MIN:
@@ -53,9 +58,7 @@ def read_secret(text: str | None, file: str | None) -> Secret:
         )
     if len(found) > LINES_MAX:
         raise ConfigError(f"{where} has more than {LINES_MAX} lines")
-    # Release 0.2 takes a byte order mark as part of the secret, and may still run on a peer.
-    marked = [_encode(lines[0])] if lines[0].startswith(BOM) else []
-    return Secret(found + marked, found[:1] + marked)
+    return found
 
 
 def _encode(text: str) -> bytes:

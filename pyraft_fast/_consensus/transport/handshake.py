@@ -21,6 +21,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import astuple
@@ -29,7 +30,7 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus.transport.frames import Challenge, FrameType, Proof, Prove, Refusal
 from pyraft_fast._consensus.transport.replies import ReplyProtocol
 from pyraft_fast._native._wire import Frame, encode_frame
-from pyraft_fast._security.certificates import NodeContexts, files_of, reason_of
+from pyraft_fast._security.certificates import NodeContexts, reason_of, watch_node_contexts
 from pyraft_fast._security.handshakes import PendingHandshakes
 from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast._security.secrets import (
@@ -39,7 +40,7 @@ from pyraft_fast._security.secrets import (
     Secret,
     code_of,
     key_of,
-    read_secret,
+    watch_secret,
 )
 from pyraft_fast._security.tunnel import MutualTunnel, Tunnel, make_buffer
 from pyraft_fast._serialization import convert
@@ -76,29 +77,15 @@ class Authenticator:
     def __init__(
         self, settings: Settings, who: Callable[[], Principal], log: Callable[[int, str], None]
     ) -> None:
-        def warn(text: str) -> None:
-            log(logging.WARNING, text)
-
+        warn = partial(log, logging.WARNING)
         self.who = who
         self.accepts_unproven = settings.accept_unproven
         self._secret: Reloadable[Secret] | None = None
         self._contexts: Reloadable[NodeContexts] | None = None
         if settings.has_secret:
-            self._secret = Reloadable(
-                "cluster secret",
-                lambda: read_secret(settings.cluster_secret, settings.cluster_secret_file),
-                Secret.check_successor,
-                lambda: [settings.cluster_secret_file],
-                warn,
-            )
+            self._secret = watch_secret("cluster secret", settings, warn)
         if settings.tls_cluster:
-            self._contexts = Reloadable(
-                "certificate for nodes",
-                lambda: NodeContexts(settings),
-                NodeContexts.check_successor,
-                lambda: files_of(settings),
-                warn,
-            )
+            self._contexts = watch_node_contexts("certificate for nodes", settings, warn)
             self._buffer = make_buffer()
             self._handshakes: PendingHandshakes | None = None
 
@@ -110,7 +97,7 @@ class Authenticator:
     @property
     def keys(self) -> list[bytes]:
         """The accepted keys of the cluster secret; empty if none is required."""
-        return [] if self._secret is None else self._secret.get().accepted
+        return [] if self._secret is None else self._secret.get()
 
     def info(self) -> list[dict[str, object]]:
         """Reload the files if they have changed, and describe them for monitoring."""
@@ -121,10 +108,10 @@ class Authenticator:
 
     def ways(self) -> list[DialMode]:
         """The ways to open a connection, in the order in which to try them."""
-        keys = [b""] if self._secret is None else self._secret.get().offered
-        ways = [DialMode(self.has_tls, key) for key in keys]
+        key = self.keys[0] if self.keys else b""
+        ways = [DialMode(self.has_tls, key)]
         if self.accepts_unproven:
-            ways += [DialMode(False, key) for key in (*keys, b"")]
+            ways += [DialMode(False, key), DialMode(False, b"")]
         return list(dict.fromkeys(ways))
 
     def lead_out(self, opening: ClientHandshake) -> Tunnel:

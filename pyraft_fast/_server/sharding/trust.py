@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.words import raw
 from pyraft_fast._config.settings import Settings
-from pyraft_fast._security.certificates import NodeContexts, files_of
+from pyraft_fast._security.certificates import NodeContexts, watch_node_contexts
 from pyraft_fast._security.reloadable import Reloadable
 from pyraft_fast._security.secrets import (
     CALLED,
@@ -26,7 +26,7 @@ from pyraft_fast._security.secrets import (
     Secret,
     code_of,
     key_of,
-    read_secret,
+    watch_secret,
 )
 from pyraft_fast.errors import NoAuth
 
@@ -50,16 +50,9 @@ class Trust:
         self._secret: Reloadable[Secret] | None = None
         self._contexts: Reloadable[NodeContexts] | None = None
         if settings.has_secret:
-            self._secret = Reloadable(
-                "secret for other groups",
-                lambda: read_secret(settings.cluster_secret, settings.cluster_secret_file),
-                Secret.check_successor, lambda: [settings.cluster_secret_file], warn,
-            )  # fmt: skip
+            self._secret = watch_secret("secret for other groups", settings, warn)
         if settings.tls_port == settings.port:
-            self._contexts = Reloadable(
-                "certificate for other groups", lambda: NodeContexts(settings),
-                NodeContexts.check_successor, lambda: files_of(settings), warn,
-            )  # fmt: skip
+            self._contexts = watch_node_contexts("certificate for other groups", settings, warn)
 
     @property
     def context(self) -> ssl.SSLContext | None:
@@ -74,8 +67,8 @@ class Trust:
         nonces, secret = [nonce, await ask("HELLO", nonce)], self._secret.get()
         if not nonces[1] and self._is_optional:
             return
-        code = await ask("PROVE", code_of(secret.offered[0], CALLING, nonces, PURPOSE))
-        if key_of(secret.accepted, code, CALLED, nonces, PURPOSE) is None:
+        code = await ask("PROVE", code_of(secret[0], CALLING, nonces, PURPOSE))
+        if key_of(secret, code, CALLED, nonces, PURPOSE) is None:
             raise NoAuth(f"the called node has another secret; {ADVICE}")
 
     def challenge(self, proof: ProofState) -> bytes:
@@ -85,7 +78,7 @@ class Trust:
     def verify(self, proof: ProofState | None, code: str) -> bytes:
         """Answer PROVE. Raises NoAuth."""
         if proof is not None and self._secret is not None:
-            key = key_of(self._secret.get().accepted, raw(code), CALLING, proof.nonces, PURPOSE)
+            key = key_of(self._secret.get(), raw(code), CALLING, proof.nonces, PURPOSE)
             if key is not None:
                 proof.holds = True
                 return code_of(key, CALLED, proof.nonces, PURPOSE)

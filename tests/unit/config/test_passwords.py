@@ -34,8 +34,8 @@ def test_every_way_of_saving_gives_the_same_password(
     file.write_bytes(data)
     monkeypatch.setenv("WORD", os.fsdecode(data.replace(b"\0", b"")))  # as "$(cat password)"
     assert read_password_file(str(file)) == read_password_variable("WORD") == WORD
-    assert read_secret(None, str(file)).offered[0] == WORD.encode()
-    assert read_secret(os.environ["WORD"], None).offered[0] == WORD.encode()
+    assert read_secret(None, str(file))[0] == WORD.encode()
+    assert read_secret(os.environ["WORD"], None)[0] == WORD.encode()
 
 
 @pytest.mark.parametrize(

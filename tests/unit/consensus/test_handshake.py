@@ -303,15 +303,12 @@ def test_a_caller_without_a_client_certificate_is_still_checked(tmp_path: Path, 
     run_with([one, two], test)
 
 
-def test_a_secret_with_a_byte_order_mark_still_meets_the_last_release(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    new = with_auth("n1", cluster_secret="\ufeff" + SECRET)
-    monkeypatch.setattr("pyraft_fast._security.secrets.trim", str.strip)
-    old = with_auth("n2", cluster_secret="\ufeff" + SECRET)
+def test_a_byte_order_mark_is_no_part_of_the_secret() -> None:
+    marked = with_auth("n1", cluster_secret="\ufeff" + SECRET)
+    plain = with_auth("n2", cluster_secret=SECRET)
 
     async def test() -> None:
-        await until(link(new, old))
-        await until(link(old, new))
+        await until(link(marked, plain))
+        await until(link(plain, marked))
 
-    run_with([new, old], test)
+    run_with([marked, plain], test)

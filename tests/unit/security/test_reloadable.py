@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from pyraft_fast._config.settings import Settings
 from pyraft_fast._security import reloadable
 from pyraft_fast._security.reloadable import Reloadable
-from pyraft_fast._security.secrets import Secret, read_secret
+from pyraft_fast._security.secrets import read_secret, watch_secret
 from pyraft_fast.errors import ConfigError
 
 FIRST, SECOND = "the first secret of all", "the second secret of all"
@@ -20,21 +21,19 @@ def test_a_changed_file_counts_and_a_broken_one_does_not(
     monkeypatch.setattr(reloadable, "POLL_SECONDS", 0.0)
     file, lines = tmp_path / "secret", list[str]()
     file.write_text(f"\n {FIRST} \n")
-    secret = Reloadable(
-        "secret", lambda: read_secret(None, str(file)), Secret.check_successor,
-        lambda: [str(file)], lines.append,
-    )  # fmt: skip
+    settings = Settings("1", "127.0.0.1:5010", cluster_secret_file=str(file))
+    secret = watch_secret("secret", settings, lines.append)
     for text in ("short", FIRST[:20]):
         file.write_text(text)
-        assert secret.get().accepted == secret.get().accepted == [FIRST.encode()]
+        assert secret.get() == secret.get() == [FIRST.encode()]
     file.unlink()
-    assert secret.get().accepted == [FIRST.encode()]
+    assert secret.get() == [FIRST.encode()]
     assert "No such file" in str(secret.info()["problem"])
     assert ["the old one stays in use" in line for line in lines] == [True] * 3
     file.write_text(FIRST)
     assert secret.info() == {"name": "secret", "changes": 0, "problem": ""}
     file.write_text(f"{SECOND}\n{FIRST}")
-    assert secret.get().accepted == [SECOND.encode(), FIRST.encode()]
+    assert secret.get() == [SECOND.encode(), FIRST.encode()]
     assert (len(lines), secret.info()["changes"]) == (4, 1)
 
 
