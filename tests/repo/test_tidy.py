@@ -92,7 +92,7 @@ def test_no_module_is_an_orphan() -> None:
         "syncobj_driver",
     }  # programs that the benchmark starts
     entries |= {"plugin"}  # pytest imports it
-    tools = re.findall(r'_tool\("([\w.]+)"\)', (PACKAGE / "cli.py").read_text())
+    tools = re.findall(r'_tool\("([\w.]+)"\)', (ROOT / "pyraft_fast/cli.py").read_text())
     imported = {f"pyraft_fast._tools.{name}" for name in tools}
     for _, node in nodes_of(PYTHON):
         if isinstance(node, ast.Import):
