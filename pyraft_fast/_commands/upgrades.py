@@ -11,10 +11,10 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
-from pyraft_fast._commands.state.agreement import MACHINES, Agreement, Meaning
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast.errors import CommandError, RaftException, TryAgain
+from pyraft_fast.errors import RaftException
 from pyraft_fast.future import Future
 
 MIGRATE: Final = "migrate"  # begins the name of each log entry that changes the machines' catalog
@@ -35,19 +35,6 @@ class MachineOffer(NamedTuple):
 
 
 NodeOffers: TypeAlias = Mapping[str, Mapping[int, MachineOffer]]  # by machine and version
-
-
-def early_pin(agreement: Agreement, called: str) -> RaftException:
-    """The error for a pinned write below level 3, where older nodes would not run it."""
-    name, _, wanted = called.partition("@")
-    used = agreement.commands.get(name)
-    if isinstance(used, Meaning) and used.version < int(wanted):
-        return TryAgain(
-            f"'{name}' of version {wanted} was not executed: the cluster has version {used.version}"
-        )
-    return CommandError(
-        f"unknown command '{called}': call '{name}' until the cluster's upgrade is final"
-    )
 
 
 class MigrationHost(Protocol):

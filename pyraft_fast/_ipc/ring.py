@@ -17,6 +17,4 @@ __all__ = ["HORIZON_UNIT", "SOLE_VOTER", "Ring", "clear", "make_wakeup", "wake"]
 
 # The third word of the lease notice is the lease's end on the steady clock, plus one of these.
 SOLE_VOTER: Final = 1 << 61  # see `_raft.leases`
-HORIZON_UNIT: Final = (
-    1 << 44
-)  # per millisecond from a loan's time to its horizon; see `_raft.loans`
+HORIZON_UNIT: Final = 1 << 44  # per ms from a loan's time to its horizon; see `_raft.loans`

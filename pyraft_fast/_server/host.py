@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from threading import RLock
 from typing import Any, Protocol
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
 
 logger = logging.getLogger(__name__)
@@ -25,6 +26,10 @@ class Host(Protocol):
     @property
     def store(self) -> Store:
         """The state machine."""
+
+    @property
+    def command_gate(self) -> Gate:
+        """Decides whether a command may run. It outlives a shard, since workers' ports use it."""
 
     @property
     def data_lock(self) -> RLock:

@@ -9,9 +9,8 @@ from typing import Any, Final
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
 from pyraft_fast._commands.words import Handler, Words, arity_error
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast._legacy.machines.levels import level_of
-from pyraft_fast.errors import CommandError, TryAgain
+from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
 from pyraft_fast.machines._execution.executor import MachineExecutor
@@ -98,8 +97,6 @@ class MachineCommand:
         release, transaction, find = self._lineage.releases[version], self._transaction, self.find
 
         def write(node: Any, words: Words) -> Any:
-            if transaction.store.level < rules.DATABASES:  # machines have no stores yet
-                raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
             return run.write(node, words)
 
         def read(node: Any, words: Words) -> Any:

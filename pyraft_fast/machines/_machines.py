@@ -58,7 +58,7 @@ class Machines:
         self, node: MachineHost, is_checked: bool = False, in_direct_read: Callable[[], bool] = bool
     ) -> None:
         self._node = node
-        self._earlier_levels = EarlierLevels()
+        self._earlier_levels = EarlierLevels(self.find)
         self._transaction = MachineTransaction(
             node.store, self._earlier_levels.enter, in_direct_read
         )
@@ -172,26 +172,15 @@ class Machines:
 
     def _other(self, caller: str, kind: type[Machine]) -> Machine:
         """`Machine.other`: the class that is in charge of the other machine's state."""
-        transaction, lineages = self._transaction, self.versions.lineages
+        lineages = self.versions.lineages
         lineage = lineages.get(kind.machine_name)
-        if lineage is None or not transaction.is_exact:
+        if lineage is None:
             return self.find(kind)
-        wanted, active = kind.machine_version or 1, lineage.active
-        # While the other machine is rolled out, an unchanged caller names its new class on some
-        # nodes and its old class on others. All of them must run the old one.
-        least = min(wanted, lineages[caller].entry.needs.get(lineage.name, 1))
-        if not least <= active <= wanted or active not in lineage.releases:
-            raise TryAgain(
-                f"'{transaction.command}' was not executed: it calls version {wanted} of "
-                f"{lineage.name}, which has version {active}"
-            )
-        if transaction.is_write:
-            lineage.check_writable(transaction.command)
-            lineage.stamp(lineage.releases[active])
-        if lineage.conflict and (lineage.is_computed or not transaction.is_write):
-            raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
-        machine = lineage.releases[active].machine
-        return self._others[id(machine)] if lineage.is_computed else machine
+        machine = lineage.admit_other(lineages[caller], kind.machine_version or 1)
+        if lineage.conflict:
+            raise TryAgain(f"'{self._transaction.command}' was not executed: {lineage.conflict}")
+        other: Machine = self._others[id(machine)]
+        return other
 
     def submit_pinned(self, submit: Ask, words: list[Any]) -> Future:
         """Call `submit`, so that this program's call gets its own meaning or is refused."""

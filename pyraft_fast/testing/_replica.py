@@ -395,9 +395,9 @@ class InProcessReplica:
         """See `ReadSink`."""
         self.log.ask_index(self, context)
 
-    def lease(self) -> tuple[int, int] | None:
+    def lease(self) -> None:
         """See `ReadSink`."""
-        return None
+        return
 
     # StageOwner
 

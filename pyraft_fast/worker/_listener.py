@@ -211,7 +211,7 @@ def _answer(
         return {"quit_after_send": http_error()}
     if spec is None or not caller.is_authenticated:
         return caller.greet(words)
-    gate, command = node.store.databases.gate, signature_of(spec)
+    gate, command = node.command_gate, signature_of(spec)
     caller.deadline = 0.0
     while (refusal := gate.admit(caller, command, words)) is WAIT:
         if worker.shutdown_flag:

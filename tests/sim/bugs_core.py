@@ -548,7 +548,7 @@ LOANS: Final[list[Bug]] = [
     bug(
         "loan-ignores-deadlines",
         "a holder reads at the time of its loan although a key is about to expire",
-        ("_server.shard.turn:Turn.lease", " if is_clear else None", ""),
+        ("_server.shard.turn:Turn.lease", "if horizon_ms and not", "if False and not"),
     ),
     bug(
         "loan-to-observer",

@@ -15,6 +15,7 @@ from random import Random
 from threading import RLock
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._consensus import __main__ as main
@@ -51,7 +52,7 @@ class SimHost:
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.nid = machine.nid
-        self.store = Store()
+        self.store, self.command_gate = Store(), Gate()
         # Pack nearly all collections. When that happens depends on how long local variables live,
         # so runs that compare compiled modules with their sources do without.
         if not os.environ.get(SHIPPED_SIZES):

@@ -163,7 +163,7 @@ def _server(node: AdminHost, info: NodeInfo) -> Fields:
     return [
         ("redis_version", REDIS_VERSION),
         ("pyraft_fast_version", info.get("version", "")),
-        ("redis_mode", node.store.databases.gate.mode),
+        ("redis_mode", node.command_gate.mode),
         ("os", f"{platform.system()} {platform.release()} {platform.machine()}"),
         ("arch_bits", 64),
         ("multiplexing_api", "epoll"),
@@ -407,7 +407,7 @@ def _keyspace(node: AdminHost, info: NodeInfo) -> Fields:
 
 
 def _cluster(node: AdminHost, info: NodeInfo) -> Fields:
-    return [("cluster_enabled", int(node.store.databases.gate.router is not None))]
+    return [("cluster_enabled", int(node.command_gate.router is not None))]
 
 
 ON_DEMAND: Final = {"commandstats", "latencystats"}  # shown only by name or with ALL

@@ -35,7 +35,7 @@ def shut_down_safely(node: AdminHost) -> Future:
 
 def siblings_of(node: AdminHost) -> Any:
     """The other groups that stop with this node (`_server.sharding.siblings`), or None."""
-    router: Any = node.store.databases.gate.router
+    router: Any = node.command_gate.router
     return None if router is None else router.siblings
 
 

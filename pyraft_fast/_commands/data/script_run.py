@@ -42,7 +42,7 @@ class ScriptRun(ReplyJournal):
         self._may_write = may_write
         self.is_logged = may_write  # its outcome is compared, and it can be suspended
         self._user = user  # None if unrestricted
-        self._gate: Any = self._store.databases.gate
+        self._gate: Any = context.command_gate
         self._caller: Any = WRITER if may_write else READER
         if user is not None:
             self._caller = ScriptCaller(may_write, (self._store.databases.users, user, self.level))

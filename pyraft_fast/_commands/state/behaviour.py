@@ -25,6 +25,7 @@ class Behaviour:
     digests_bytes = digests_updates = records_outcomes = has_plain_lists = True
     guards_handlers = True  # their values are checked, and their requests return copies
     watches_writes = True  # any write of a key ends its watches, and nothing else does
+    computes_writes = True  # one node runs a machine's write, and the log carries its changes
     tracks_activity = True  # a stream's consumer records when it last got an entry
 
     def deadline(self, ms: int, is_date: bool) -> int:

@@ -59,7 +59,8 @@ SIGNATURE: Final = ResultHeader(b"").encode().partition(COMPUTED.encode())[0] + 
 
 def outdate(store: Store) -> None:
     """A machine has changed outside a computed entry, so results on their way are wrong now."""
-    store.databases.enter(STATE).data[ID] = b"@%d" % store.version
+    if store.behaviour.computes_writes:
+        store.databases.enter(STATE).data[ID] = b"@%d" % store.version
 
 
 def count_parts(store: Store, entry_id: bytes) -> int:

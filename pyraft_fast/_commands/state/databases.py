@@ -18,7 +18,6 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from pyraft_fast._commands.acl.users import Users
-from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.codes import DATABASE
 from pyraft_fast._commands.state.repairs import Repairs
 from pyraft_fast._commands.words import Words, int32
@@ -113,7 +112,6 @@ class Databases:
         "count",
         "expired_keys",
         "first_keys",
-        "gate",
         "is_digesting",
         "once",
         "repairs",
@@ -129,7 +127,6 @@ class Databases:
         self.once: Any = None  # the record of writes sent with RAFT.ONCE; see `once`
         self.users = Users(self)
         self.repairs = Repairs(self)
-        self.gate = Gate()
         # For program commands whose first argument is a key in a named store: that store's data.
         self.first_keys: dict[str, Any] = {}
 

@@ -648,6 +648,10 @@ class Context(Protocol):
         """The selected database."""
 
     @property
+    def command_gate(self) -> Any:
+        """The node's `Gate`, which the commands of a script pass."""
+
+    @property
     def random(self) -> Random:
         """Random numbers, seeded by the command's place in the log."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import MutableMapping
 from typing import Any
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
 
 
@@ -16,6 +17,7 @@ class DataView:
 
     def __init__(self) -> None:
         self.store = Store()
+        self.command_gate = Gate()
         self.data = self.store.data
         self._deadlines = self.store.deadlines
 

@@ -26,7 +26,7 @@ def _is_logged(store: Any) -> bool:
 class Level4(Behaviour):
     """As in release 0.4."""
 
-    has_plain_lists = False
+    has_plain_lists = computes_writes = False
 
     def matches_max(self, store: Any, sought: int, size: int) -> int:
         return sought if _is_logged(store) else super().matches_max(store, sought, size)

@@ -12,13 +12,19 @@ from pyraft_fast._commands.admin.shared_settings import do_share
 from pyraft_fast._commands.data.once import WRAPPED_AT, do_end, do_once
 from pyraft_fast._commands.data.watch_entries import do_watch
 from pyraft_fast._commands.spec import CommandSpec, Source
-from pyraft_fast._commands.state.agreement import LEVEL_MIN, SYSTEM_OFFSET, unpinned
+from pyraft_fast._commands.state.agreement import (
+    LEVEL_MIN,
+    SYSTEM_OFFSET,
+    Agreement,
+    Meaning,
+    unpinned,
+)
 from pyraft_fast._commands.state.repairs import do_repair
 from pyraft_fast._commands.state.store import Context
-from pyraft_fast._commands.upgrades import MIGRATE, early_pin
+from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy import rules
-from pyraft_fast.errors import TryAgain
+from pyraft_fast.errors import CommandError, RaftException, TryAgain
 
 GROUP_ENTRY: Final = "groups"
 FIRST_LEVELS: Final[list[tuple[Any, int]]] = [
@@ -46,6 +52,19 @@ def as_replayed(spec: CommandSpec, level: int, offset: int, name: str) -> Comman
     if spec.name == GROUP_ENTRY and spec.is_built_in and level < rules.GROUP_END:
         return replace(spec, function=partial(_group_entry, function))
     return spec
+
+
+def early_pin(agreement: Agreement, called: str) -> RaftException:
+    """The error for a pinned write below level 3, where older nodes would not run it."""
+    name, _, wanted = called.partition("@")
+    used = agreement.commands.get(name)
+    if isinstance(used, Meaning) and used.version < int(wanted):
+        return TryAgain(
+            f"'{name}' of version {wanted} was not executed: the cluster has version {used.version}"
+        )
+    return CommandError(
+        f"unknown command '{called}': call '{name}' until the cluster's upgrade is final"
+    )
 
 
 def _refuse(context: Context, words: Words) -> NoReturn:

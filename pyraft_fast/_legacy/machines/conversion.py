@@ -89,3 +89,10 @@ class CursorConversion:
             if page is not None:
                 start, names = page[0] or END, page[1]
                 yield from names if start <= end else (name for name in names if _hash(name) < end)
+
+
+def resume_conversion(table: StoredDict, step: FieldMigration, cursor: int) -> None:
+    """Give a table the conversion that the catalog describes."""
+    table.conversion = table.conversion or CursorConversion(table, step)
+    table.conversion.cursor = cursor
+    table.store.background_jobs.add(table.conversion.prepare)

@@ -6,35 +6,33 @@ import contextlib
 import inspect
 from collections.abc import Callable
 from copy import copy
-from functools import partial
-from typing import Any, Final
+from functools import cache, partial
+from typing import Any, NoReturn
 
-from pyraft_fast._legacy.machines import rules
-from pyraft_fast._legacy.machines.values import Level2ValueType
+from pyraft_fast._legacy import rules
+from pyraft_fast._legacy.machines.lineage import EarlierLineage
+from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
+from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType
 from pyraft_fast.errors import TryAgain
+from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter, Shape
 from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_command
+from pyraft_fast.machines._state.containers import PausedTtlTable
+from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.machines._values.codecs import Model
-from pyraft_fast.machines._values.dict_views import Loops
 from pyraft_fast.machines._values.value_type import reading
 from pyraft_fast.machines._versions.lineage import Lineage, Release
 
-# A loop goes through a copy of the table.
-COPYING_LOOPS: Final = Loops(
-    walk=lambda table, keys: keys,
-    keys=lambda table: dict.fromkeys(table).keys(),
-    values=lambda table: [table.fetch(name) for name in table.in_order()],
-    items=lambda table: list(zip(table, table.values(), strict=True)),
-)
-LEVEL_2_LOOPS: Final = COPYING_LOOPS._replace(
-    items=lambda table: [(key, table[key]) for key in table]
-)
+
+class CatchableNothingYet(NothingYet, Exception):
+    """Below level 4, a write's `except Exception` catches its own wait."""
 
 
 def level_of(shape: Shape) -> int:
     """The level that the features of a class need."""
     if shape.timers:
-        return rules.TIMERS
+        return rules.COMPUTED_WRITES
     given = [
         parameter.form
         for method in shape.methods.values()
@@ -46,21 +44,24 @@ def level_of(shape: Shape) -> int:
         return rules.COMPLETE_VALUES
     is_new = shape.indexes or shape.steps or shape.kind.machine_drops
     needs_codec = any(form.needs_codec for form in shape.forms)
-    return rules.MACHINE_CATALOG if is_new or needs_codec else rules.DATABASES
+    return rules.MACHINE_CATALOG if is_new or needs_codec else rules.AGREEMENTS
 
 
 class EarlierLevels:
-    """Replaces parts of tables and commands while the level is below 5, and then puts them back.
+    """Replaces parts of machines and commands while the level is old, and then puts them back.
 
-    It replaces only what a running command uses, so the first command at a level is early enough.
+    `find` gives the node's instance of a class.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, find: Callable[[type[Machine]], Machine]) -> None:
+        self._find = find
+        self._lineages: dict[str, Lineage] = {}
         self._commands: list[tuple[Lineage, Release, Method, CommandRun]] = []
         self._restoring = contextlib.ExitStack()
 
     def add(self, lineage: Lineage, name: str, runs: dict[int, CommandRun]) -> None:
         """Register the versions of a command."""
+        self._lineages = {**self._lineages, lineage.name: lineage}
         for version, run in runs.items():
             release = lineage.releases[version]
             self._commands.append((lineage, release, release.methods[name], run))
@@ -69,47 +70,140 @@ class EarlierLevels:
     def enter(self, level: int) -> None:
         """Choose the parts for a level."""
         self._restoring.close()
-        if level >= rules.COMPUTED_WRITES:
+        lineages = [*self._lineages.values()]
+        if level == rules.COMPUTED_WRITES:
+            for lineage, _, method, run in self._commands:
+                if not method.answer.has_replies and method.answer.has_bools:
+                    old = cache(partial(Level2ValueType, method.answer))
+                    self._replace(run, answer=partial(_kept_answer, lineage, run, old, run.answer))
+        if level >= rules.COMPUTED_WRITES or not lineages:
             return
-        for lineage, release in dict.fromkeys(command[:2] for command in self._commands):
-            is_exact, is_complete = level >= rules.MACHINE_CATALOG, level >= rules.COMPLETE_VALUES
-            self._replace(lineage.transaction, is_exact=is_exact, is_complete=is_complete)
-            self._adapt_state(release, level)
-        for lineage, release, method, run in self._commands:
-            self._replace(run, answer=method.answer.answer)
-            if level < rules.COMPLETE_VALUES:
-                self._replace(run, screen=None)
-            if level < rules.MACHINE_CATALOG:
-                self._replace(
-                    run, answer=Level2ValueType(method.answer).answer,
-                    readers=[_reader(method, parameter) for parameter in method.parameters],
-                    more=method.more and _reader(method, method.more),
-                    admit=partial(_admit, lineage, release, method, level_of(release.shape)),
-                )  # fmt: skip
+        for lineage in lineages:
+            self._replace(lineage, __class__=EarlierLineage)
+        if level < rules.AGREEMENTS:  # as at every start, so this must be quick
+            for _, _, method, run in self._commands:
+                self._replace(run, admit=partial(_refuse, method) if method.is_write else run.admit)
+            return
+        transaction = lineages[0].transaction
+        resets = transaction.resets
+        self._replace(
+            transaction, refuse_nested=lambda *_: None, unreadable=lambda *given: given[-1]
+        )
+        if level < rules.COMPLETE_VALUES:  # attributes and caches outlast their command
+            self._replace(transaction, resets={})
+            self._restoring.callback(resets.update, transaction.resets)  # of machines added later
+        for lineage in lineages:
+            for release in lineage.releases.values():
+                self._adapt_state(release, level)
+                self._adapt_machine(release.machine, lineage, level, resets)
+        for command in self._commands:
+            self._adapt_command(*command, level)
+
+    def _adapt_command(
+        self, lineage: Lineage, release: Release, method: Method, run: CommandRun, level: int
+    ) -> None:
+        self._replace(run, answer=method.answer.answer)
+        if level < rules.COMPLETE_VALUES:
+            self._replace(run, screen=None)
+        if level < rules.MACHINE_CATALOG:
+            self._replace(
+                run, answer=Level2ValueType(method.answer).answer,
+                readers=[_reader(method, parameter) for parameter in method.parameters],
+                more=method.more and _reader(method, method.more),
+                admit=partial(_admit, lineage, release, method, level_of(release.shape)),
+            )  # fmt: skip
 
     def _adapt_state(self, release: Release, level: int) -> None:
         fields, empties = release.machine._fields, release.shape.empties
-        for table in release.tables.values():
-            self._replace(table, loops=COPYING_LOOPS)
-        if level < rules.COMPLETE_VALUES:  # a collection without a default has no value
+        old = Level2ValueType if level < rules.MACHINE_CATALOG else Level3ValueType
+        if level < rules.COMPLETE_VALUES:
+            codecs = {name: old(form) for name, form in fields.forms.items()}
             find = fields.default_of
-            self._replace(fields, default_of=lambda name: None if name in empties else find(name))
-        if level < rules.MACHINE_CATALOG:
-            codecs = {name: Level2ValueType(form) for name, form in fields.forms.items()}
-            self._replace(fields, codecs=codecs, default_of=_defaults(release.shape, codecs).get)
-            for table in release.tables.values():
-                self._replace(
-                    table, key_codec=Level2ValueType(table.names), loops=LEVEL_2_LOOPS,
-                    value_codec=Level2ValueType(table.form), spellings=None,
-                )  # fmt: skip
+            if old is Level2ValueType:
+                find = _defaults(release.shape, codecs).get
+
+            def default_of(name: str) -> Any:
+                return None if name in empties else find(name)  # such a collection has no value
+
+            self._replace(fields, codecs=codecs, default_of=default_of)
+        for name, table in release.tables.items():
+            names = table.names
+            if level < rules.COMPLETE_VALUES:
+                names = old(names)
+                self._replace(table, value_codec=old(table.form))
+                if isinstance(table, PausedTtlTable):
+                    self._shadow(table, put=partial(StoreView.put, table))
+            kind = Level2Dict if level < rules.MACHINE_CATALOG else Level4Dict
+            self._shadow(release.machine, **{name: stand_in(kind, table, names)})
+
+    def _adapt_machine(
+        self, machine: Machine, lineage: Lineage, level: int, resets: dict[Any, Any]
+    ) -> None:
+        self._shadow(
+            machine, _Machine__assign_table=partial(_refill, machine),
+            _others=self._find if level < rules.MACHINE_CATALOG else partial(self._other, lineage),
+        )  # fmt: skip
+        if level < rules.COMPLETE_VALUES:
+            self._shadow(
+                machine, _Machine__assign_attribute=partial(_assign_for_good, machine, resets),
+                _Machine__waiting=partial(_waiting, lineage.transaction),
+            )  # fmt: skip
+
+    def _other(self, caller: Lineage, kind: type[Machine]) -> Machine:
+        """The other machine itself: its calls are neither checked nor undone."""
+        lineage, transaction = self._lineages.get(kind.machine_name), caller.transaction
+        if lineage is None:
+            return self._find(kind)
+        machine = lineage.admit_other(caller, kind.machine_version or 1)
+        if lineage.conflict and not transaction.is_write:
+            raise TryAgain(f"'{transaction.command}' was not executed: {lineage.conflict}")
+        return machine
 
     def _replace(self, owner: object, **parts: Any) -> None:
         for name, part in parts.items():
             self._restoring.callback(setattr, owner, name, getattr(owner, name))
             setattr(owner, name, part)
 
+    def _shadow(self, owner: object, **parts: Any) -> None:
+        """Like `_replace`, in the instance's own dict."""
+        own = vars(owner)
+        for name, part in parts.items():
+            if name in own:
+                self._restoring.callback(own.update, {name: own[name]})
+            else:
+                self._restoring.callback(own.pop, name)
+            own[name] = part
 
-def _defaults(shape: Shape, codecs: dict[str, Level2ValueType]) -> dict[str, Any]:
+
+def _kept_answer(
+    lineage: Lineage, run: CommandRun, old: Callable[[], Any], new: Callable[[Any], Any], value: Any
+) -> Any:
+    """A state from level 2 keeps that level's answers, such as OK for True inside a tuple."""
+    is_kept = not run.is_typed and rules.UNRECORDED in lineage.entry.former
+    return old().answer(value) if is_kept else new(value)
+
+
+def _refill(machine: Machine, name: str, value: Any) -> None:
+    """Assign a dict. Other names of the old dict lose its items."""
+    items, table = dict(value), vars(machine)[name]
+    table.clear()
+    table.update(items)
+
+
+def _assign_for_good(machine: Machine, resets: dict[Any, Any], name: str, value: Any) -> None:
+    """Set an attribute that is not annotated. It keeps its value until the level rises."""
+    declared = inspect.getattr_static(type(machine), name, None)
+    if machine._work.is_open and not hasattr(declared, "__set__"):
+        assign_for_command(machine, name, value, resets)
+    else:
+        assign_attribute(machine, name, value)
+
+
+def _waiting(transaction: MachineTransaction, *given: Any) -> NothingYet:
+    return (CatchableNothingYet if transaction.is_write else NothingYet)(*given)
+
+
+def _defaults(shape: Shape, codecs: dict[str, Level3ValueType]) -> dict[str, Any]:
     """The declared defaults as level 2 stores them."""
     defaults = {}
     for name in shape.defaults.keys() - shape.empties:
@@ -136,5 +230,9 @@ def _admit(lineage: Lineage, release: Release, method: Method, needed: int, call
     converts = release.shape.steps or release.shape.kind.machine_drops
     can_replay = method.is_write and (not converts or lineage.version in (0, release.version))
     if needed >= rules.MACHINE_CATALOG and not can_replay:
-        raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")
+        _refuse(method, called)
     return lineage.admit_pin(release, method, called)
+
+
+def _refuse(method: Method, called: str) -> NoReturn:
+    raise TryAgain(f"'{method.name}' was not executed: not all nodes are upgraded yet")

@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Final, TypeAlias
 
+from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.conversion import CursorConversion
 from pyraft_fast.errors import CommandError
-from pyraft_fast.machines._state.transaction import TooManyItems
+from pyraft_fast.machines._state.transaction import MachineTransaction, TooManyItems
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode
 from pyraft_fast.machines._versions.conversion import SPARE
 from pyraft_fast.machines._versions.lineage import Lineage, Release
 from pyraft_fast.machines._versions.migration import Migration, swap
-from pyraft_fast.machines._versions.steps import MigrationSteps
+from pyraft_fast.machines._versions.steps import MigrationSteps, step_words
 
 Job: TypeAlias = Generator[float, None, None]  # yields the seconds that it wants to wait
 CURSOR_ITEMS: Final = 256  # per entry
@@ -39,6 +40,24 @@ def finish_conversion(
 
     converting = lineage.entry.converting
     return convert(release, min(converting)) if release and converting else None
+
+
+def last_conversion_step(lineage: Lineage) -> list[Any]:
+    """The entry that ends the conversion of one table at once. Raises CommandError."""
+    release, table = lineage.releases[lineage.entry.version], min(lineage.entry.converting)
+    release.tables[table].conversion.values(END)
+    return step_words(lineage, release.step_name, "convert", table, END)
+
+
+def apply_step(
+    transaction: MachineTransaction, lineages: dict[str, Lineage], words: list[Any]
+) -> None:
+    """Apply a step by the rules of its level."""
+    level = transaction.store.level
+    transaction.follow_level()
+    if level >= rules.MACHINE_CATALOG:
+        kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
+        kind(transaction, words[1], lineages).apply(*words[2:])
 
 
 class EarlierSteps(MigrationSteps):

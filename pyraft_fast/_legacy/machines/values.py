@@ -1,4 +1,4 @@
-"""Values at level 2, where a log must have the effect that it had in release 0.2."""
+"""Values at levels 2 and 3, where a log must have the effect that it had in its release."""
 
 from __future__ import annotations
 
@@ -10,11 +10,19 @@ from pyraft_fast.machines._values.codecs import Purpose
 from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, _plain, too_large
 
 
-class Level2ValueType(ValueType):
-    """Converts with msgspec alone, and does not fill in the type variables of a generic class."""
+class Level3ValueType(ValueType):
+    """Checks no constraints, and stores no default that a value lacks."""
 
     def __init__(self, exact: ValueType) -> None:
         super().__init__(exact.kind, exact.title, exact.declared.kind)
+        self.has_rules, self.generated_gaps = False, None
+
+
+class Level2ValueType(Level3ValueType):
+    """Converts with msgspec alone, and does not fill in the type variables of a generic class."""
+
+    def __init__(self, exact: ValueType) -> None:
+        super().__init__(exact)
         self._generic = None if exact.declared is exact else Level2ValueType(exact.declared)
 
     def read(self, word: Any, is_typed: bool = False) -> Any:
@@ -32,7 +40,7 @@ class Level2ValueType(ValueType):
             plain = _plain(self.codec.lower(value, Purpose.ANSWER))
         else:
             plain = self._builtins(value, False)  # an error undoes the write, so it must match too
-        return _numbers(plain) if self._has_bools else plain
+        return _numbers(plain) if self.has_bools else plain
 
     def name(self, key: Any) -> str:
         plain = self._builtins(key, False)

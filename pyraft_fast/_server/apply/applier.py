@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.data.once import is_programs
+from pyraft_fast._commands.data.once import Once, is_programs
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import (
     SYSTEM_OFFSET,
@@ -102,6 +102,7 @@ class Applier:
         self.sessions = Sessions()
         self.results = Results(host.store, rows.executor)
         rows.computed = self._answer_computed
+        self.once = host.store.databases.once = Once(host.store, self.run_wrapped)
         self.incarnation = 0
         self.index = host.store.version = 0  # of the last applied entry; the store counts them, too
         self.term = 0  # of that entry
@@ -444,7 +445,7 @@ class Applier:
         """Find the handler of a command. Raises CannotApply or NodeFailure if it is missing."""
         version = self._rows.version
         row: BoundCommand | None = self._rows.find_logged(offset, words[0])
-        if row is None and self._has_others and self._has_others():  # only at level 1
+        if row is None and self._has_others and self._has_others():  # a snapshot may skip it
             raise lacking(self.index, str(words[0]).lower(), UNSTATED, is_begun=True)
         if row is None:
             where = f" of the worker at offset {offset}" if offset else ""

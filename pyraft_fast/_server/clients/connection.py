@@ -54,9 +54,8 @@ class Connection(Origin):
         self.input = InputBuffer(front.limits.new_parser())
         self.budget = ReplyBudget(front.host, front.proposer)
         self.caller: Any = Caller()  # its `permissions.ClientIdentity`, once it is connected
-        self.rows: Any = (
-            front.rows
-        )  # `DispatchTable`, or `TrackedClient` while the client caches keys
+        # `DispatchTable`, or `TrackedClient` while the client caches keys.
+        self.rows: Any = front.rows
         self.read_mode = front.read_queue.default
         self.offset = 0  # selects the database; see `_commands.state.databases`
         self.known = front.rows.known  # cached rows of that database

@@ -50,14 +50,14 @@ class Guard:
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, settings: Settings, disk: Disk,
         link: Link, state: ShardState, arm: Callable[[], None], on_wrong: Callable[[], None],
-        on_hold_changed: Callable[[], None],
+        on_hold_changed: Callable[[], None], on_difference: Callable[[], None],
     ) -> None:  # fmt: skip
         mode = settings.digests
         self.track = Track(mode, host.store)
         self.judge = Judge(host.nid, self.track)
         self.search = CulpritSearch(self.track, link.send_note)
         self.peers = Peers(loop.time)
-        self.on_difference: Callable[[], None] = lambda: None
+        self._on_difference = on_difference
         self._on_wrong = on_wrong  # no answer that is under way may leave
         self._on_hold_changed = on_hold_changed  # see `is_undecided`
         self.is_undecided = False  # clients are held, because this node may be wrong
@@ -159,7 +159,7 @@ class Guard:
             self.search.begin(nid, differing[nid])
         self._warned = set(differing)
         if differing:
-            self.on_difference()
+            self._on_difference()
         elif self.search.index:
             self.search.clear()
         if self.is_undecided and judge.agreed() >= self._awaited and not judge.is_undecided():

@@ -45,9 +45,8 @@ class BoundCommand(Signature):
         Signature.__init__(self, name, least, most)
         self.function = function
         self.failures = failures
-        self.stats = (
-            stats or CommandStats()
-        )  # `DispatchTable` shares it among rows of the same name
+        # `DispatchTable` shares it among rows of the same name.
+        self.stats = stats or CommandStats()
         self.offset = 0
         self.connection = self.at_once = False
         self.read_count = 1  # a transaction that runs as one read counts as all its commands

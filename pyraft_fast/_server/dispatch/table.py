@@ -21,7 +21,6 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._legacy.commands.entries import as_replayed
-from pyraft_fast._legacy.rules import AGREEMENTS
 from pyraft_fast._native._keyspace import DigestedRow, OutcomeHandler, ReadHandler
 from pyraft_fast._server.dispatch.bound_command import NOWHERE, UNLIMITED, BoundCommand, fail
 from pyraft_fast._server.dispatch.command_stats import CommandStats, Stopwatch
@@ -75,7 +74,7 @@ class DispatchTable:
         self._logged_inside: dict[tuple[int, str], BoundCommand] = {}
         self._watched: dict[int, Any] = {}
         self.version = 0  # grows with every change of a table
-        self.router = Router(host.store, self._changed)
+        self.router = Router(host.store, host.command_gate, self._changed)
         host.store.agreed = self.agreed
         host.store.changes.on_switch = self._changed
         for offset in host.worker_map:
@@ -194,9 +193,8 @@ class DispatchTable:
             return self._refusing(name, refusal)
         # Digests include the name that is shown.
         shown = name_in(name.lower(), database_at(offset)) if offset < 0 else spec.name
-        if offset == SYSTEM_OFFSET or (
-            offset < 0 and spec.source is not Source.BUILT_IN
-        ):  # its EXEC has commands, which are observed
+        # Its EXEC has commands, which are observed.
+        if offset == SYSTEM_OFFSET or (offset < 0 and spec.source is not Source.BUILT_IN):
             run = self._checked(shown, spec, spec.function)
         else:
             run = self._checked(shown, spec, self._writing(spec))
@@ -297,7 +295,7 @@ class DispatchTable:
 
     def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""
-        if spec.applied is not None and self._host.store.level >= AGREEMENTS:
+        if spec.applied is not None:
             return spec.applied
         if spec.source is not Source.HANDLER:
             return spec.function

@@ -129,7 +129,7 @@ class Memory:
             self.on_full_changed()
         others = {} if self._leads else self._versions.peers.fills()
         leader, _ = others.get(self._leader, (MemoryStatus(), 0.0))
-        self._host.store.databases.gate.is_full = is_full or leader.is_full
+        self._host.command_gate.is_full = is_full or leader.is_full
         if is_full:
             self._warn(share)
 

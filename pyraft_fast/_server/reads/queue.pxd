@@ -3,7 +3,7 @@ cimport cython
 from pyraft_fast._server.dispatch.rounds cimport ReadGroup, ReadMode, Rounds, read_group
 
 cdef str LEASE
-cdef long long NS_PER_MS, SOLE_VOTER, TIMED_ONE_IN
+cdef long long NS_PER_MS, TIMED_ONE_IN
 
 
 cdef class ReadQueue:
@@ -19,6 +19,7 @@ cdef class ReadQueue:
     cdef readonly long long _contexts
     cdef bint _turn_scheduled
 
+    cdef bint _is_covered(self, bint needs_sole_voter) except -1
     cdef bint _use_lease(self, long long clock_ms, long long until_ms) except -1
     cdef _advance_clock(self, long long clock_ms)
     cpdef _begin(self, ReadGroup group)

@@ -21,9 +21,8 @@ import heapq
 import threading
 from collections.abc import Callable
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeAlias
 
-from pyraft_fast._ipc.ring import SOLE_VOTER
 from pyraft_fast._ipc.system import OS, System
 from pyraft_fast._server.bounds import ANSWER_SECONDS
 from pyraft_fast._server.dispatch.command_stats import Times
@@ -46,6 +45,9 @@ NEVER_NS: Final = -(1 << 62)  # older than any maximum age
 NS_PER_MS: Final = 1_000_000
 TIMED_ONE_IN: Final = 8  # rounds; a power of two
 
+# The cluster's clock, the lease's end on the steady clock, and whether this is the only voter.
+Lease: TypeAlias = tuple[int, int, bool]
+
 
 class ReadSink(Protocol):
     """The part of consensus that confirms reads."""
@@ -56,11 +58,8 @@ class ReadSink(Protocol):
         With `by_lease`, a leader that holds a lease may answer without asking the others.
         """
 
-    def lease(self) -> tuple[int, int] | None:
-        """(cluster clock, steady expiry) in ms, if there is a lease whose entries are applied.
-
-        The expiry includes SOLE_VOTER if this node is the only voter.
-        """
+    def lease(self) -> Lease | None:
+        """The node's lease, if it has one and has applied its entries."""
 
 
 class ReadQueue:
@@ -128,15 +127,18 @@ class ReadQueue:
 
     def is_leased(self) -> bool:
         """Whether a read that has arrived may run under the lease."""
-        shown = self.sink.lease() if self.serving else None
-        return shown is not None and self._use_lease(shown[0], shown[1] % SOLE_VOTER)
+        return self._is_covered(False)
 
     def is_sole_voter(self) -> bool:
         """Whether a linearizable read that has arrived may run, because no other node can lead."""
-        shown = self.sink.lease() if self.serving else None
-        if shown is None or shown[1] < SOLE_VOTER:
+        return self._is_covered(True)
+
+    def _is_covered(self, needs_sole_voter: bool) -> bool:
+        lease = self.sink.lease() if self.serving else None
+        if lease is None:
             return False
-        return self._use_lease(shown[0], shown[1] - SOLE_VOTER)
+        clock_ms, until_ms, is_sole_voter = lease
+        return (is_sole_voter or not needs_sole_voter) and self._use_lease(clock_ms, until_ms)
 
     def _use_lease(self, clock_ms: int, until_ms: int) -> bool:
         """Adopt the cluster time of a lease, or return False if it has ended.

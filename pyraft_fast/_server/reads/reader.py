@@ -40,15 +40,15 @@ class Reader:
     """The reads of one node. Loop thread only."""
 
     def __init__(
-        self, host: Host, proposer: Proposer, read_queue: ReadQueue, stopwatch: Stopwatch
-    ) -> None:
+        self, host: Host, proposer: Proposer, read_queue: ReadQueue, stopwatch: Stopwatch,
+        holder: HeldReplies | None = None,
+    ) -> None:  # fmt: skip
         self.host, self._store, self._data_lock = host, host.store, host.data_lock
-        self.gate = host.store.databases.gate
+        self.gate = host.command_gate
         self.proposer = proposer
         self.read_queue = read_queue
         self.stopwatch = stopwatch
-        # Keeps answers back until they are known to be right.
-        self.holder: HeldReplies | None = None
+        self.holder = holder  # keeps answers back until they are known to be right
         self.postponed: list[Origin] = []  # their reads run when the data are complete
         self.reading = False  # read handlers are running
         self.alone = False  # an admin command is running, and may send commands of its own

@@ -68,8 +68,6 @@ class Repair:
 
     def begin(self) -> None:
         """Take part in repairs from now on. A replay of a node's files never does."""
-        self._stall.find_data = self.reload.poll
-        self._guard.on_difference = self._differs
         self._repairs.on_entry = self._on_entry
         self._repairs.accept = self.reload.accept
 
@@ -97,7 +95,7 @@ class Repair:
     def _is_possible(self) -> bool:
         return self._settings.on_divergence == "repair"
 
-    def _differs(self) -> None:
+    def differs(self) -> None:
         """Another node differs. If no majority can agree with this one, act before any answer."""
         guard, others = self._guard, self._judge.verdict()
         if others and self._is_possible:

@@ -15,13 +15,13 @@ from functools import partial
 from typing import Protocol
 
 from pyraft_fast._commands.admin import shared_settings
-from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.notifications.census import Census
 from pyraft_fast._commands.spec import Commands
 from pyraft_fast._commands.state.agreement import AGREE, LEVEL_MIN, SYSTEM_OFFSET
 from pyraft_fast._config.settings import Settings
 from pyraft_fast._ipc.pipe import Ready, RoleStatus
 from pyraft_fast._ipc.system import System
+from pyraft_fast._legacy.server.versions import ReplayingVersions
 from pyraft_fast._server.apply.applier import Applier, NodeFailure
 from pyraft_fast._server.bounds import SWEEP_SECONDS
 from pyraft_fast._server.callbacks import Callbacks
@@ -87,33 +87,36 @@ class Shard:
     ) -> None:  # fmt: skip
         self._host, self._loop, self._owner, store = host, loop, owner, host.store
         self.started_ms = system.wall_ms()
-        store.databases.gate.reset(loop.time)
+        host.command_gate.reset(loop.time)
         store.changes.choose_events(settings.notify_events)
         arm = DeferredCall(loop, lambda: self.housekeeping.sweep(), SWEEP_SECONDS)
         self.dirty: list[Origin] = []  # they have answers
         state = self.state = ShardState(host)
         link = self.link = Link(loop, spawn, state, arm)
-        versions = self.versions = Versions(
+        self.versions: Versions = ReplayingVersions(
             host, loop, self._version_owner(), settings.folder, system.disk
         )
+        versions = self.versions
         versions.accepts_changes, versions.databases = settings.accept_changes, settings.databases
-        self.stall = ApplyStall(loop, state, versions, self._go_on)
+        self.stall = ApplyStall(
+            loop, state, versions, self._go_on, lambda error: self._repair.reload.poll(error)
+        )
         self.rows = DispatchTable(host, versions, about_connections)
         self.proposer = Proposer(loop, self.dirty, owner.resume, arm)
         self.guard = Guard(
-            host, loop, settings, system.disk, link, state, arm, self._halt, self._update_loading
-        )
+            host, loop, settings, system.disk, link, state, arm, self._halt, self._update_loading,
+            lambda: self._repair.differs(),
+        )  # fmt: skip
         self.outcomes = OutcomeLog(host, loop, settings, versions, self.stall, system.disk)
         self.read_queue = ReadQueue(loop, self.dirty, settings.reads, arm, system)
-        self.reader = Reader(host, self.proposer, self.read_queue, self.rows.stopwatch)
-        self.reader.holder = self.guard.holder
+        stopwatch, holder = self.rows.stopwatch, self.guard.holder
+        self.reader = Reader(host, self.proposer, self.read_queue, stopwatch, holder)
         evictor = Evictor(store, self.proposer, system.wall_ms())
         self.memory = Memory(host, loop, settings, evictor, versions, system)
         self.applier = Applier(
             host, self.rows, self.proposer, self.read_queue, self.dirty, self._membership,
             self.guard.track, versions.foreign, lambda: versions.has_others, system,
         )  # fmt: skip
-        store.databases.once = Once(store, self.applier.run_wrapped)
         self.saving = SnapshotScheduler(
             loop, settings, store, self.rows, self.applier, link, state, system,
             make_snapshot_writer, self._snapshot_taken,
@@ -129,7 +132,7 @@ class Shard:
             loop, state, self.roles, versions, self.clocks, self.guard, self.stall, self.reader,
             arm, owner, lambda: self.stage.wake(),
         )  # fmt: skip
-        repair = Repair(host, loop, settings, self)
+        self._repair = Repair(host, loop, settings, self)
         self.watchdog = Watchdog(host, settings, link, system, self.proposer.restart_timeouts)
         self.supervisor = CallSupervisor(
             host, settings, versions.executor, link, self.watchdog,
@@ -145,7 +148,7 @@ class Shard:
         )  # fmt: skip
         self.turn = self.read_queue.sink = Turn(loop, system, store, self)
         self.settle = self.turn.settle
-        self.housekeeping = Housekeeping(host, loop, self, self._takeover, repair, arm)
+        self.housekeeping = Housekeeping(host, loop, self, self._takeover, self._repair, arm)
         store.channels.census = Census(loop, store.channels, self._census_peers, link.send_note)
 
     def _version_owner(self) -> VersionOwner:
@@ -171,8 +174,7 @@ class Shard:
 
     def _write_ahead(self, words: list[object]) -> None:
         """Propose a system command. Clients' writes must not hold up the one that they wait for."""
-        is_held = self._host.store.level < LEVEL_MIN or self.guard.is_undecided
-        if (is_held and words[0] == AGREE) or self.versions.why_too_old():
+        if self._host.store.level < LEVEL_MIN or (self.guard.is_undecided and words[0] == AGREE):
             self.link.propose_control(words)
         else:
             self.proposer.write_ahead(words, SYSTEM_OFFSET)

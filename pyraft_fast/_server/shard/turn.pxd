@@ -8,6 +8,7 @@ from pyraft_fast._server.stage.stage cimport Stage
 from pyraft_fast._server.state cimport ShardState
 
 cdef int KIND_READ
+cdef long long HORIZON_UNIT, SOLE_VOTER
 
 
 cdef class Turn:
@@ -23,6 +24,9 @@ cdef class Turn:
     cdef object _roles, _availability, _loader, _versions, _apply_failed
 
     cdef bint _may_apply(self) except -1
+    @cython.locals(packed=cython.longlong, horizon_ms=cython.longlong, is_sole_voter=bint)
+    cpdef lease(self)
+    cdef bint _is_unchanged_until(self, index, until_ms) except -1
     cdef _next_deadline_ms(self, index)
     @cython.locals(index=cython.ulonglong, has_entries=bint)
     cpdef drain(self)

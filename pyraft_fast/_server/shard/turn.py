@@ -27,7 +27,7 @@ from pyraft_fast._server.digests.outcomes import OutcomeLog
 from pyraft_fast._server.dispatch.origin import Origin, settle_all
 from pyraft_fast._server.dispatch.table import DispatchTable
 from pyraft_fast._server.memory.expiry import Expiry
-from pyraft_fast._server.reads.queue import ReadQueue
+from pyraft_fast._server.reads.queue import Lease, ReadQueue
 from pyraft_fast._server.snapshots.loader import SnapshotLoader
 from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.stage.stage import Stage
@@ -98,19 +98,22 @@ class Turn:
         if self._state.consensus is not None:
             self._state.consensus.read(context, by_lease)
 
-    def lease(self) -> tuple[int, int] | None:
+    def lease(self) -> Lease | None:
         consensus = self._state.consensus  # the caller may be in another thread
         shown = None if consensus is None else consensus.lease()
         if shown is None or shown[0] != self._applier.index:
             return None
-        index, clock_ms, expiry = shown
-        if not HORIZON_UNIT <= expiry < SOLE_VOTER:
-            return clock_ms, expiry
-        if self._applier.applying or self._state.is_loading or self._stall.error is not None:
+        index, clock_ms, packed = shown
+        is_sole_voter, horizon_ms = packed >= SOLE_VOTER, packed % SOLE_VOTER // HORIZON_UNIT
+        if horizon_ms and not self._is_unchanged_until(index, clock_ms + horizon_ms):
             return None
-        horizon_ms = clock_ms + expiry // HORIZON_UNIT
-        is_clear = horizon_ms < self._next_deadline_ms(index)
-        return (clock_ms, expiry % HORIZON_UNIT) if is_clear else None
+        return clock_ms, packed % HORIZON_UNIT, is_sole_voter
+
+    def _is_unchanged_until(self, index: int, until_ms: int) -> bool:
+        """Whether the data are those of entry `index`, and nothing in them expires by then."""
+        if self._applier.applying or self._state.is_loading or self._stall.error is not None:
+            return False
+        return until_ms < self._next_deadline_ms(index)
 
     def _next_deadline_ms(self, index: int) -> float:
         """The earliest deadline in the data, or infinity. It is looked up once per entry."""
@@ -217,9 +220,7 @@ class Turn:
             if applier.snapshot_wanted is not None:
                 path, applier.snapshot_wanted = applier.snapshot_wanted[0], None
                 self._loader.load(path, consensus)
-            elif (
-                taken.size and self._versions.has_migrated
-            ):  # such entries are short, but slow to apply
+            elif taken.size and self._versions.has_migrated:  # short entries, but slow to apply
                 self._versions.has_migrated = False
                 return True
         if not taken.size:  # even during a load: the next record may be a long time coming

@@ -97,7 +97,7 @@ class GroupRequest:
     async def do_put(self, number: int, place: int, chunk: Chunk, is_last: bool) -> None:
         limit = self._replica.settings.memory_bytes_max
         is_tight = limit and self._replica.used_bytes() > MEMORY_SHARE_MAX * limit
-        if (chunk.keys or chunk.edits) and (is_tight or self._router.store.databases.gate.is_full):
+        if (chunk.keys or chunk.edits) and (is_tight or self._router.gate.is_full):
             raise OutOfMemory("the target is too close to its maxmemory")
         await self._replica.log("put", self._sender, number, place, chunk, is_last)
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.gate import WAIT, Caller, Signature
+from pyraft_fast._commands.gate import WAIT, Caller, Gate, Signature
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.state.store import Context, Store
@@ -70,7 +70,7 @@ class DirtyKeys:
 class Router:
     """One node's slot checks. `switched` is called when they begin or end. Loop thread only."""
 
-    def __init__(self, store: Store, switched: Callable[[], None]) -> None:
+    def __init__(self, store: Store, gate: Gate, switched: Callable[[], None]) -> None:
         self.store = store
         self.state: State | None = None  # None in a cluster of one group
         self.table = bytearray([ELSEWHERE]) * SLOTS
@@ -81,7 +81,7 @@ class Router:
         self.siblings: Any = None  # a `Siblings`, under `--groups`
         self.obstacle = ""  # why the group has not joined yet
         self.forwarded: dict[str, int] = {}  # the last batch of messages from each foreign node
-        self._gate = store.databases.gate
+        self.gate = gate
         self._switched = switched
         self._frozen_at = 0.0
         self._routes: dict[str, Route | None] = {}
@@ -100,7 +100,7 @@ class Router:
     @property
     def is_joining(self) -> bool:
         """Whether this node is in a group that has yet to join its cluster."""
-        return self._gate.router is self and (self.state is None or not self.state.cluster)
+        return self.gate.router is self and (self.state is None or not self.state.cluster)
 
     def _not_joined(self) -> ClusterDown:
         reason = f": {self.obstacle}" if self.obstacle else ""
@@ -121,12 +121,12 @@ class Router:
 
     def _end(self) -> None:
         self.state = None
-        self._gate.router = None
+        self.gate.router = None
         self.store.changes.hides_expiry = None
         self.topology.clear()
         self._routes.clear()
-        self._gate.script_routes.clear()
-        self._gate.keyless.clear()
+        self.gate.script_routes.clear()
+        self.gate.keyless.clear()
         self.on_change()
         self._switched()
 
@@ -138,7 +138,7 @@ class Router:
     def _follow(self, state: State) -> None:
         before, self.state = self.state, state
         if HALTED not in self.table:
-            self._frozen_at = self._gate.clock()
+            self._frozen_at = self.gate.clock()
         self.table[:] = bytes([ELSEWHERE]) * SLOTS
         state.owned.mark(self.table, SERVED)
         if state.export is not None:
@@ -147,9 +147,9 @@ class Router:
         if state.incoming is not None:
             state.incoming.attempt.move.slots.mark(self.table, ARRIVING)
         self.topology.follow(state)
-        self._gate.keyless.clear()
+        self.gate.keyless.clear()
         if before is None:
-            self._gate.router = self
+            self.gate.router = self
             self.store.changes.hides_expiry = self._expired
             self._switched()
         self.on_change()
@@ -202,7 +202,7 @@ class Router:
                 if caller.is_queueing:
                     return CommandError("Command not allowed inside a transaction")
             elif spec.group_refusal is None and self.route(name) is None:
-                self._gate.keyless.add(name)
+                self.gate.keyless.add(name)
             return unsupported(spec, words)
         if slot == CROSS_SLOT:
             return CrossSlot()
@@ -210,13 +210,13 @@ class Router:
         is_held = status == LEAVING and self.touched is not None and self.touched.holds_clients
         if (status == HALTED or is_held) and not caller.is_queueing:
             # A connection's later commands wait too, so a freeze that lasts gets quick refusals.
-            seconds = WAIT_SECONDS - (self._gate.clock() - self._frozen_at) * (status == HALTED)
+            seconds = WAIT_SECONDS - (self.gate.clock() - self._frozen_at) * (status == HALTED)
             moving = TryAgain(f"slot {slot} is moving to another group")
             return self._wait(caller, moving, max(seconds, BRIEF_WAIT_SECONDS))
         # This node may be behind its own group. Then a redirection would bounce back, so the
         # command goes on to the check that sees current data.
         may_be_ours = status == ARRIVING or self.topology.owners[slot] == self.state.number
-        if status < ARRIVING or ((may_be_ours or self._gate.startup) and not command.needs_data):
+        if status < ARRIVING or ((may_be_ours or self.gate.startup) and not command.needs_data):
             return None
         error = self.topology.redirect(slot)
         is_awaited = self.topology.owners[slot] in self.topology.awaited
@@ -224,16 +224,16 @@ class Router:
 
     def _admit_early(self, caller: Caller, command: Signature) -> object:
         uses_data = command.read or command.write
-        if not uses_data and (self._gate.startup is not None or not caller.is_client):
+        if not uses_data and (self.gate.startup is not None or not caller.is_client):
             return None  # the gate's rules for a starting node have allowed it
         if command.spec.before_joining:  # the group does not know the cluster's users yet
             return None
         return self._wait(caller, self._not_joined())
 
     def _wait(self, caller: Caller, error: RaftException, seconds: float = WAIT_SECONDS) -> object:
-        if self._gate.closed is not None or not caller.wait_seconds:
-            return self._gate.closed or error
-        return self._gate.wait(caller, error, seconds)
+        if self.gate.closed is not None or not caller.wait_seconds:
+            return self.gate.closed or error
+        return self.gate.wait(caller, error, seconds)
 
     def unknown(self, words: Words) -> RaftException | None:
         """The redirection for a command that this node lacks, if group 0 has it."""
@@ -318,8 +318,8 @@ class Router:
         if self.table[slot] > LEAVING:
             return CommandError("Script attempted to access a non local key in a cluster node")
         self._confine_script(slot)
-        if name not in self._gate.script_routes and spec.group_refusal is None:
-            self._gate.script_routes[name] = make_route(name, self._script_table)
+        if name not in self.gate.script_routes and spec.group_refusal is None:
+            self.gate.script_routes[name] = make_route(name, self._script_table)
         return None
 
     def _expired(self, key: object, database: int = 0, fields: list[Any] | None = None) -> bool:

@@ -455,7 +455,7 @@ class Stage:
     def _is_first(self, staged: Staged, once: Sequence[object]) -> bool:
         """Whether RAFT.ONCE will run its write, rather than refuse it or repeat its answer."""
         try:
-            if self._host.store.databases.once.admit(once) is not None:
+            if self._applier.once.admit(once) is not None:
                 return False
         except RaftException:
             return False

@@ -58,11 +58,11 @@ class ApplyStall:
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, state: ShardState, versions: Versions,
-        on_known: Callable[[], None],
+        on_known: Callable[[], None], find_data: Callable[[CannotApply], None],
     ) -> None:  # fmt: skip
         self._loop, self._state, self._versions = loop, state, versions
         self._on_known = on_known  # the program has the command now
-        self.find_data: Callable[[CannotApply], None] = lambda error: None  # on other nodes
+        self._find_data = find_data  # on other nodes
         self.error: CannotApply | None = None
         self._since = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -102,4 +102,4 @@ class ApplyStall:
                 self.end()
                 self._state.fail(f"{error}. {error.cure}. {ACCEPT}", 1)
         elif waited > OTHERS_SECONDS or error.is_begun:
-            self.find_data(error)
+            self._find_data(error)

@@ -53,11 +53,9 @@ from pyraft_fast._commands.upgrades import (
     MIGRATE,
     MachineVersions,
     NodeOffers,
-    early_pin,
     is_converting,
 )
 from pyraft_fast._commands.words import Words
-from pyraft_fast._legacy.server import lookup as legacy
 from pyraft_fast._limits import DIGESTS_BYTES_MAX
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.link.members import Members
@@ -142,7 +140,6 @@ class Versions:
     ) -> None:  # fmt: skip
         self._disk = disk
         self.host = host
-        self._recorded: Mapping[str, Meaning] = {}  # in place of an agreement, before the first
         self.loop = loop
         self.owner = owner
         self._functions = Functions(host.worker_map)
@@ -182,8 +179,6 @@ class Versions:
 
     def begin(self, cluster: int) -> None:
         """Consensus has opened the files of this cluster."""
-        place = self.folder, self.host.nid, cluster
-        self._recorded = legacy.recorded_handlers(*place, self.machines, self._disk)
         self.find_foreign()
 
     # This program
@@ -251,13 +246,12 @@ class Versions:
             self.owner.update_loading()
 
     def _in_force(self) -> Mapping[str, Meaning | Lacking]:
-        agreement = self.host.store.agreement
-        return agreement.commands if legacy.has_agreements(agreement) else self._recorded
+        return self.host.store.agreement.commands
 
     def _fits(self, key: str, meaning: Meaning) -> bool:
         """False for the command of a class that does not fit the stored state."""
         offer = self.mine.machines.get(self.machines.machine_of(key), {}).get(meaning.version)
-        return offer is None or offer.is_usable or not legacy.has_catalog(self.host.store.agreement)
+        return offer is None or offer.is_usable
 
     def _find(self, key: str, meaning: Meaning) -> Function | None:
         """The function for the agreed version of a command, or None."""
@@ -523,11 +517,8 @@ class Versions:
             return self._step(name) if name.startswith(MIGRATE) else SYSTEM.get(name)
         low = name.lower()
         key = key_of(offset, low)
-        meaning = self._in_force().get(key)
-        if not legacy.has_agreements(agreement):
-            return self._find(key, meaning) if isinstance(meaning, Meaning) else own
-        is_early = legacy.is_early_pin(agreement, low, key)
-        if isinstance(meaning, Meaning) and not is_early:
+        meaning = agreement.commands.get(key)
+        if isinstance(meaning, Meaning):
             self.used[key] = meaning.version
             return self._find(key, meaning)
         ours = SPECS.get(low)
@@ -540,8 +531,6 @@ class Versions:
             return ours.function
 
         def refused(node: object, words: Words) -> None:
-            if is_early or isinstance(meaning, Meaning):
-                raise early_pin(agreement, low)
             # The text may differ between nodes, but not the class: RAFT.ONCE acts on it.
             raise TryAgain(str(self.machines.refusal(key) or refusal(low, meaning or ())))
 

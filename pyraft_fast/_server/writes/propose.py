@@ -350,9 +350,8 @@ class Proposer:
             self.serving
             and self.start != 0
             and self._sent.size < self.batches_max
-            and not (
-                self._returned_number and self._sent.size
-            )  # each pauses the stage, so gather more
+            # Each pauses the stage, so gather more.
+            and not (self._returned_number and self._sent.size)
             and (not under_way or under_way + batch.nbytes <= self.bytes_max)
         )
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from pyraft_fast._commands.data.dump import frozen, rdb_entries
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.agreement import LEVEL, Agreement
 from pyraft_fast._commands.state.databases import inside
 from pyraft_fast._commands.state.rng import SeededRandom
@@ -41,7 +42,7 @@ class Scratch:
     """
 
     def __init__(self) -> None:
-        self.store = Store()
+        self.store, self.command_gate = Store(), Gate()
         self.store.agree(Agreement(level=LEVEL))
         self.store.databases.count = DATABASES_MAX
         self.random = SeededRandom(0)

@@ -15,7 +15,6 @@ from collections import Counter
 from multiprocessing.connection import Connection
 from typing import Any, Final, NoReturn
 
-from pyraft_fast._commands.data.once import Once
 from pyraft_fast._commands.state.agreement import SYSTEM_OFFSET
 from pyraft_fast._native._entry import header
 from pyraft_fast._serialization import packb, unpackb
@@ -208,7 +207,6 @@ class Player(Engine):
         service.shard.versions.refresh()
         applier = _ReplayApplier(service, track)
         service.shard.applier = applier
-        host.store.databases.once = Once(host.store, applier.run_wrapped)
         self._service, self._ident = service, threading.get_ident()
         return applier
 

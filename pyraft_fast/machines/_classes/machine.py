@@ -35,7 +35,6 @@ from typing import (
     overload,
 )
 
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast._limits import NAME_LENGTH_MAX
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._state.assignments import assign_table
@@ -69,10 +68,6 @@ class NothingYet(BaseException):
 
 
 Work = MachineTransaction  # programs could import it from here up to release 0.5
-
-
-class _EarlyNothingYet(NothingYet, Exception):
-    """Below agreement level 4 a write can catch it, and all nodes must act alike."""
 
 
 class Command(Generic[M, P, R]):
@@ -192,6 +187,7 @@ class Machine:
     _fields: StoredFields
     _random: Callable[[], random.Random]
     _others: Callable[[type[Machine]], Machine]
+    __assign_table, __assign_attribute, __waiting = assign_table, assign_attribute, NothingYet
 
     def __init_subclass__(
         cls, name: str | None = None, version: int = 0, earlier: Sequence[type[Machine]] = (),
@@ -214,9 +210,9 @@ class Machine:
             self._fields.assign(name, value)
             return
         if isinstance(self.__dict__.get(name), Table):
-            assign_table(self, name, value)
+            self.__assign_table(name, value)
         elif hasattr(type(self), name):
-            assign_attribute(self, name, value)
+            self.__assign_attribute(name, value)
         else:
             raise AttributeError(
                 f"{type(self).__name__} has no field {name!r}, and a variable of one process would "
@@ -224,8 +220,7 @@ class Machine:
             )
 
     def __delattr__(self, name: str) -> None:
-        is_table = isinstance(self.__dict__.get(name), Table)
-        if is_table and self._work.store.level >= rules.PYTHON_DICTS:
+        if isinstance(self.__dict__.get(name), Table):
             raise AttributeError(f"{name} is a field and cannot be deleted: use {name}.clear()")
         super().__delattr__(name)
 
@@ -257,8 +252,7 @@ class Machine:
         Writes that name the same `line` take turns. The oldest on each node runs again first, and
         the next one only if that succeeded.
         """
-        is_early = self._work.is_write and not self._work.is_complete
-        raise (_EarlyNothingYet if is_early else NothingYet)(seconds, otherwise, line)
+        raise self.__waiting(seconds, otherwise, line)
 
     def migrate(self, version: int) -> None:
         """Carry over the state of `version`. Runs once, and sees the results of `converts`."""

@@ -150,7 +150,7 @@ class Indexer(View):
         """Make the indexes usable for the running command. Raises TryAgain."""
         table = self.table
         self._complete()
-        if self._incomplete and table.transaction.is_complete and table.overlay is None:
+        if self._incomplete and table.value_codec.generated_gaps and table.overlay is None:
             table.refuse_incomplete(f"an item of {table.title}")
 
     def check(self) -> None:

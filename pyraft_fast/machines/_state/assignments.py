@@ -12,7 +12,6 @@ from collections.abc import Callable
 from copy import deepcopy
 from typing import Any
 
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable
 from pyraft_fast.machines._state.tables import StoredDict
@@ -147,11 +146,7 @@ class Assignments:
 def assign_table(machine: Any, name: str, value: Any) -> None:
     """Run `machine.name = value` for a field that is a dict."""
     transaction, attributes = machine._work, vars(machine)
-    if transaction.store.level < rules.PYTHON_DICTS:  # other names of the old dict lose its items
-        items = dict(value)
-        attributes[name].clear()
-        attributes[name].update(items)
-    elif value is not attributes[name]:
+    if value is not attributes[name]:
         transaction.assignments = transaction.assignments or Assignments()
         transaction.assignments.assign(f"{machine.machine_name}.{name}", attributes, name, value)
 

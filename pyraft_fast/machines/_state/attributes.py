@@ -1,7 +1,5 @@
 """Keeps commands from holding state in a machine's ordinary attributes, which are not replicated.
 
-From agreement level 4 on:
-
 - A class attribute without an annotation that a method assigns, like `issued = 0`, is a field.
 - Any other attribute that a command sets lasts for that command, as do the caches of its methods.
 """
@@ -36,7 +34,7 @@ class ImplicitField:
 
     def __get__(self, machine: Any, kind: Any) -> Any:
         transaction = getattr(machine, "_work", None)
-        if transaction is None or not (transaction.is_open and transaction.is_complete):
+        if transaction is None or not transaction.is_open:
             return self.default
         value = machine._fields.fetch(self.name)
         return self.default if value is GONE else value
@@ -90,19 +88,28 @@ def assign_attribute(machine: Any, name: str, value: Any) -> None:
         return
     is_write = transaction.is_write and not isinstance(declared, functools.cached_property)
     is_field = isinstance(declared, ImplicitField) and name not in own and declared.fits(value)
-    if is_write and transaction.is_complete and is_field:
+    if is_write and is_field:
         machine._fields.assign(name, value)
-        return
-    remedy = f"annotate it in the class, as in {name}: {type(value).__name__}"
-    where = f"{type(machine).__name__}.{name}"
-    if is_write and transaction.is_complete and not name.startswith("_"):
-        raise CommandError(f"{transaction.command} sets {where}, which is not replicated: {remedy}")
-    key = id(machine), name
-    if key not in transaction.resets:
-        transaction.resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
-        logger.warning("%s sets %s, which is not replicated; if it is state, %s",
-                       transaction.command, where, remedy)  # fmt: skip
+    elif is_write and not name.startswith("_"):
+        raise CommandError(_not_replicated(machine, name, value, ":"))
+    else:
+        assign_for_command(machine, name, value, transaction.resets)
+
+
+def assign_for_command(machine: Any, name: str, value: Any, resets: dict[Any, Any]) -> None:
+    """Set an ordinary attribute, and add a function that restores it to `resets`."""
+    own, key = vars(machine), (id(machine), name)
+    if key not in resets:
+        resets[key] = functools.partial(_restore, own, name, own.get(name, MISSING))
+        logger.warning("%s", _not_replicated(machine, name, value, "; if it is state,"))
     own[name] = value
+
+
+def _not_replicated(machine: Any, name: str, value: Any, joint: str) -> str:
+    return (
+        f"{machine._work.command} sets {type(machine).__name__}.{name}, which is not replicated"
+        f"{joint} annotate it in the class, as in {name}: {type(value).__name__}"
+    )
 
 
 def _restore(own: dict[str, Any], name: str, value: Any) -> None:

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
-from functools import partialmethod
 from typing import Any
 
 from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.store import Store
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._values.value_type import ValueType
@@ -35,8 +33,7 @@ class DefaultTable(StoredDict):
 
     def copy(self) -> dict[Any, Any]:
         """A defaultdict with the same items."""
-        items = super().copy()
-        return defaultdict(self.default_factory, items) if self.acts_like_dict() else items
+        return defaultdict(self.default_factory, super().copy())
 
 
 class CounterTable(StoredDict):
@@ -89,14 +86,9 @@ class CounterTable(StoredDict):
     def __pos__(self) -> Counter[Any]:
         return +self.copy()
 
-    def _in_place(self, operator: Callable[[Any, Any], Any], other: Any) -> Any:
-        return operator(self, other) if self.acts_like_dict() else NotImplemented
-
-    __iadd__ = partialmethod(_in_place, Counter.__iadd__)
-    __isub__ = partialmethod(_in_place, Counter.__isub__)
-    __iand__ = partialmethod(_in_place, Counter.__iand__)
-    __ior__ = partialmethod(_in_place, Counter.__ior__)
-    _keep_positive = vars(Counter)["_keep_positive"]  # which those operators call
+    __iadd__, __isub__, __iand__, __ior__, _keep_positive = map(
+        vars(Counter).__getitem__, ("__iadd__", "__isub__", "__iand__", "__ior__", "_keep_positive")
+    )
 
 
 class PausedTtlTable(StoredDict):
@@ -118,8 +110,8 @@ class PausedTtlTable(StoredDict):
         super().capture(captured)
 
     def put(self, store: Store) -> None:
-        """The same for a write that has run on every node."""
-        if self.deadlines and self.transaction.store.level >= rules.LEASES:
+        """The same for a write that a plain handler has called on every node."""
+        if self.deadlines:
             ttl_pause.register(self.transaction.databases, self.title)
         super().put(store)
 

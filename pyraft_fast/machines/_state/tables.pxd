@@ -27,9 +27,7 @@ cdef class StoredFields(StoreView):
 cdef class StoredDict(StoreView):
     cdef public ValueType names
     cdef public ValueType form
-    cdef public ValueType key_codec
     cdef public ValueType value_codec
-    cdef public object loops
     cdef public bint has_texts
     cdef public object kind
     cdef public object spellings

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 import msgspec
 
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast._native._keyspace import get_untracked, storable
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._state.transaction import (
@@ -23,7 +22,12 @@ from pyraft_fast.machines._state.transaction import (
     TooManyItems,
 )
 from pyraft_fast.machines._state.views import Spellings
-from pyraft_fast.machines._values.dict_views import LIVE_LOOPS
+from pyraft_fast.machines._values.dict_views import (
+    TableItems,
+    TableKeys,
+    TableValues,
+    skipping_removed,
+)
 from pyraft_fast.machines._values.table import Table
 from pyraft_fast.machines._values.value_type import ValueType
 
@@ -114,9 +118,8 @@ class StoredDict(StoreView):
         self, title: str, transaction: MachineTransaction, names: ValueType, form: ValueType
     ) -> None:
         super().__init__(title, transaction)
-        self.names = self.key_codec = names
+        self.names = names
         self.form = self.value_codec = form
-        self.loops = LIVE_LOOPS
         self.has_texts = names.kind is str  # for keys
         self.is_simple = form.is_simple
         self.kind = None if form.has_rules else form.kind  # of values that need no check
@@ -136,7 +139,7 @@ class StoredDict(StoreView):
         StoreView.check_write(self, name)
         if self.is_iterated and not self.has(name):
             self.resizes += 1
-        if self.names.check is not None and self.transaction.is_complete and not self.has(name):
+        if self.names.check is not None and not self.has(name):
             try:
                 self.names.check(self.key_of(name))
             except msgspec.ValidationError as error:
@@ -154,7 +157,7 @@ class StoredDict(StoreView):
         """The string under which a key is stored."""
         if type(key) is str and self.has_texts:
             return key
-        names = self.key_codec
+        names = self.names
         if names.is_simple and type(key) is not names.kind:
             raise TypeError(f"keys of {self.title} are {names.title}, not {type(key).__name__}")
         name = names.name(key)
@@ -168,8 +171,6 @@ class StoredDict(StoreView):
 
     def has(self, name: str) -> bool:
         """Whether an item exists, without decoding it."""
-        if not self.transaction.is_exact:
-            return self.fetch(name) is not GONE
         if not self.is_used:
             self.enter()
         if self.transaction.looks is not None:
@@ -208,7 +209,7 @@ class StoredDict(StoreView):
 
     def __setitem__(self, key: Any, value: Any) -> None:
         name = self.name_of(key)
-        if self.updated and name in self.updated and self.transaction.is_exact:
+        if self.updated and name in self.updated:
             deadline = self.deadline_of(name)
             is_update = deadline is not None and _is_update(self.fetch(name), value)
             self.assign(name, value)
@@ -277,7 +278,7 @@ class StoredDict(StoreView):
         """The keys that are stored under these names."""
         if self.has_texts:
             return names
-        return map(self.key_codec.key, names)
+        return map(self.names.key, names)
 
     def warn_loop(self) -> None:
         """The table has changed under a loop. Python would raise, but earlier releases did not."""
@@ -294,15 +295,11 @@ class StoredDict(StoreView):
         """Whether an item that a view lists may have expired."""
         return self.store.has_due or (self.overlay is not None and bool(self.overlay.deadlines))
 
-    def acts_like_dict(self) -> bool:
-        """False below level 5, where a table has no operators."""
-        return bool(self.transaction.store.level >= rules.PYTHON_DICTS)
-
     def __iter__(self) -> Iterator[Any]:
-        return self.loops.walk(self, self.keys_of(self.in_order()))
+        return skipping_removed(self, self.keys_of(self.in_order()))
 
     def __reversed__(self) -> Iterator[Any]:
-        return self.loops.walk(self, self.keys_of(self.in_order(backwards=True)))
+        return skipping_removed(self, self.keys_of(self.in_order(backwards=True)))
 
     def __len__(self) -> int:
         self.walk()
@@ -313,15 +310,15 @@ class StoredDict(StoreView):
 
     def keys(self) -> Any:
         """All keys."""
-        return self.loops.keys(self)
+        return TableKeys(self)
 
     def values(self) -> Any:
         """All values."""
-        return self.loops.values(self)
+        return TableValues(self)
 
     def items(self) -> Any:
         """All keys with their values."""
-        return self.loops.items(self)
+        return TableItems(self)
 
     def pop(self, key: Any, default: Any = NONE) -> Any:
         """Remove an item and return it."""
@@ -366,16 +363,12 @@ class StoredDict(StoreView):
         return dict(self.items())
 
     def __or__(self, other: Any) -> Any:
-        if not self.acts_like_dict():
-            return NotImplemented
         return self.copy() | (other.copy() if isinstance(other, Table) else other)
 
     def __ror__(self, other: Any) -> Any:
-        return other | self.copy() if self.acts_like_dict() else NotImplemented
+        return other | self.copy()
 
     def __ior__(self, other: Any) -> Any:
-        if not self.acts_like_dict():
-            return NotImplemented
         self.update(other)
         return self
 

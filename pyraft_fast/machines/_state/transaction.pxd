@@ -16,8 +16,6 @@ cdef class MachineTransaction:
     cdef public bint is_open
     cdef public bint is_write
     cdef public object thread
-    cdef public bint is_exact
-    cdef public bint is_complete
     cdef public int level
     cdef object _on_level
     cdef public dict resets
@@ -33,10 +31,11 @@ cdef class MachineTransaction:
     cdef public object savepoint
     cdef public object decimals
     cdef public object on_timers
-    cdef public object in_direct_read
+    cdef public object in_direct_read, refuse_nested, unreadable
 
-    @cython.locals(level=int)
     cpdef begin(self, str command, bint is_write, bint may_wait)
+    @cython.locals(level=int)
+    cpdef follow_level(self)
     @cython.locals(view=StoreView)
     cpdef end(self)
     @cython.locals(view=StoreView)

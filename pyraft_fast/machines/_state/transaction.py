@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from pyraft_fast._commands.state.computed import outdate
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
@@ -38,6 +37,18 @@ GONE: Final = object()  # in place of a value that was removed
 
 class TooManyItems(BaseException):
     """A migration walks a table that is too large for one log entry. Programs must not catch it."""
+
+
+def _refuse_nested(outer: str, inner: str) -> None:
+    raise CommandError(f"{outer} calls {inner} through its node: use self or self.other(...)")
+
+
+def _unreadable(command: str, item: str, error: Exception) -> Exception:
+    """The error for a stored value that does not fit its type, such as a newer enum member."""
+    return TryAgain(
+        f"'{command}' was not executed: {item} has a value that only another release of this "
+        f"program can read ({explained(error)})"
+    )
 
 
 class MachineTransaction:
@@ -69,8 +80,6 @@ class MachineTransaction:
         self.is_open = False
         self.is_write = False
         self.thread = 0  # in which the stage runs
-        self.is_exact = True  # false below level 3, where commands act as in release 0.2
-        self.is_complete = True  # false below level 4, where values may depend on defaults
         # These remove what a command has left in a machine outside its state; see `_attributes`.
         self.resets: dict[Any, Callable[[], Any]] = {}
         self.walk_max = 0  # items of a table that the command may walk; 0 sets no limit
@@ -86,25 +95,27 @@ class MachineTransaction:
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
         self.in_direct_read = in_direct_read  # whether it runs in its caller's thread
+        self.refuse_nested, self.unreadable = _refuse_nested, _unreadable
 
     def begin(self, command: str, is_write: bool, may_wait: bool) -> None:
         """Start a command. Raises CommandError inside a write, whose changes `end` would drop."""
-        level = self.store.level
-        is_in_write = self.is_open and self.is_write and level >= rules.COMPUTED_WRITES
-        if is_in_write and not self.in_direct_read():
-            raise CommandError(
-                f"{self.command} calls {command} through its node: use self or self.other(...)"
-            )
+        if self.is_open and self.is_write and not self.in_direct_read():
+            self.refuse_nested(self.command, command)
         self.command = command
         self.is_write = is_write
         self.looks = [] if may_wait else None
-        if level != self.level:
-            self._on_level(level)
-            self.level = level
-        if self.resets and self.is_complete:
+        self.follow_level()
+        if self.resets:
             for reset in self.resets.values():
                 reset()
         self.is_open = True
+
+    def follow_level(self) -> None:
+        """Call `on_level` if the level has changed."""
+        level = self.store.level
+        if level != self.level:
+            self._on_level(level)
+            self.level = level
 
     def end(self) -> None:
         """Finish the command, and drop its copies."""
@@ -157,8 +168,7 @@ class MachineTransaction:
                 if view.changes or view.deadlines:
                     view.capture(self.captured)
             return
-        if self.store.level >= rules.COMPUTED_WRITES:  # a plain handler has called the write
-            outdate(self.store)
+        outdate(self.store)  # a plain handler has called the write
         for view in self.parts:
             if view.changes or view.deadlines:
                 if databases.is_digesting:
@@ -312,7 +322,7 @@ class StoreView:
     def _decode(self, name: str, stored: Any) -> Any:
         """A private copy of a stored value. It is held if the command can change it in place."""
         form = self.codec_of(name)
-        if self.is_incomplete and self.transaction.is_complete and self.overlay is None:
+        if self.is_incomplete and self.overlay is None:
             gaps = form.generated_gaps
             if gaps is not None and gaps.in_stored(stored):
                 self.refuse_incomplete(f"{self.title}[{name!r}]")
@@ -337,13 +347,9 @@ class StoreView:
             return value
 
     def unreadable(self, name: str, error: Exception) -> Exception:
-        """The error for a stored value that does not fit its type, such as a newer enum member."""
-        if self.transaction.store.level < rules.COMPUTED_WRITES:
-            return error
-        return TryAgain(
-            f"'{self.transaction.command}' was not executed: {self.title}[{name!r}] has a value "
-            f"that only another release of this program can read ({explained(error)})"
-        )
+        """The error for an item that cannot be decoded."""
+        transaction = self.transaction
+        return transaction.unreadable(transaction.command, f"{self.title}[{name!r}]", error)
 
     def refuse_incomplete(self, item: str) -> None:
         """Raise TryAgain for an item to which each node would add another generated default."""
@@ -376,9 +382,8 @@ class StoreView:
         self.set_names.discard(name)
         self.deadlines.pop(name, None)
         self.changes[name] = None
-        if self.transaction.is_exact:
-            self.removed.add(name)
-            self.updated.discard(name)
+        self.removed.add(name)
+        self.updated.discard(name)
 
     def check_write(self, name: str) -> None:
         """Raise CommandError if the caller may not change the state."""
@@ -396,7 +401,7 @@ class StoreView:
         """
         try:
             stored = form.keep(value, before)
-            if form.has_rules and self.transaction.is_complete and self.transaction.is_write:
+            if form.has_rules and self.transaction.is_write:
                 if before is None or stored != before:
                     stored = form.completed(stored)
                 if form.check is not None and stored != before:
@@ -473,9 +478,8 @@ class StoreView:
         """Tell views, the change feed and blocked callers about the changes."""
         for derived in self.views:
             derived.update(self.changes)
-        if (
-            self.transaction.feed is not None and type(self) is not StoreView
-        ):  # a part without a class
+        has_class = type(self) is not StoreView
+        if has_class and self.transaction.feed is not None:
             self.transaction.feed.changed(self)
         self.touched(self.changes)
 

@@ -6,8 +6,8 @@ kept. So a search through a million items needs no more memory than one through 
 
 from __future__ import annotations
 
-from collections.abc import Callable, ItemsView, Iterator, KeysView, ValuesView
-from typing import Any, Final, NamedTuple
+from collections.abc import ItemsView, Iterator, KeysView, ValuesView
+from typing import Any
 
 from pyraft_fast._native._borrow import Loop
 
@@ -23,7 +23,7 @@ class TableKeys(KeysView[Any]):
 
 
 class TableValues(ValuesView[Any]):
-    """The result of `values()`. It can be indexed, since it used to be a list."""
+    """The result of `values()`. It can be indexed, like the list of release 0.4."""
 
     _mapping: Any
 
@@ -76,15 +76,3 @@ def _skipping_removed(table: Any, keys: Iterator[Any], resizes: int) -> Iterator
             if key not in table:
                 continue
         yield key
-
-
-class Loops(NamedTuple):
-    """The functions that make a table's iterators and views."""
-
-    walk: Callable[[Any, Iterator[Any]], Iterator[Any]]
-    keys: Callable[[Any], Any]
-    values: Callable[[Any], Any]
-    items: Callable[[Any], Any]
-
-
-LIVE_LOOPS: Final = Loops(skipping_removed, TableKeys, TableValues, TableItems)

@@ -30,7 +30,7 @@ cdef class ValueType:
     cdef bint _lowers_answers
     cdef bint _has_json_keys
     cdef bint _has_bytes
-    cdef readonly bint _has_bools
+    cdef readonly bint has_bools
     cdef readonly bint _has_sets
     cdef readonly object _encode
     cdef readonly object _decode

@@ -123,7 +123,7 @@ class ValueType:
         self.is_parted = not isinstance(self.codec, Scalar)
         self.has_zones = kinds.DateTimeType in infos
         self.has_spellings = bool(infos & {kinds.DecimalType, kinds.DateTimeType, kinds.FloatType})
-        self._has_bools = bool(infos & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
+        self.has_bools = bool(infos & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
         self._has_bytes = kinds.BytesType in infos
         self._has_sets = any(
             isinstance(part, ItemsCodec) and part.cls in (set, frozenset) for part in parts
@@ -258,7 +258,7 @@ class ValueType:
         if kind is str or kind is int or value is None:
             return value
         plain = _plain(self.codec.lower(value, Purpose.ANSWER) if self._lowers_answers else value)
-        return _numbers(plain) if self._has_bools else plain
+        return _numbers(plain) if self.has_bools else plain
 
     def reply(self, value: Any, is_typed: bool) -> Any:
         """The answer for one kind of caller.
@@ -272,7 +272,7 @@ class ValueType:
             plain = _plain(value)
         else:
             plain = self.shown(value)
-        has_bools = self._has_bools or (self._has_own_output and not is_typed)
+        has_bools = self.has_bools or (self._has_own_output and not is_typed)
         return _numbers(plain) if has_bools else plain
 
     def shown(self, value: Any) -> Any:

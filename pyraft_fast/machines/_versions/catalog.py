@@ -26,11 +26,9 @@ class CatalogEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     needs: dict[str, int] = {}  # the versions of other machines that this version came with
     backup: str = ""  # where the snapshot from before the last migration is
     problem: str = ""  # why the last step failed
-    # From agreement level 4 on:
     labels: dict[str, Labels] = {}  # by field
     defaults: dict[str, bytes] = {}  # of single values, as they were when the field appeared
     complete: list[str] = []  # the fields whose values are known to have every default stored
-    # From level 5 on:
     is_computed: bool = False  # the tables that are being converted have their values in a store
     former: list[int] = []  # checksums of the other schemas that this version has had
 

@@ -24,6 +24,7 @@ from contextlib import ExitStack, closing
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
 
+from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.upgrades import COMPUTED_STEP, MIGRATE, MigrationHost
 from pyraft_fast._legacy.machines.steps import finish_conversion
 from pyraft_fast.errors import CommandError, RaftException, StorageError, TryAgain
@@ -115,7 +116,7 @@ class MigrationDriver:
             return self._submit(MIGRATE, "move", min(entry.converting), 2 * ITEMS_MAX)
         if lineage.conflict or (release is not None and not self.is_shared(release)):
             release = None
-        if entry.converting or not lineage.is_computed:
+        if entry.converting or lineage.transaction.store.level < LEVEL_MIN:
             return finish_conversion(lineage, release, self.is_shared, self._submit)
         if release is None:
             if entry.complete and self._has_older_class():
@@ -222,9 +223,8 @@ class MigrationDriver:
 
     def _fork(self, function: Callable[[], Iterable[Any]]) -> ForkedJob:
         def detached() -> Iterable[Any]:
-            transaction = (
-                self._lineage.transaction
-            )  # the child has no event loop and no readers to wake
+            transaction = self._lineage.transaction
+            # The child has no event loop, and no readers to wake.
             transaction.store.background_jobs.wake = transaction.feed = None
             return function()
 

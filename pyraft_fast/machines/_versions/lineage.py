@@ -6,10 +6,9 @@ from functools import cached_property
 from typing import Any, Final
 
 from pyraft_fast._commands.fingerprint import fingerprint
-from pyraft_fast._commands.state.agreement import MACHINES, Meaning
+from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._legacy.machines import rules
-from pyraft_fast._legacy.machines.conversion import CursorConversion
+from pyraft_fast._legacy.machines.conversion import resume_conversion
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
@@ -169,14 +168,10 @@ class Lineage:
                 table = release.tables[name]
                 if release.version != entry.version or name not in entry.converting:
                     table.conversion = None
-                    continue
-                if entry.is_computed:
+                elif entry.is_computed:
                     table.conversion = Conversion(table)
-                    continue
-                step = release.shape.steps[name]
-                table.conversion = table.conversion or CursorConversion(table, step)
-                table.conversion.cursor = entry.converting[name]
-                table.store.background_jobs.add(table.conversion.prepare)
+                else:
+                    resume_conversion(table, release.shape.steps[name], entry.converting[name])
 
     def _kept_fields(self, release: Release) -> set[str]:
         """The fields that a class takes over from the catalog's entry without a converter."""
@@ -197,11 +192,6 @@ class Lineage:
         names = entry.complete and self._kept_fields(release).intersection(entry.complete)
         return {name for name in names if entry.schema[name] == release.schema[name]}
 
-    @property
-    def is_computed(self) -> bool:
-        """Whether the agreement level has writes that only one node runs."""
-        return self.transaction.store.level >= rules.COMPUTED_WRITES
-
     def record(self, release: Release) -> dict[str, Any]:
         """The fields of the catalog entry while a class is in charge."""
         self.follow_catalog()
@@ -212,9 +202,9 @@ class Lineage:
             name: packb(fields.forms[name].completed(stored))
             for name, stored in fields.defaults.items()
         }
-        if entry.version == release.version and entry.schema:
-            former = dict.fromkeys([*entry.former, catalog.checksum([entry.schema, entry.labels])])
-            found["former"] = [*former][-FORMER_MAX:]
+        if entry.version == release.version:
+            latest = [catalog.checksum([entry.schema, entry.labels])] if entry.schema else []
+            found["former"] = [*dict.fromkeys([*entry.former, *latest])][-FORMER_MAX:]
         return found
 
     def is_recorded(self, release: Release) -> bool:
@@ -271,14 +261,7 @@ class Lineage:
         """The version whose commands run now."""
         if self.newest.version == 1:
             return self.entry.version or self._fields.get(VERSION) or 1
-        version, store = self.version, self.transaction.store
-        if version < self.newest.version and (not version or store.level < rules.MACHINE_CATALOG):
-            names = (name for release in self.releases.values() for name in release.methods)
-            agreed = map(store.agreement.commands.get, names)
-            version = max(
-                [version, *(meaning.version for meaning in agreed if isinstance(meaning, Meaning))]
-            )
-        return version or self.newest.version
+        return self.version or self.newest.version
 
     @property
     def next(self) -> Release | None:
@@ -316,19 +299,18 @@ class Lineage:
             return
         found = [f"{name} is still being converted" for name in entry.converting
                  if name not in release.shape.steps]  # fmt: skip
-        # Where every node runs a write, they trust a stated version, and would run a grown class
-        # next to the old one.
-        may_grow = self.is_computed or not release.shape.kind.machine_version
         is_former = catalog.checksum([release.schema, release.labels]) in entry.former
         for name in () if is_former else entry.schema:
-            if self.holds(name, entry.schema) or (name in release.schema and not may_grow):
-                found += release.losses(name, entry, may_grow)
+            found += self._losses(release, name)
         if found:
             self.conflict = (
                 f"{self.name} was stored with other fields than this program's version {version} "
                 f"has: {'; '.join(found[:3])}. Undo the change, or make it version {version + 1} "
                 "with a migration"
             )
+
+    def _losses(self, release: Release, field: str) -> list[str]:
+        return release.losses(field, self.entry) if self.holds(field, self.entry.schema) else []
 
     def _unknown(self, version: int) -> str:
         known = ", ".join(map(str, self.releases))
@@ -378,6 +360,22 @@ class Lineage:
                 raise self.mismatch(method.name, wanted, release.version)
         return self.stamp(release)
 
+    def admit_other(self, caller: Lineage, wanted: int) -> Machine:
+        """The machine in charge, for a command of another one that names version `wanted`."""
+        transaction, active = self.transaction, self.active
+        # While this machine is rolled out, an unchanged caller names its new class on some nodes
+        # and its old class on others. All of them must run the old one.
+        least = min(wanted, caller.entry.needs.get(self.name, 1))
+        if not least <= active <= wanted or active not in self.releases:
+            raise TryAgain(
+                f"'{transaction.command}' was not executed: it calls version {wanted} of "
+                f"{self.name}, which has version {active}"
+            )
+        if transaction.is_write:
+            self.check_writable(transaction.command)
+            self.stamp(self.releases[active])
+        return self.releases[active].machine
+
     def check_writable(self, name: str) -> None:
         """Raise TryAgain while the leader migrates a copy of the state."""
         if self.entry.is_frozen:
@@ -391,16 +389,8 @@ class Lineage:
 
         Returns whether anything changed.
         """
-        machine = release.machine
-        fields, now = machine._fields, machine.machine_version
-        if not now or self.entry.version:
+        fields, version = release.machine._fields, release.machine.machine_version
+        if not version or self.entry.version or fields.before(VERSION) == version:
             return False
-        before = fields.before(VERSION)
-        if before is None:
-            before = 1 if any(view.data for view in (fields, *release.tables.values())) else now
-        elif before == now:
-            return False
-        if before < now:  # only below level 3, where the first command migrates the state
-            machine.migrate(before)
-        fields.assign(VERSION, now)
+        fields.assign(VERSION, version)
         return True

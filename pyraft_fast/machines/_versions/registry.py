@@ -17,8 +17,7 @@ from pyraft_fast._commands.upgrades import (
     MigrationHost,
     NodeOffers,
 )
-from pyraft_fast._legacy.machines import rules
-from pyraft_fast._legacy.machines.steps import EarlierSteps
+from pyraft_fast._legacy.machines.steps import apply_step, last_conversion_step
 from pyraft_fast.errors import CommandError, RaftException, TryAgain
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
@@ -60,13 +59,10 @@ class Registry(MachineVersions):
         return self._drivers[lineage.name]
 
     def examine(self) -> NodeOffers:
+        self._transaction.follow_level()
         for lineage in self.lineages.values():
             lineage.examine()
-            # The level is also that low while a snapshot is loaded.
-            if self._transaction.store.level < rules.MACHINE_CATALOG:
-                lineage.stop_views()
-            else:
-                lineage.start_views()
+            lineage.start_views()
         return {
             name: {
                 number: MachineOffer(
@@ -206,15 +202,13 @@ class Registry(MachineVersions):
 
     def apply(self, node: Any, words: list[Any]) -> None:
         """Apply one of the log entries of `steps`."""
-        level = self._transaction.store.level
         if words[0] == COMPUTED_STEP:  # in a tool, which has no stage
             self.executor.begin([])
             data = self.executor.run(words, lambda name, error: CommandError(repr(error)))[0]
             self.executor.end()
             self.executor.apply(words, data, None, False)
-        elif level >= rules.MACHINE_CATALOG:
-            kind = MigrationSteps if level >= rules.COMPUTED_WRITES else EarlierSteps
-            kind(self._transaction, words[1], self.lineages).apply(*words[2:])
+        else:
+            apply_step(self._transaction, self.lineages, words)
 
     def compute_switch(self, words: list[Any]) -> dict[str, Any]:
         """Run the program's part of the step `switched`, unless another node has prepared it."""
@@ -236,6 +230,7 @@ class Registry(MachineVersions):
         Apply each before taking the next. Raises CommandError if a cluster would refuse.
         """
         while True:
+            self._transaction.follow_level()
             lineage.examine()
             entry, release, serial = lineage.entry, lineage.next, lineage.entry.serial
             current = None if lineage.conflict else lineage.releases.get(lineage.active)
@@ -244,9 +239,7 @@ class Registry(MachineVersions):
             if entry.converting and entry.is_computed:
                 yield step_words(lineage, MIGRATE, "move", min(entry.converting), sys.maxsize)
             elif entry.converting:
-                release, table = lineage.releases[entry.version], min(entry.converting)
-                release.tables[table].conversion.values(END)
-                yield step_words(lineage, release.step_name, "convert", table, END)
+                yield last_conversion_step(lineage)
             elif entry.spare:
                 yield step_words(lineage, MIGRATE, "discard")
             elif current is not None and not lineage.is_recorded(current):

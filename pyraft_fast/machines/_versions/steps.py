@@ -15,7 +15,6 @@ from pyraft_fast._commands.state.agreement import MACHINES, read_value
 from pyraft_fast._commands.state.computed import outdate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
-from pyraft_fast._legacy.machines import rules
 from pyraft_fast.machines._state.transaction import MachineTransaction
 from pyraft_fast.machines._state.views import END
 from pyraft_fast.machines._versions.catalog import CatalogEntry, decode, entry_of, stored_version
@@ -51,8 +50,7 @@ class MigrationSteps:
         before, store = self._entry, self._transaction.store
         if serial != before.serial or not hasattr(self, step):  # or it was made for another level
             return
-        if store.level >= rules.COMPUTED_WRITES:
-            outdate(store)
+        outdate(store)
         after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
         store.outcome.add([after.version, after.converting])  # whether the step took effect
         self._databases.change(

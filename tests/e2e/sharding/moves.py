@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.spec import SPECS
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.store import Store
@@ -24,11 +25,11 @@ UPPER = Slots.share(1, 2)  # has "a" and "d", but not "b"
 
 class Group:
     def __init__(self, number, now_ms):
-        self.store = Store()
+        self.store, self.command_gate = Store(), Gate()
         self.store.agree(Agreement(5))
         self.store.begin(now_ms)
         self.node = SimpleNamespace(store=self.store, random=Random(1))
-        self.router = Router(self.store, lambda: None)
+        self.router = Router(self.store, self.command_gate, lambda: None)
         self.listing = Listing(f"g{number}", [GroupMember(str(number), f"127.0.0.1:{number + 1}")])
         self.log("begin", number, 1, self.listing)
         self.state = self.router.state

@@ -7,6 +7,7 @@ from typing import Any
 import msgpack
 
 from pyraft_fast._commands.blocking import Wait
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.table import unknown_command
@@ -29,7 +30,7 @@ class FakeNode:
 
     def __init__(self, worker: Worker | None = None, step_ms: int = 0) -> None:
         self.nid, self.addr, self.state = "1", "127.0.0.1:5010", "l"
-        self.store = Store()
+        self.store, self.command_gate = Store(), Gate()
         self.store.data.pack(1)  # nearly all collections are stored packed
         self.data, self.ttl = self.store.data, self.store.ttl
         self.worker = worker or MergedWorker(None, BaseWorker(), RedisWorker())

@@ -260,7 +260,7 @@ def connect(worker: Worker) -> socket.socket:
 
 def test_client_pause_holds_the_writes_of_an_extra_worker(listening: Any) -> None:
     worker, node = listening
-    gate, asked = node.store.databases.gate, threading.Semaphore(0)
+    gate, asked = node.command_gate, threading.Semaphore(0)
     gate.pause(3600, pauses_all=False)
     with connect(worker) as sock, sock.makefile("rb") as replies:
         sock.sendall(b"one\n")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyraft_fast._commands.state.agreement import LEVEL
+from pyraft_fast._commands.state.agreement import LEVEL, LEVEL_MIN
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast.machines._versions.catalog import CatalogEntry
 from pyraft_fast.machines._versions.migration import Migration
@@ -28,7 +28,7 @@ def step(run: Bench, *words: Any) -> None:
 def switch(run: Bench) -> None:
     """Put version 2 in charge, and leave its items to later steps."""
     lineage, entry = run.lineage, CatalogEntry(2, run.lineage.newest.schema)
-    if not lineage.is_computed:
+    if run.node.store.level < LEVEL_MIN:
         step(run, "switch", entry.encode(), {}, lineage.entry.encode(), 10, False)
         return
     lineage.migration = Migration(lineage, lineage.newest)

@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._commands.state.computed import SIGNATURE
 from pyraft_fast._commands.state.store import Store
@@ -320,7 +321,7 @@ class FakeNode:
     ) -> None:
         self.nid = "1"
         self.log = log or FakeLog()
-        self.store = Store()
+        self.store, self.command_gate = Store(), Gate()
         self.data_lock = threading.RLock()
         self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
         self.worker_map = {0: self.worker}

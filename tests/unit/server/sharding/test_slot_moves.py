@@ -54,7 +54,7 @@ def test_an_address_is_named_only_once_its_group_has_confirmed_it(moving):
     source, target = moving
     take(source, target)
     source.log("finish", 1, True, "", False)
-    restarted = Router(source.store, lambda: None)
+    restarted = Router(source.store, source.command_gate, lambda: None)
     restarted.load()
     assert isinstance(restarted.refusal(slot_of("a")), ClusterDown)
     moved = [GroupMember("1", "127.0.0.1:9")]

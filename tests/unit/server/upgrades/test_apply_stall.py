@@ -22,8 +22,10 @@ class Scene:
             refresh=lambda: None, foreign={"price": Meaning(1, 7, False)}, has_others=has_others
         )
         state: Any = SimpleNamespace(fail=lambda text, _: self.said.append(text))
-        self.stall = ApplyStall(self.loop, state, self.versions, lambda: self.done.append("on"))
-        self.stall.find_data = lambda error: self.done.append(error.index)
+        self.stall = ApplyStall(
+            self.loop, state, self.versions, lambda: self.done.append("on"),
+            lambda error: self.done.append(error.index),
+        )  # fmt: skip
         self.stall.begin(lacking(50, "price", self.versions.foreign["price"]))
 
 

@@ -1,0 +1,47 @@
+"""The versions of a machine below level 5, where every node ran its writes."""
+
+from __future__ import annotations
+
+from pyraft_fast._commands.state.agreement import Meaning
+from pyraft_fast._legacy import rules
+from pyraft_fast.machines._classes.shape import VERSION
+from pyraft_fast.machines._versions.lineage import Lineage, Release
+
+
+class EarlierLineage(Lineage):
+    """The class of a `Lineage` while the level is that low, as it also is during a load."""
+
+    @property
+    def _has_catalog(self) -> bool:
+        return self.transaction.store.level >= rules.MACHINE_CATALOG
+
+    @property
+    def active(self) -> int:
+        """Until the catalog has a version, the agreement on the commands names it."""
+        version = self.version
+        if self.newest.version == 1 or (version and self._has_catalog):
+            return super().active
+        names = (name for release in self.releases.values() for name in release.methods)
+        agreed = map(self.transaction.store.agreement.commands.get, names)
+        versions = [meaning.version for meaning in agreed if isinstance(meaning, Meaning)]
+        return max([version, *versions]) or self.newest.version
+
+    def _losses(self, release: Release, field: str) -> list[str]:
+        """Nodes trust a stated version, and would run a grown class next to the old one."""
+        if not release.shape.kind.machine_version:
+            return super()._losses(release, field)
+        matters = self.holds(field, self.entry.schema) or field in release.schema
+        return release.losses(field, self.entry, may_grow=False) if matters else []
+
+    def start_views(self) -> None:
+        (super().start_views if self._has_catalog else self.stop_views)()
+
+    def stamp(self, release: Release) -> bool:
+        """Without a catalog, the first command of a new version migrates the state."""
+        machine, fields = release.machine, release.machine._fields
+        if machine.machine_version and not self.entry.version:
+            has_state = any(view.data for view in (fields, *release.tables.values()))
+            before = fields.before(VERSION) or (1 if has_state else release.version)
+            if before < release.version:
+                machine.migrate(before)
+        return super().stamp(release)

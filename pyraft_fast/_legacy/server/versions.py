@@ -1,0 +1,83 @@
+"""The meaning of the program's commands in a log below level 3."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from typing import NoReturn
+
+import msgspec
+
+from pyraft_fast._commands.spec import Source, mark
+from pyraft_fast._commands.state.agreement import (
+    SYSTEM_OFFSET,
+    Agreement,
+    Lacking,
+    Meaning,
+    key_of,
+    read_value,
+)
+from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._commands.words import Words
+from pyraft_fast._legacy import rules
+from pyraft_fast._legacy.commands.entries import early_pin
+from pyraft_fast._server.upgrades.programs import Function
+from pyraft_fast._server.upgrades.versions import Versions
+from pyraft_fast._storage import names
+from pyraft_fast._storage.small_files import read_small
+
+
+class ReplayingVersions(Versions):
+    """Also knows level 1, where each node runs its own handlers, and level 2, without a catalog."""
+
+    _recorded: Mapping[str, Meaning] = {}
+
+    def begin(self, cluster: int) -> None:
+        """Read the handlers with which this node ran a log of level 1, from its small file."""
+        path = names.joined(self.folder, names.program_name(self.host.nid))
+        match read_small(path, self._disk):
+            case [int(noted), dict(commands)] if noted == cluster != 0:
+                with contextlib.suppress(TypeError, ValueError):
+                    meanings = {str(name): read_value(value) for name, value in commands.items()}
+                    self._recorded = {
+                        name: meaning
+                        for name, meaning in meanings.items()
+                        if isinstance(meaning, Meaning) and not self.machines.machine_of(name)
+                    }
+        super().begin(cluster)
+
+    def _in_force(self) -> Mapping[str, Meaning | Lacking]:
+        return self._recorded if self.host.store.level < rules.AGREEMENTS else super()._in_force()
+
+    def _fits(self, key: str, meaning: Meaning) -> bool:
+        """Without a catalog, a class may run on a state that it does not fit, and migrate it."""
+        return self.host.store.level < rules.MACHINE_CATALOG or super()._fits(key, meaning)
+
+    def logged(self, offset: int, name: str, own: Function | None) -> Function | None:
+        """A name such as `orders.add@2` may be in the log before all nodes understood it."""
+        agreement, low = self.host.store.agreement, name.lower()
+        key = key_of(offset, low)
+        if offset == SYSTEM_OFFSET or agreement.level >= rules.MACHINE_CATALOG:
+            return super().logged(offset, name, own)
+        if agreement.level < rules.AGREEMENTS:
+            return self._find(key, self._recorded[key]) if key in self._recorded else own
+        if key == low or ":" in key:
+            return super().logged(offset, name, own)
+
+        def refused(node: object, words: Words) -> NoReturn:
+            raise early_pin(agreement, low)
+
+        mark(refused, source=Source.BUILT_IN)
+        return refused
+
+    def _offer(self, agreement: Agreement, changed: Agreement) -> None:
+        """With a rise from level 2, note in the catalog which machines have a state from there.
+
+        Nobody asked for that rise, so their Redis clients keep their answers until the next one.
+        """
+        super()._offer(agreement, changed)
+        for name in self.mine.machines:
+            is_rise = agreement.level < rules.MACHINE_CATALOG <= changed.level
+            if is_rise and (version := self.machines.stored_version(name)):
+                entry = {"former": [rules.UNRECORDED], "version": version}
+                self.propose([MIGRATE, name, 0, "note", msgspec.json.encode(entry)])
