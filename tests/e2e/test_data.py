@@ -36,7 +36,8 @@ from tests.support.certificates import Authority
 
 PAGE = (ROOT / "docs" / "data.md").read_text()
 # The commands for archives need a history, which `test_archive.py` makes for them.
-PARTS = [one for one in PAGE.split("\n#") if not re.match("#+ (Keep an archive|Undo a)", one)]
+SKIPPED = "#+ (Keep an archive|Run the archiver|Check an archive|Undo a)"
+PARTS = [one for one in PAGE.split("\n#") if not re.match(SKIPPED, one)]
 BLOCKS = re.findall(r"```sh\n(.*?)```", "\n#".join(PARTS), re.DOTALL)
 PRODUCT = [sys.executable, "-m", "pyraft_fast"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONUNBUFFERED": "1"}
