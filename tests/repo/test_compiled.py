@@ -90,7 +90,7 @@ REPEATED: Final = {  # tests that start nodes as processes already run them comp
 }
 # The long run starts pytest once per part. For a sample, that would take too long.
 PARTS: Final = REPEATED if IS_LONG else {"all": list(chain(*REPEATED.values()))}
-SEEDS: Final = 40 if IS_LONG else 6
+SEEDS: Final = 40 if IS_LONG else 2
 
 
 def run(*words: str, **more: str) -> subprocess.CompletedProcess[str]:

@@ -14,7 +14,7 @@ from tests.sim import Options
 from tests.sim.run import Simulation
 from tests.support.samples import IS_LONG
 
-SEEDS = 60 if IS_LONG else 3
+SEEDS = 60 if IS_LONG else 1
 
 
 def write(simulation: Simulation, rng: Random) -> None:

@@ -32,7 +32,7 @@ BUGS = {
 
 
 def test_histories_are_linearizable_while_slots_move():
-    seeds = range(100 if IS_LONG else 2)
+    seeds = range(100 if IS_LONG else 1)
     counts = sum(map(simulate, seeds), Counter())
     assert counts["moves: success"] > len(seeds)
     assert counts["redirections"] and counts["repeated writes"]

@@ -32,7 +32,7 @@ def pause_serving(machine: Machine, seconds: float) -> None:
         machine.world.harness.after(seconds, process.go_on)
 
 
-@pytest.mark.parametrize("seed", sample(8, range(40)))
+@pytest.mark.parametrize("seed", sample(3, range(40)))
 def test_nobody_is_left_in_doubt_by_a_removal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(turn, "SLICE_SECONDS", -1.0)
     monkeypatch.setattr(turn, "TAKE_BYTES", 500)

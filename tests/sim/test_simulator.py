@@ -26,7 +26,7 @@ from tests.sim.watchers import Watchers
 from tests.support.samples import IS_LONG
 from tests.unit.raft.invariants import Broken
 
-SEEDS = 200 if IS_LONG else 10
+SEEDS = 200 if IS_LONG else 2
 CRASHES = {
     *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),
     *(f"power loss {phase} rename" for phase in PHASES),

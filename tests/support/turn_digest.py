@@ -12,7 +12,7 @@ from tests.support.samples import IS_LONG
 from tests.support.turn_script import script
 from tests.support.turn_world import LOW_BOUNDS, World
 
-SEEDS, STEPS = 600 if IS_LONG else 60, 80
+SEEDS, STEPS = 600 if IS_LONG else 25, 80
 
 
 def lower(patch: pytest.MonkeyPatch, low: dict[str, int]) -> None:

@@ -11,6 +11,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 
 
 def process():
@@ -147,7 +148,7 @@ def test_a_write_that_crashes_where_it_is_tried_first_costs_one_node(cluster):
     assert lost(cluster) == [first]
 
 
-@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("size", sample(1, [1, 3]))
 def test_a_timer_that_crashes_is_kept_as_failed(size):
     with Cluster(size, machines=[Photos]) as cluster:
         cluster.client().call("photos.plan", "crash", 1)

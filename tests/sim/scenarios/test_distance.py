@@ -12,6 +12,7 @@ from pyraft_fast._raft.work import UNKNOWN_SETTINGS
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
+from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken, require
 
 
@@ -74,7 +75,7 @@ def test_priority_zero_wins_if_only_it_has_the_log_and_then_hands_over(cluster: 
     assert cluster.client().call("get", "k") == "v"
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", sample(1, range(1, 5)))
 def test_priority_zero_lets_the_other_follower_win(seed: int) -> None:
     with Cluster(seed=seed) as cluster:
         leader, (last, other) = cluster.leader(), cluster.followers()
@@ -84,7 +85,7 @@ def test_priority_zero_lets_the_other_follower_win(seed: int) -> None:
         assert other.raft.is_leader
 
 
-@pytest.mark.parametrize("far", [0, 1])
+@pytest.mark.parametrize("far", sample(1, [0, 1]))
 @pytest.mark.parametrize("far_priority", [1, 2])
 def test_a_stopping_leader_chooses_by_priority_and_then_by_distance(
     far: int, far_priority: int
@@ -100,7 +101,7 @@ def test_a_stopping_leader_chooses_by_priority_and_then_by_distance(
         assert cluster.leader() is (near if far_priority == 1 else distant)
 
 
-@pytest.mark.parametrize("round_trip", [0.03, 0.15])
+@pytest.mark.parametrize("round_trip", sample(1, [0.03, 0.15]))
 def test_commands_take_the_round_trips_that_the_manual_names(
     cluster: Cluster, round_trip: float
 ) -> None:

@@ -12,6 +12,7 @@ from pyraft_fast._raft.messages import Message, MessageKind
 from tests.sim.bugs import named
 from tests.sim.cluster import Client, Cluster, Node
 from tests.sim.scenarios.load import Load
+from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken, require
 
 LEASE_SECONDS = 0.216  # docs/guarantees.md
@@ -61,7 +62,7 @@ def intercept(node: Node, kind: MessageKind) -> list[Message]:
     return kept
 
 
-@pytest.mark.parametrize("size", [2, 3, 5])
+@pytest.mark.parametrize("size", sample(2, [2, 3, 5]))
 def test_every_follower_reads_without_a_request(size: int) -> None:
     with Cluster(size, reads="lease") as cluster:
         writer, followers = cluster.client(), cluster.followers()
@@ -341,7 +342,7 @@ def test_a_loan_allows_for_a_holder_whose_clock_is_slow(cluster: Cluster) -> Non
     assert reader.send("get", "k").error.startswith("CLUSTERDOWN")
 
 
-@pytest.mark.parametrize("fault", ["consensus", "both", "kill"])
+@pytest.mark.parametrize("fault", sample(1, ["consensus", "both", "kill"]))
 def test_histories_are_linearizable_when_a_holder_fails(cluster: Cluster, fault: str) -> None:
     node = cluster.follower()
     with Load(cluster, cluster.nodes):

@@ -8,6 +8,7 @@ import pytest
 
 from tests.sim.cluster import Cluster
 from tests.sim.scenarios.load import Load
+from tests.support.samples import sample
 
 
 def wait_known(cluster: Cluster) -> None:
@@ -32,7 +33,7 @@ def test_rqlite_818_a_member_resumes_at_another_address(cluster: Cluster) -> Non
     assert leader.host.term == term
 
 
-@pytest.mark.parametrize("role, end", [("follower", "stop"), ("leader", "kill")])
+@pytest.mark.parametrize("role, end", sample(1, [("follower", "stop"), ("leader", "kill")]))
 def test_a_member_moves_under_load(cluster: Cluster, role: str, end: str) -> None:
     node = getattr(cluster, role)()
     with Load(cluster, cluster.nodes):

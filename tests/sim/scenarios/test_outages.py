@@ -6,6 +6,7 @@ import pytest
 
 from pyraft_fast.errors import ClusterDown, Uncertain
 from tests.sim.cluster import Cluster, Node
+from tests.support.samples import sample
 
 ANSWER_SECONDS = 2.5  # docs/guarantees.md
 LEADERLESS_SECONDS = 1.8  # Jedis gives up after 2 s
@@ -24,7 +25,7 @@ def isolate(cluster: Cluster, role: str, fault: str) -> Node:
     return node
 
 
-@pytest.mark.parametrize("fault", ["pause", "cut", "kill"])
+@pytest.mark.parametrize("fault", sample(2, ["pause", "cut", "kill"]))
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_a_node_that_loses_its_majority_answers_in_time(
     cluster: Cluster, role: str, fault: str
@@ -99,7 +100,7 @@ OTHER_COMMANDS = (
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("digests", ["sampled", "all"])
+@pytest.mark.parametrize("digests", sample(1, ["sampled", "all"]))
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_every_kind_of_command_is_answered_in_time(role: str, digests: str) -> None:
     with Cluster(digests=digests) as cluster:

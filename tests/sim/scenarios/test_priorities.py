@@ -10,6 +10,7 @@ from pyraft_fast import Machine, write
 from pyraft_fast._consensus.disk_space import DiskSpace
 from pyraft_fast._raft import placement
 from tests.sim.cluster import Cluster, Node
+from tests.support.samples import sample
 
 SETTLE_SECONDS = 5  # longer than a handover takes, and than a report lasts
 
@@ -54,7 +55,7 @@ def assert_stays(cluster: Cluster, leader: Node) -> None:
     assert leader.raft.is_leader and leader.raft.term == term
 
 
-@pytest.mark.parametrize("asker", ["voter", "tie-breaker", "observer"])
+@pytest.mark.parametrize("asker", sample(1, ["voter", "tie-breaker", "observer"]))
 def test_a_preferred_leader_that_hangs_is_replaced_until_it_recovers(
     cluster: Cluster, asker: str
 ) -> None:
@@ -115,7 +116,7 @@ def test_a_preferred_follower_that_hangs_is_not_made_leader(cluster: Cluster) ->
     assert_stays(cluster, leader)
 
 
-@pytest.mark.parametrize("reason", ["memory", "disk", "pause"])
+@pytest.mark.parametrize("reason", sample(1, ["memory", "disk", "pause"]))
 def test_a_preferred_node_leads_only_once_it_takes_writes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, reason: str
 ) -> None:
@@ -173,7 +174,7 @@ def test_a_leader_that_fills_up_stays_until_an_operator_moves_it(cluster: Cluste
     assert cluster.client().call("counter.add") == 1
 
 
-@pytest.mark.parametrize("via", range(3))
+@pytest.mark.parametrize("via", sample(1, range(3)))
 def test_a_transfer_holds_until_a_priority_changes(cluster: Cluster, via: int) -> None:
     best = make_preferred_leader(cluster)
     last = configure(cluster, cluster.follower(), "raft-priority", 0)

@@ -7,6 +7,7 @@ import pytest
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
+from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken
 
 REMOVED = "this node was removed from the cluster"
@@ -32,7 +33,7 @@ def wait_voters(cluster: Cluster, nodes: list[Node]) -> None:
     cluster.run_until(lambda: all(node.voters == wanted for node in nodes), what=f"voters {wanted}")
 
 
-@pytest.mark.parametrize("asked", ["itself", "another"])
+@pytest.mark.parametrize("asked", sample(1, ["itself", "another"]))
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_a_removal_fails_no_command_elsewhere(cluster: Cluster, role: str, asked: str) -> None:
     node = getattr(cluster, role)()

@@ -13,6 +13,7 @@ from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._indexes import indexer
 from pyraft_fast.machines._state import views
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 
 
 class Bare(Machine, name="alarms"):
@@ -54,7 +55,7 @@ def test_timers_run_within_50_ms_on_a_quiet_cluster() -> None:
         assert all(0 <= seconds < 0.05 for seconds in lateness(cluster))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sample(1, range(3)))
 def test_each_timer_runs_once_while_leaders_die_and_hang(seed: int) -> None:
     rng = random.Random(seed)
     with Cluster(machines=[Alarms], seed=seed) as cluster:
@@ -108,7 +109,7 @@ def test_a_hold_outlasts_snapshots_restarts_and_failovers() -> None:
         assert len(client.call("alarms.lateness")[0]) == 1
 
 
-@pytest.mark.parametrize("words", [["hold"], ["cancel", "all", "alarms.timers"]])
+@pytest.mark.parametrize("words", sample(1, [["hold"], ["cancel", "all", "alarms.timers"]]))
 def test_no_timer_runs_after_it_was_held_or_cancelled(words: list[str]) -> None:
     with Cluster(machines=[Alarms]) as cluster:
         client = cluster.client(cluster.follower())

@@ -21,7 +21,7 @@ from tests.unit.commands.redis_replies import compared, of_redis, ours, plain
 from tests.unit.commands.redis_versions import node_like
 
 
-@pytest.mark.parametrize("seed", sample(3, range(8)))
+@pytest.mark.parametrize("seed", sample(2, range(8)))
 @pytest.mark.parametrize("family", FAMILIES, ids=lambda f: f.__name__)
 def test_replies_match_those_of_redis(reference: Any, family: Any, seed: int) -> None:
     dealer = Dealer(seed)
@@ -62,7 +62,7 @@ def test_registers_are_those_of_redis(reference: Any) -> None:
         node.run("del", "back")
 
 
-@pytest.mark.parametrize("size", sample(2, [1.0, 85.0, 0.01, 20.0]))
+@pytest.mark.parametrize("size", sample(1, [1.0, 85.0, 0.01, 20.0]))
 def test_many_places_are_found_as_in_redis(reference: Any, size: float) -> None:
     """The order matches too, even if none was requested."""
     rng, node = random.Random(8), node_like(reference)

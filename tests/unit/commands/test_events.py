@@ -10,6 +10,7 @@ from pyraft_fast._commands.spec import SPECS, WRITE
 from pyraft_fast._commands.words import text
 from pyraft_fast._rdb.payload import dump_value
 from pyraft_fast.errors import RaftException
+from tests.support.samples import IS_LONG
 from tests.unit.commands.random_commands import FAMILIES, Command, Dealer, popping
 from tests.unit.commands.random_data_commands import FAMILIES as MORE
 from tests.unit.commands.redis_replies import of_redis
@@ -32,7 +33,7 @@ def test_notifications_match_those_of_redis(reference: Any, family: Any) -> None
     history: list[Command] = []
     with reference.pubsub(ignore_subscribe_messages=True) as pubsub:
         listen(pubsub)
-        for turn in range(300):
+        for turn in range(300 if IS_LONG else 120):
             deal = family or dealer.rng.choice([*FAMILIES, *MORE, popping])
             if dealer.rng.random() < 0.06:
                 deal = FAMILIES[1]

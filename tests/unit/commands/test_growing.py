@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast._native._keyspace import Keyspace
+from tests.support.samples import sample
 
 KEYS_MIN = 3000  # a keyspace with this many keys counts as large here
 KINDS: dict[str, Callable[[int], Any]] = {
@@ -19,7 +20,7 @@ KINDS: dict[str, Callable[[int], Any]] = {
 }
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_table_that_grows_in_steps_holds_what_a_dict_holds(kind: str, seed: int) -> None:
     """Keys are added, removed and changed between steps, and while the old table is in use."""

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.samples import sample
 from tests.unit.commands.random_commands import Dealer, lists, popping, zsets
 from tests.unit.commands.redis_replies import numeric, of_redis, ours
 from tests.unit.commands.redis_versions import node_like
@@ -15,7 +16,7 @@ def deep(reply: Any) -> Any:
     return [deep(part) for part in reply] if isinstance(reply, list) else numeric(reply)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(2, range(4)))
 def test_replies_match_those_of_redis(reference: Any, seed: int) -> None:
     dealer, node = Dealer(seed), node_like(reference)
     reference.flushall()

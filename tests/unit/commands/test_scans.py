@@ -10,6 +10,7 @@ import pytest
 from pyraft_fast._commands.state import scans
 from pyraft_fast._commands.state.agreement import Agreement
 from pyraft_fast._commands.state.store import Store
+from tests.support.samples import sample
 from tests.support.twins import released_scans
 from tests.unit.commands.fake_node import FakeNode, shown
 
@@ -83,7 +84,7 @@ def step(walk: Walk, replica: Replica, count: int) -> bool:
 
 
 @pytest.mark.parametrize("mixed", [False, True])
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", sample(6, range(30)))
 def test_no_scan_misses_a_key_that_stays(
     seed: int, mixed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

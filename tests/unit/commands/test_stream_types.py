@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.random_commands import FAMILIES, KEYS, Dealer
 from tests.unit.commands.redis_replies import compared, of_redis, ours
@@ -11,7 +12,7 @@ from tests.unit.commands.redis_replies import compared, of_redis, ours
 
 def test_commands_for_other_types_refuse_a_stream(redis_client: Any) -> None:
     dealer = Dealer(0)
-    for _ in range(900):
+    for _ in range(900 if IS_LONG else 300):
         command = dealer.rng.choice(FAMILIES)(dealer)
         node = FakeNode()
         node.clock_ms = redis_client.time()[0] * 1000

@@ -11,6 +11,7 @@ from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._native._keyspace import digest
 from pyraft_fast._native._resp import ReplyParser, encode, encode_command
 from pyraft_fast.errors import ReplyError
+from tests.support.samples import sample
 from tests.unit.commands.fake_node import START_MS, FakeNode, reloaded, shown
 from tests.unit.commands.random_commands import Command, Dealer
 from tests.unit.commands.redis_versions import node_like
@@ -205,7 +206,7 @@ def test_entries_come_and_go_as_in_redis(reference: Any, seed: int) -> None:
     hold(node_like(reference), reference, Streams(seed), [entries], 1500)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sample(2, range(6)))
 def test_groups_share_entries_out_as_in_redis(reference: Any, seed: int) -> None:
     node = node_like(reference)
     node.clock_ms = reference.time()[0] * 1000

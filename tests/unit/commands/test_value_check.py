@@ -22,6 +22,7 @@ from pyraft_fast._commands.state.value_check import writing
 from pyraft_fast._commands.types import RedisList, RedisSet, SetReply, SortedSet, TreeNode
 from pyraft_fast._native import _entry, _keyspace
 from pyraft_fast.errors import CommandError
+from tests.support.samples import sample
 
 DAY = datetime.date(2026, 1, 2)
 
@@ -458,7 +459,7 @@ def grown(value: Any, more: Any, rng: Random) -> None:
         value.insert(rng.randrange(len(value) + 1), more)
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", sample(15, range(60)))
 def test_a_node_that_restarts_all_the_time_has_the_data_of_one_that_never_does(seed: int) -> None:
     steady, restarting = Node(), Node()
     chooser = Random(seed)

@@ -27,6 +27,7 @@ from pyraft_fast._tools import recover
 from pyraft_fast.errors import ConfigError, DamagedFile, StartError, StorageError
 from tests.sim.disk import FakeDisk
 from tests.sim.loop import PowerLoss
+from tests.support.samples import sample
 from tests.unit.consensus.survivor import (
     HISTORY,
     LAST,
@@ -197,7 +198,7 @@ def attempt(disk: FakeDisk) -> None:
 
 
 @pytest.mark.parametrize("with_snapshot", [False, True])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_recovery_survives_a_power_loss_at_every_step(seed: int, with_snapshot: bool) -> None:
     """The files are old, new, or marked as in progress. A second attempt finishes the job."""
     whole = prepared(seed, with_snapshot)

@@ -11,9 +11,10 @@ import pytest
 
 from pyraft_fast._server.shard import turn
 from pyraft_fast._server.snapshots import loader
+from tests.support.samples import IS_LONG
 from tests.unit.ipc.world import World
 
-SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100"))
+SEEDS = int(os.environ.get("PYRAFT_FAST_LINK_SEEDS", "100" if IS_LONG else "25"))
 FIRST = int(os.environ.get("PYRAFT_FAST_LINK_FIRST", "1"))
 PER_TEST = max(SEEDS // 20, 1)
 

@@ -27,7 +27,7 @@ from tests.fuzz.fuzz_entry import (
     random_value,
     sealed,
 )
-from tests.support.samples import examples
+from tests.support.samples import IS_LONG, examples
 from tests.support.twins import entry_twin
 
 CORPUS = sorted((Path(__file__).parent / "corpus" / "entry").glob("*.bin"))
@@ -129,7 +129,7 @@ def test_the_corpus_is_not_empty() -> None:
 
 def test_a_short_run_of_the_fuzzer_finds_nothing(edge: Edge) -> None:
     rng = Random(20240229)
-    for _ in range(4000):
+    for _ in range(4000 if IS_LONG else 1000):
         one_input(rng, edge)
 
 
@@ -283,7 +283,7 @@ def test_packb_stops_at_the_size_of_a_record() -> None:
 # Batches
 
 
-@settings(deadline=None)
+@settings(deadline=None, max_examples=100 if IS_LONG else 10)
 @given(st.lists(st.tuples(st.lists(VALUES, min_size=1, max_size=6), st.integers(0, 2**63 - 1))))
 def test_batches_agree_with_the_twin(commands: list[tuple[list[Any], int]]) -> None:
     fast, slow = Batch(), entry_twin.Batch()

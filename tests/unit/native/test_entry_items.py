@@ -219,7 +219,7 @@ def test_long_values_agree_with_the_twin(value: Any, due: Any, bytes_max: int, m
     agree(Keyed(data, {"k": 5, "text": 6}), bytes_max, most)
 
 
-@pytest.mark.parametrize("most", range(200, 260, 1 if IS_LONG else 7))
+@pytest.mark.parametrize("most", range(200, 260, 1 if IS_LONG else 19))
 def test_an_item_is_cut_where_it_is_one_byte_too_long(most: int) -> None:
     around = len(items_twin.encode("k", 1, "", None))
     for value in ("x" * most, ["x"] * most, {f"{i:03}": "x" * 10 for i in range(most // 16)}):

@@ -9,12 +9,13 @@ import pytest
 from pyraft_fast._native._glob import Glob
 from pyraft_fast.errors import CommandError
 from tests.fuzz.fuzz_glob import difference
+from tests.support.samples import sample
 
 WORD = "a" * 1000
 HOSTILE = [b"*" + b"a" * 400 + b"b", b"*" + b"?" * 400 + b"b", b"*" + b"[ab]" * 90 + b"c"]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_patterns_agree_with_the_twin(seed: int) -> None:
     rng = Random(seed)
     for number in range(5000):

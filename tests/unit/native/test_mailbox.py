@@ -14,6 +14,7 @@ import pytest
 from pyraft_fast._limits import BATCH_COMMANDS_MAX, MAILBOX_BYTES
 from pyraft_fast._native._mailbox import ADDED, ADDED_WAKE, NOT_ADDED, Mailbox
 from pyraft_fast.errors import InvariantError
+from tests.support.samples import IS_LONG
 from tests.support.sealed_memory import SEALS, memory_file
 
 SIZE = 64
@@ -186,7 +187,7 @@ def test_two_processes_lose_nothing_and_nobody_sleeps_beside_a_batch() -> None:
     giver = Mailbox.create(400)
     taker = Mailbox.attach(giver.fd)
     told, tell = os.pipe()
-    commands = 300_000
+    commands = 300_000 if IS_LONG else 60_000
     child = os.fork()
     if child == 0:
         try:

@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 from pyraft_fast._commands.types import SortedSet
 from pyraft_fast._native._ranks import Ranks
 from tests.fuzz.fuzz_ranks import SCORES, TAILS, difference, outcome
+from tests.support.samples import IS_LONG, sample
 from tests.support.twins import ranks_twin
 
 ENTRIES = st.tuples(st.sampled_from(TAILS), st.sampled_from(SCORES) | st.floats(allow_nan=False))
@@ -42,7 +43,7 @@ def test_entries_go_in_and_out_as_in_the_twin(
     assert len(ours) == 0
 
 
-@settings(deadline=None, max_examples=40)
+@settings(deadline=None, max_examples=40 if IS_LONG else 10)
 @given(st.integers(0, 2**32))
 def test_a_short_run_of_the_fuzzer_finds_nothing(seed: int) -> None:
     assert difference(Random(seed)) == ""
@@ -340,7 +341,9 @@ def test_a_change_without_memory_is_whole_or_none(name: str) -> None:
 
 
 @pytest.mark.parametrize("member", ["member:000003", "new"])
-@pytest.mark.parametrize("size", [5, 10, 85, 170, 341, 600])  # the dict must grow, or need not
+@pytest.mark.parametrize(
+    "size", sample(4, [5, 10, 85, 170, 341, 600])
+)  # the dict must grow, or need not
 @in_own_process
 def test_a_sorted_set_without_memory_keeps_both_halves_alike(member: str, size: int) -> None:
     for start in range(60):

@@ -29,6 +29,7 @@ from tests.support.ring_player import (
     stream,
     write_stream,
 )
+from tests.support.samples import sample
 
 MODULE = "tests.support.ring_player"
 
@@ -133,7 +134,7 @@ def test_a_notice_is_seen_whole_or_not_at_all() -> None:
         assert receive(child.pipe).value >= newest
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sample(4, range(12)))
 def test_a_killed_writer_leaves_a_prefix_of_its_stream(seed: int) -> None:
     """SIGKILL at a random moment: every record that can be taken is whole, in order, unchanged."""
     rng = Random(seed)

@@ -19,12 +19,13 @@ from pyraft_fast._native._wire import (
 from pyraft_fast._raft.messages import MessageKind
 from pyraft_fast.errors import ProtocolError
 from tests.fuzz.fuzz_wire import one_input
+from tests.support.samples import IS_LONG
 from tests.support.twins import wire_twin
 
 
 def test_the_codec_and_its_twin_agree() -> None:
     rng = Random(11)
-    for _ in range(4000):
+    for _ in range(4000 if IS_LONG else 1000):
         one_input(rng)
 
 

@@ -8,7 +8,7 @@ from tests.support.samples import sample
 from tests.unit.raft.chaos import Chaos
 
 
-@pytest.mark.parametrize("first", sample(2, range(1, 101, 10)))
+@pytest.mark.parametrize("first", sample(1, range(1, 101, 10)))
 def test_invariants_hold_whatever_happens(first: int) -> None:
     for seed in range(first, first + 10):
         try:

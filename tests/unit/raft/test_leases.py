@@ -460,9 +460,9 @@ def test_a_new_candidate_waits_out_the_promise_of_the_others() -> None:
     assert cluster.now - crashed_at <= 3 * CONFIG.election_ticks_max
 
 
-@pytest.mark.parametrize("first", sample(1, range(1, 21, 5)))
+@pytest.mark.parametrize("first", sample(1, range(1, 21, 2)))
 def test_no_lease_lies_whatever_happens(first: int) -> None:
-    for seed in range(first, first + 5):
+    for seed in range(first, first + 2):
         try:
             LeaseChaos(seed).run()
         except Exception as error:

@@ -11,6 +11,7 @@ import pytest
 
 from pyraft_fast._commands.types import RedisSet
 from pyraft_fast._server.clients.watches import ClientWatches
+from tests.support.samples import sample
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.comparable_clients import talkers
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service
@@ -60,7 +61,7 @@ def state(node: FakeNode) -> Any:
     return [*node.store.dump_items(), node.store.now_ms, service(node).shard.guard.track.all]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(2, range(4)))
 def test_answers_are_those_of_redis_and_all_nodes_have_the_same_data(
     tmp_path: Path, redis_client: Any, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -25,6 +25,7 @@ from pyraft_fast._server.clients.watches import ClientWatches
 from pyraft_fast._server.upgrades.apply_stall import check_known
 from pyraft_fast._server.upgrades.programs import CannotApply
 from pyraft_fast.errors import TryAgain
+from tests.support.samples import sample
 from tests.unit.commands.conftest import newer_client, redis_client
 from tests.unit.server.comparable_clients import Talker, talkers
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service
@@ -64,7 +65,7 @@ def scene(rng: random.Random, steps: int, clients: int) -> Iterator[tuple[int, s
             yield who, rng.choice(ENDS)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sample(2, range(6)))
 def test_verdicts_are_those_of_redis(tmp_path: Path, request: Any, seed: int) -> None:
     rng = random.Random(seed)
     redis_client = request.getfixturevalue("newer_client" if seed == 5 else "redis_client")

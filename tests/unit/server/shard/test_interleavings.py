@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.samples import IS_LONG
 from tests.unit.server.interleaving import Scene, judge, judge_time
 from tests.unit.server.log_model import UNKNOWN
 
-COUNT = int(os.environ.get("PYRAFT_FAST_INTERLEAVINGS", "60"))
+COUNT = int(os.environ.get("PYRAFT_FAST_INTERLEAVINGS", "60" if IS_LONG else "20"))
 ONE = os.environ.get("PYRAFT_FAST_INTERLEAVING")
 SEEDS = [int(ONE)] if ONE else range(COUNT)
 STEPS = 300

@@ -16,6 +16,7 @@ from pyraft_fast._commands.noop import idle
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.bounds import bounds
 from pyraft_fast.errors import RaftException
+from tests.support.samples import sample
 from tests.unit.server.fake import FakeLog, FakeNode, eventually, running, service, time_out_after
 
 NO_LEADER = RoleStatus("follower", 2, "", "", False)
@@ -320,7 +321,7 @@ def drawn(rng: random.Random) -> list[str]:
 
 @pytest.mark.parametrize("level", ["linearizable", "local"])
 @pytest.mark.parametrize("batch_max", [1, 3, 1000])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_pipelines_are_answered_as_one_by_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int, batch_max: int, level: str
 ) -> None:
