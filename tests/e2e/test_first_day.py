@@ -316,7 +316,6 @@ node.join()
 """
 
 
-@pytest.mark.smoke
 def test_a_process_that_the_program_forked_holds_nothing_of_the_node(
     node: Node, tmp_path: Path
 ) -> None:

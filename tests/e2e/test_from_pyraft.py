@@ -133,6 +133,7 @@ def test_callbacks_go_on_beside_an_on_start_that_never_returns(
     assert "nothing calls do_leader" in caplog.text
 
 
+@pytest.mark.long
 def test_values_from_before_the_start_found_a_new_cluster_only(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -179,6 +180,7 @@ def test_a_node_moves_into_pyrafts_folder_with_the_writes_since_the_snapshot(
     assert len([*(tmp_path / "pyraft-files").iterdir()]) == 2
 
 
+@pytest.mark.long
 def test_a_gap_in_pyrafts_log_is_named_and_the_advice_helps(tmp_path: Path) -> None:
     snapshot = pyrafts_folder(tmp_path, entry(32, "del", "jobs"))
     node = make(tmp_path)

@@ -112,7 +112,6 @@ def test_a_signal_that_another_thread_took_ends_the_node_too(node: Node) -> None
     assert node.process.wait(WAIT_SECONDS) == 0
 
 
-@pytest.mark.smoke
 def test_ctrl_c_reaches_both_processes_and_still_ends_in_order(node: Node) -> None:
     """A terminal sends SIGINT to the whole process group."""
     node.start()

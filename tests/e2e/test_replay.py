@@ -171,7 +171,6 @@ def test_a_program_that_does_not_get_there_says_why(shop: Shop, text: str, said:
     assert said in done.stderr
 
 
-@pytest.mark.smoke
 def test_wrong_flags_are_refused(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
     folder = str(shop.folder)
     for words, said in (

@@ -29,6 +29,7 @@ from pyraft_fast.errors import HandlerError, NoAnswer, StartError, TryAgain
 from tests.e2e.cluster import ROOT, WAIT_SECONDS, connect, eventually, free_port
 from tests.e2e.sharing import Item, Shop, SoldOut, Worker, shared_node
 from tests.support.certificates import Authority
+from tests.support.samples import sample
 
 pytestmark = pytest.mark.smoke
 
@@ -139,6 +140,7 @@ def fill(node: Node) -> str:
     return str(next(changes).position)
 
 
+@pytest.mark.long
 def test_a_relay_client_follows_changes_from_a_position_and_through_a_takeover(
     server: Server,
 ) -> None:
@@ -180,12 +182,13 @@ def use_in_a_child(node: Node) -> int:
         os._exit(1)
 
 
+@pytest.mark.long
 def test_the_children_of_owner_and_relay_client_work_through_the_node(server: Server) -> None:
     owner, relayed = server.worker(), server.worker()
     assert [worker.run(use_in_a_child) for worker in (owner, relayed, owner)] == [0, 0, 0]
 
 
-@pytest.mark.parametrize("end", [Worker.kill, Worker.end])
+@pytest.mark.parametrize("end", sample(1, [Worker.kill, Worker.end]))
 def test_writes_happen_once_when_the_owner_ends(
     server: Server, end: Callable[[Worker], None]
 ) -> None:
@@ -211,6 +214,7 @@ def test_writes_happen_once_when_the_owner_ends(
     assert (job.get(WAIT_SECONDS), is_offered.get()) == ("job", True)
 
 
+@pytest.mark.long
 def test_a_write_whose_answer_was_lost_is_not_repeated(server: Server) -> None:
     owner = server.worker()
     node = server.node()
@@ -299,6 +303,7 @@ def test_an_owner_with_another_protocol_is_refused(tmp_path: Path) -> None:
         assert "reload all workers" in str(connecting.exception())
 
 
+@pytest.mark.long
 def test_an_unrelated_program_is_refused(server: Server) -> None:
     server.node()
     command = [sys.executable, "-c", UNRELATED, server.folder, str(server.port)]
@@ -324,6 +329,7 @@ def test_a_second_container_is_refused_and_stops_nothing(server: Server) -> None
             assert client.execute_command("shop.up") == 1
 
 
+@pytest.mark.long
 def test_replay_does_not_join_the_running_node(server: Server, tmp_path: Path) -> None:
     node = server.node()
     node.sync[Shop].up()
@@ -355,6 +361,7 @@ def test_the_shutdown_command_stops_the_node_in_all_workers(server: Server) -> N
         node.sync[Shop].up()
 
 
+@pytest.mark.long
 def test_a_relay_client_that_stops_fails_its_waits_and_can_start_again(server: Server) -> None:
     server.worker()
     with shared_node(server.folder, server.port) as node:

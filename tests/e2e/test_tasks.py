@@ -85,6 +85,7 @@ def test_coroutines_run_in_the_loop_of_the_program(tmp_path: Path) -> None:
     asyncio.run(program())
 
 
+@pytest.mark.long
 def test_a_task_that_does_not_end_holds_nobody_up_for_ever(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -8,10 +8,9 @@ import pytest
 
 from tests.sim import Options, Violation, simulate
 from tests.sim.edits import Edit, made
-from tests.support.samples import IS_LONG
 
 QUICK = Options(seconds=0.5, kinds=(), diverges=True)
-SEEDS = range(1, 301 if IS_LONG else 11)
+SEEDS = range(1, 301)
 _REPAIR, _RELOAD = "_server.repair.repair:Repair.", "_server.repair.reload:Reload."
 BUGS = {
     "a difference is overlooked": (
@@ -27,13 +26,14 @@ BUGS = {
 }  # fmt: skip
 
 
+@pytest.mark.long
 def test_another_result_is_repaired_in_every_seed() -> None:
     faults = sum((Counter(simulate(seed, QUICK).faults) for seed in SEEDS), Counter())
-    for who in ("one node", "two nodes", "all nodes") if IS_LONG else ("",):
+    for who in ("one node", "two nodes", "all nodes"):
         for when in ("live", "in a replay"):
             assert any(name.endswith(f"{who} {when}") for name in faults)
     assert any(name.endswith("during a repair") for name in faults)
-    assert faults["declared data lost"] or not IS_LONG
+    assert faults["declared data lost"]
 
 
 @pytest.mark.long

@@ -17,7 +17,6 @@ from tests.sim import machine as simulated
 from tests.sim import seats
 from tests.sim.scene import Scene, call
 from tests.sim.seats import RELEASES
-from tests.support.samples import sample
 from tests.unit.machines.seats import EURO
 
 SEATS = 60
@@ -43,7 +42,8 @@ def entry(node: simulated.Machine) -> Any:
     return node.host.machines.versions.lineages["seats"].entry
 
 
-@pytest.mark.parametrize("seed", sample(1, range(40)))
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(40))
 def test_every_acknowledged_write_survives(seed: int) -> None:
     rng = Random(seed)
     with Scene(3, digests="sampled", log_max=rng.choice((20, 1000)), tail_entries=0) as scene:

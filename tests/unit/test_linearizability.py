@@ -241,6 +241,7 @@ def test_the_search_agrees_with_trying_everything() -> None:
     assert 300 < accepted < 2700
 
 
+@pytest.mark.long
 def test_many_unknown_increments_are_judged_quickly() -> None:
     history = [unknown("incr", None, n) for n in range(200)]
     history += [ok("incr", None, 300 + n, 300.5 + n, 101 + n) for n in range(100)]

@@ -214,6 +214,7 @@ def test_a_move_into_a_full_cache_fails_instead_of_emptying_it(two):
     assert two.ask(1 - source, "DEL", f"{{{cached}}}large") == 1
 
 
+@pytest.mark.long
 def test_all_groups_are_backed_up_restored_and_imported(two, tmp_path):
     file, keys = tmp_path / "backup", [f"saved{number}" for number in range(20)]
     with two.client() as client:

@@ -101,6 +101,7 @@ def test_a_verdict_outlasts_the_restart_of_each_node(cluster):
     assert not lost(cluster)
 
 
+@pytest.mark.long
 def test_a_call_whose_caller_died_with_it_is_still_distrusted_much_later(cluster):
     leader = cluster.leader()
     cluster.client(leader).send("photos.shrink", "crash")
@@ -167,6 +168,7 @@ def test_a_timer_that_crashes_is_kept_as_failed(size):
         assert not lost(cluster)
 
 
+@pytest.mark.long
 def test_clients_get_their_turn_between_slow_timers_which_keep_their_order(cluster):
     client = cluster.client()
     client.call("photos.plan", "slow", 70)

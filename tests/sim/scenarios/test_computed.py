@@ -268,6 +268,7 @@ def test_an_error_that_resists_copying_reaches_its_caller(odd: Cluster) -> None:
         assert odd.client(node).send("odd.describe").error == "ERR described"
 
 
+@pytest.mark.long
 def test_an_error_may_be_longer_than_an_entry(odd: Cluster) -> None:
     stage = odd.leader().service.shard.stage
     result = stage._executor.run(["odd.shout", RECORD_BYTES_MAX // 2], stage.failure)
@@ -508,6 +509,7 @@ def test_a_new_field_of_a_tuple_survives_too() -> None:
         assert firsts == [[1, 2], [1], [1, 2]]
 
 
+@pytest.mark.long
 def test_a_program_goes_back_and_forth_over_an_added_field(cluster: Cluster) -> None:
     def deploy(kind: type[Shop]) -> None:
         for node in cluster.nodes:
@@ -536,6 +538,7 @@ def test_a_leader_without_the_machine_returns_the_batches(cluster: Cluster) -> N
     assert len(RUNS) == 200
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "scenario"),
     [
@@ -555,6 +558,7 @@ def test_a_scenario_catches_its_bug(
         scenario(cluster)
 
 
+@pytest.mark.long
 def test_a_scenario_catches_a_write_that_hangs_every_leader() -> None:
     with pytest.raises((AssertionError, RaftException)), named("hung-write-runs-again").apply():
         test_a_write_that_hangs_is_not_started_on_node_after_node()

@@ -49,6 +49,7 @@ def test_leadership_returns_to_the_highest_priority_without_an_error(cluster: Cl
     assert best.raft.term == term
 
 
+@pytest.mark.long
 def test_a_preferred_node_that_keeps_failing_waits_longer_each_time(cluster: Cluster) -> None:
     best, waits = prefer(cluster, cluster.follower(), 2), []
     prefer(cluster, next(node for node in cluster.followers() if node is not best), 0)
@@ -138,6 +139,7 @@ def test_reads_see_a_write_that_only_a_follower_has_committed(level: str) -> Non
     read_behind_a_followers_write(level)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", ["lease-behind-delegate", "read-behind-follower"])
 def test_a_scenario_catches_a_read_behind_a_follower(bug: str) -> None:
     with named(bug).apply(), pytest.raises(Broken):
@@ -159,6 +161,7 @@ def test_followers_have_leases_at_30_ms() -> None:
         assert "ms away" not in cluster.leader().log
 
 
+@pytest.mark.long
 def test_a_follower_too_far_for_leases_is_named_with_a_timeout_that_works() -> None:
     with Cluster(reads="lease") as cluster:
         spread(cluster, 0.15)

@@ -89,6 +89,7 @@ def test_a_paused_follower_causes_no_election_when_it_wakes(cluster: Cluster) ->
     assert {node.host.term for node in cluster.nodes} == {term}
 
 
+@pytest.mark.long
 def test_old_entries_leave_memory_and_still_reach_a_laggard(cluster: Cluster) -> None:
     late, log = cluster.follower(), cluster.leader().raft.log
     cluster.kill(late)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from random import Random
 from statistics import median
 
+import pytest
+
 from pyraft_fast._limits import APPEND_BYTES_MAX, INFLIGHT_BYTES_MAX, KIB, MIB
 from tests.sim.cluster import Cluster
 from tests.sim.scenarios.load import Load
@@ -23,6 +25,7 @@ def failover_seconds(seed: int) -> float:
         return reply.seconds
 
 
+@pytest.mark.long
 def test_writes_resume_within_a_second_of_a_kill_and_typically_after_400_ms() -> None:
     """The README promises both. Election timeouts are random, so this takes several seeds."""
     seconds = [failover_seconds(seed) for seed in range(1, 16)]
@@ -104,6 +107,7 @@ def test_a_paused_follower_slows_nobody_and_costs_a_bounded_window(cluster: Clus
     assert cluster.leader() is leader
 
 
+@pytest.mark.long
 def test_a_follower_that_fell_behind_the_log_gets_a_snapshot() -> None:
     with Cluster(log_max=300) as cluster:
         absent, client = cluster.follower(), cluster.client()

@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
+from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken, require
 
 SHORT, LONG = (300, 600), (3000, 6000)
@@ -48,10 +49,13 @@ def followers_restart_with_a_shorter_timeout() -> None:
 
 @pytest.mark.parametrize(
     ("story", "bug"),
-    [
-        (leader_has_the_longer_timeout, "lease-by-own-timeout"),
-        (followers_restart_with_a_shorter_timeout, "former-timeout-forgotten"),
-    ],
+    sample(
+        1,
+        [
+            (leader_has_the_longer_timeout, "lease-by-own-timeout"),
+            (followers_restart_with_a_shorter_timeout, "former-timeout-forgotten"),
+        ],
+    ),
 )
 def test_a_lease_rests_only_on_what_was_promised(story, bug: str) -> None:
     story()
@@ -59,6 +63,7 @@ def test_a_lease_rests_only_on_what_was_promised(story, bug: str) -> None:
         story()
 
 
+@pytest.mark.long
 def test_a_former_timeout_delays_only_the_first_start() -> None:
     with Cluster(election_ms=LONG) as cluster:
         node = cluster.follower()

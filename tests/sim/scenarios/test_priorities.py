@@ -195,6 +195,7 @@ def test_priorities_apply_again_some_time_after_a_transfer(
     cluster.run_until(lambda: best.raft.is_leader, SETTLE_SECONDS)
 
 
+@pytest.mark.long
 def test_a_changed_priority_survives_a_restart_of_consensus(cluster: Cluster) -> None:
     best = make_preferred_leader(cluster)
     best.kill_child()

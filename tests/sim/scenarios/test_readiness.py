@@ -17,6 +17,7 @@ HEARTBEAT_SECONDS = 0.05
 HANDOVER_SECONDS = 0.1
 
 
+@pytest.mark.long
 def test_a_rolling_restart_costs_the_other_nodes_no_error_and_no_election(cluster: Cluster) -> None:
     for node in cluster.nodes:
         with Load(cluster, cluster.others(node)) as load:

@@ -63,6 +63,7 @@ def test_a_removed_member_stays_out_until_its_folder_is_emptied(cluster: Cluster
     assert cluster.client(node).call("get", "key") == "without it"
 
 
+@pytest.mark.long
 def test_a_node_that_was_down_learns_of_its_removal(cluster: Cluster) -> None:
     node = cluster.follower()
     rest = cluster.others(node)
@@ -82,6 +83,7 @@ def test_a_node_that_was_down_learns_of_its_removal(cluster: Cluster) -> None:
     assert cluster.client(node).call("get", "incr") == cluster.client().call("get", "incr")
 
 
+@pytest.mark.long
 def test_a_node_that_was_replaced_at_another_address_stays_out(cluster: Cluster) -> None:
     old = cluster.follower()
     rest = cluster.others(old)

@@ -174,6 +174,7 @@ def test_the_product_is_safe_when(story: Callable[[], None]) -> None:
     story()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", STORIES)
 def test_a_scenario_catches_its_bug(bug: str) -> None:
     story, rule = STORIES[bug]

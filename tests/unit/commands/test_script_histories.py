@@ -78,6 +78,7 @@ def digest(history: int) -> str:
     return hashlib.sha256(repr(found).encode()).hexdigest()[:16]
 
 
+@pytest.mark.long
 def test_these_scripts_differ_in_a_shared_interpreter() -> None:
     assert results(4, PLAIN, 1) != results(4, PLAIN, 2)
 

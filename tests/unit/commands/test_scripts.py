@@ -356,6 +356,7 @@ def test_a_text_is_compiled_alike_whatever_ran_before(node: FakeNode, monkeypatc
         node.run("eval", f"return #'{'x' * 8 * MIB}'", "0")
 
 
+@pytest.mark.long
 def test_numbers_do_not_follow_the_locale_of_the_process(tmp_path: Path) -> None:
     """In a German locale, `0.5 .. ''` would be `0,5`, and JSON fractions would fail to parse."""
     script = "return {0.5 .. '', string.format('%.1f', 1.5), cjson.decode('[2.5]')[1] .. ''}"

@@ -335,6 +335,7 @@ def test_a_string_that_is_too_long_for_a_reply_is_an_error(of: Any) -> None:
     assert of(bytes(REPLY_BYTES_MAX)) == TOO_LONG
 
 
+@pytest.mark.long
 def test_a_reply_is_given_up_when_it_gets_too_long() -> None:
     part = "x" * (REPLY_BYTES_MAX // 3)
     for value in ([part] * 4, {"a": [part] * 3, "b": part}, deque([part, 1, [part, part]])):

@@ -226,6 +226,7 @@ async def test_a_resumed_session_gets_its_whole_timeout(world: World) -> None:
     assert world.has()
 
 
+@pytest.mark.long
 @virtual
 async def test_many_sessions_expire_together(world: World) -> None:
     for id in range(1, 1201):
