@@ -97,18 +97,14 @@ def test_crashes_strike_in_each_phase_of_a_write_and_a_sync() -> None:
     assert not faults_missed("crash point", CRASHES, seeds=50)
 
 
-def test_a_run_never_reaches_the_real_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Storage functions default to it, so a caller could forget to pass its own."""
+def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Storage functions default to the real disk, so a caller could forget to pass its own."""
     used: list[str] = []
     for name in ("create", "open", "stat", "rename", "unlink", "listdir", "free_bytes"):
         monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
-    simulate(24, Options())
-    assert not used
-
-
-def test_a_run_leaves_no_descriptors_open() -> None:
     before = len(os.listdir("/proc/self/fd"))
     simulate(24, Options())
+    assert not used
     assert len(os.listdir("/proc/self/fd")) <= before
 
 

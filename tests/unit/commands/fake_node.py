@@ -15,9 +15,8 @@ from pyraft_fast._config.settings import Settings
 from pyraft_fast._server.clients import connection_commands  # noqa: F401  # known on each real node
 from pyraft_fast.errors import RaftException
 from pyraft_fast.protocol.replies import NIL_ARRAY
-from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.worker import MergedWorker, Worker
+from pyraft_fast.worker.worker import Worker
+from tests.support.workers import new_worker
 
 START_MS = 1_700_000_000_000
 
@@ -32,7 +31,7 @@ class FakeNode:
         self.store = Store()
         self.store.data.pack(1)  # nearly all collections are stored packed
         self.data, self.ttl = self.store.data, self.store.ttl
-        self.worker = worker or MergedWorker(None, BaseWorker(), RedisWorker())
+        self.worker = worker or new_worker()
         self.random = SeededRandom(0)
         self.clock_ms, self.step_ms, self.index = START_MS, step_ms, 0
         self.settings = Settings(self.nid, self.addr)

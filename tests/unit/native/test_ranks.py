@@ -341,9 +341,7 @@ def test_a_change_without_memory_is_whole_or_none(name: str) -> None:
 
 
 @pytest.mark.parametrize("member", ["member:000003", "new"])
-@pytest.mark.parametrize(
-    "size", sample(4, [5, 10, 85, 170, 341, 600])
-)  # the dict must grow, or need not
+@pytest.mark.parametrize("size", sample(4, [5, 10, 85, 170, 341, 600]))  # the dict may grow
 @in_own_process
 def test_a_sorted_set_without_memory_keeps_both_halves_alike(member: str, size: int) -> None:
     for start in range(60):

@@ -34,9 +34,7 @@ from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.writes import propose
 from pyraft_fast.errors import InvariantError
-from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.worker import MergedWorker
+from tests.support.workers import new_worker
 
 INCARNATION = 77
 
@@ -322,7 +320,7 @@ class FakeNode:
         self.log = log or FakeLog()
         self.store = Store()
         self.data_lock = threading.RLock()
-        self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
+        self.worker = new_worker()
         self.worker_map = {0: self.worker}
         self.lines: list[str] = []
         self.failures: list[tuple[str, int]] = []

@@ -15,6 +15,7 @@ from pyraft_fast.errors import RaftException
 from tests.sim.edits import Edit, find, made
 from tests.support.sources import PACKAGE, PYTHON
 
+HINT = re.compile("fdatasync|fsync_dir|_sync_")  # far quicker to search for
 SYNC = re.compile(
     r"(?<![\w.])[\w.]*(disk|DISK)\.(fdatasync|fsync_dir)\(|self\._sync_(file|folder)\("
 )
@@ -30,7 +31,7 @@ def functions_that_sync() -> list[str]:
     for path in PYTHON:
         text = path.read_text()
         module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
-        for top in ast.parse(text).body if SYNC.search(text) else ():
+        for top in ast.parse(text).body if HINT.search(text) else ():
             is_class = isinstance(top, ast.ClassDef)
             for node in top.body if is_class else [top]:
                 if SYNC.search(ast.unparse(node)):

@@ -49,7 +49,7 @@ def may_end(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
     def slow(applier: Applier, path: str) -> Iterator[None]:
         slices = load(applier, path)
         next(slices)
-        while not event.is_set():
+        while not event.wait(0.001):
             yield
         yield from slices
 
