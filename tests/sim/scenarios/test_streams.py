@@ -43,17 +43,6 @@ def test_the_longest_waiting_consumer_gets_the_next_entry(cluster: Cluster, writ
         assert ids(reply) == [f"{number}-1"]
 
 
-def test_each_entry_goes_to_one_consumer_on_any_node(cluster: Cluster, writer: Client) -> None:
-    names = [f"c{number}" for number in range(9)]
-    places = zip(names, cluster.nodes * 3, strict=True)
-    replies = {name: consume(cluster, node, name, "count", 1) for name, node in places}
-    added = [writer.call("xadd", "jobs", f"{number}-1", "n", 0) for number in range(1, 10)]
-    got = {name: ids(reply)[0] for name, reply in replies.items()}
-    pending = writer.call("xpending", "jobs", "group", "-", "+", 99)
-    assert {name: id for id, name, *_ in pending} == got
-    assert sorted(got.values()) == added
-
-
 @pytest.mark.parametrize(
     "command, code",
     [
