@@ -7,15 +7,11 @@ import signal
 import threading
 from pathlib import Path
 
-import pytest
-
 from pyraft_fast._limits import SNAPSHOT_CHUNK_BYTES
 from pyraft_fast._tools.data.download import fetch, write_file
 from pyraft_fast._tools.data.progress import ProgressLine
 from pyraft_fast.client import Client
 from tests.e2e.cluster import cluster
-
-pytestmark = pytest.mark.smoke
 
 
 def test_a_download_outlasts_a_node_that_stalls_after_each_piece(tmp_path: Path) -> None:

@@ -10,10 +10,8 @@ import pytest
 from tests.e2e.cluster import Cluster
 from tests.support.samples import IS_LONG, sample
 
-pytestmark = pytest.mark.smoke
-
 RUNS = {
-    "default": ["-n", "2000" if IS_LONG else "100"],
+    "default": ["-n", "2000" if IS_LONG else "500"],
     "pipeline": ["-n", "4000", "-P", "16"],
     "clients": ["-n", "2000", "-c", "200"],
     "random keys": ["-n", "2000", "-r", "100000"],

@@ -11,7 +11,7 @@ from tests.sim import Options, clients
 from tests.sim.run import Simulation
 from tests.support.samples import IS_LONG
 
-SEEDS = 60 if IS_LONG else 2
+SEEDS = 60 if IS_LONG else 4
 
 
 def test_set_nx_is_linearizable_when_it_skips_the_log(monkeypatch: pytest.MonkeyPatch) -> None:

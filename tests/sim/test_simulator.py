@@ -27,6 +27,7 @@ from tests.support.samples import IS_LONG
 from tests.unit.raft.invariants import Broken
 
 SEEDS = 200 if IS_LONG else 2
+FAULT_SECONDS = 0.0 if IS_LONG else 1.0  # 0: the seed decides
 CRASHES = {
     *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),
     *(f"power loss {phase} rename" for phase in PHASES),
@@ -35,7 +36,7 @@ FINGERPRINT = """
 import hashlib
 from tests.sim import Options, simulate
 for seed in SEEDS:
-    report = simulate(seed, Options(trace=True))
+    report = simulate(seed, Options(trace=True, seconds=SECONDS))
     lines = hashlib.sha256("\\n".join(report.trace).encode()).hexdigest()
     print(seed, report.hash, report.steps, lines)
 """
@@ -103,7 +104,7 @@ def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.M
     for name in ("create", "open", "stat", "rename", "unlink", "listdir", "free_bytes"):
         monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
     before = len(os.listdir("/proc/self/fd"))
-    simulate(24, Options())
+    simulate(24, Options(seconds=FAULT_SECONDS))
     assert not used
     assert len(os.listdir("/proc/self/fd")) <= before
 
@@ -111,6 +112,7 @@ def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.M
 def test_a_seed_decides_everything() -> None:
     """Two processes with different hash seeds produce the same run, to the last line."""
     code = FINGERPRINT.replace("SEEDS", str((3, 24) if IS_LONG else (24,)))
+    code = code.replace("SECONDS", str(FAULT_SECONDS))
     one, other = (command("-c", code, hash_seed=seed) for seed in ("1", "2"))
     assert one.returncode == 0, one.stderr
     assert one.stdout == other.stdout

@@ -8,6 +8,7 @@ from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.future import Future
 from tests.sim.machine import Machine
 from tests.sim.scene import Scene
+from tests.support.samples import sample
 
 
 def write(scene: Scene, count: int) -> None:
@@ -36,7 +37,7 @@ def stop_all(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> list[Machine]:
     return machines
 
 
-@pytest.mark.parametrize("ending", [".log", ".dat", ".tmp", ""])
+@pytest.mark.parametrize("ending", sample(2, [".log", ".dat", ".tmp", ""]))
 def test_no_write_is_lost_if_all_running_nodes_lose_files_at_once(ending: str) -> None:
     with Scene(3, segment_bytes=8192, log_max=30) as scene:
         write(scene, 50)

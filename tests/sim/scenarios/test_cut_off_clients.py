@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 
 SENT_AWAY_SECONDS = (11.8, 14.0)  # docs/guarantees.md: about 13 s
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("role", sample(1, ["leader", "follower"]))
 def test_waiting_clients_leave_a_node_that_is_cut_off(cluster: Cluster, role: str) -> None:
     node = cluster.leader() if role == "leader" else cluster.follower()
     worker, reader, subscriber, idle = (cluster.client(node) for _ in range(4))

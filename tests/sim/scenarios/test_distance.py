@@ -37,6 +37,7 @@ def seconds(cluster: Cluster, node: Node, *words: object) -> float:
     return median(found)
 
 
+@pytest.mark.long
 def test_leadership_returns_to_the_highest_priority_without_an_error(cluster: Cluster) -> None:
     best = cluster.follower()
     with Load(cluster, cluster.others(best)) as load:

@@ -53,6 +53,7 @@ def test_a_dead_node_catches_up_from_the_tail_or_else_from_a_snapshot(
     assert_catches_up(cluster, cluster.start(late), snapshots)
 
 
+@pytest.mark.long
 def test_the_leader_keeps_more_than_the_tail_for_a_paused_node(cluster: Cluster) -> None:
     """Its link is up, so it will resume where it stopped. A dead node might never come back."""
     late = cluster.follower()

@@ -87,6 +87,7 @@ def test_a_value_larger_than_the_ring_reaches_every_node(cluster: Cluster) -> No
     assert {node.host.term for node in cluster.nodes} == {term}
 
 
+@pytest.mark.long
 def test_a_paused_follower_slows_nobody_and_costs_a_bounded_window(cluster: Cluster) -> None:
     leader, follower = cluster.leader(), cluster.follower()
     client, count = cluster.client(leader), 2 * INFLIGHT_BYTES_MAX // MIB

@@ -11,6 +11,7 @@ from pyraft_fast import Machine, write
 from pyraft_fast._commands.blocking import Wait, may_take, may_wait
 from pyraft_fast.node import RaftNode
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 
 
 @may_wait
@@ -157,7 +158,7 @@ class Jobs(Machine):
         return self.waiting.pop(0)
 
 
-@pytest.mark.parametrize("ending", ["timeout", "unblock"])
+@pytest.mark.parametrize("ending", sample(1, ["timeout", "unblock"]))
 def test_a_job_that_arrives_in_the_last_moment_is_answered_or_stays(ending: str) -> None:
     with Cluster(machines=[Jobs]) as cluster:
         worker, operator = cluster.client(cluster.follower()), cluster.client(cluster.follower())

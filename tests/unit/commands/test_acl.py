@@ -120,7 +120,7 @@ def is_plain(node: FakeNode, words: list[str]) -> bool:
     return plan is not None and plan.allows(words)
 
 
-@pytest.mark.parametrize("seed", sample(4, range(40)))
+@pytest.mark.parametrize("seed", sample(2, range(40)))
 def test_rules_mean_what_they_mean_to_redis(seed: int, their: Any) -> None:
     rng, node = random.Random(seed), new_node()
     answer(their, "acl", "deluser", "u")

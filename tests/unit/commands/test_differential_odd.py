@@ -19,6 +19,7 @@ import pytest
 
 from pyraft_fast._commands.words import raw, text
 from pyraft_fast._native._resp import encode_command, encode_into
+from tests.support.samples import sample
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.random_commands import FAMILIES, KEYS, MEMBERS, Command, Dealer
 from tests.unit.commands.redis_replies import UNORDERED
@@ -218,7 +219,7 @@ def server(request: pytest.FixtureRequest, reference: Any) -> Iterator[tuple[Ser
     one.close()
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sample(2, range(5)))
 def test_odd_commands_get_the_replies_of_redis(
     server: tuple[Server, int], reference: Any, seed: int
 ) -> None:

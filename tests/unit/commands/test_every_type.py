@@ -15,10 +15,11 @@ from pyraft_fast._commands.state.footprint import Footprint
 from pyraft_fast._commands.syntax import KEY_WORDS, pieces
 from pyraft_fast._commands.types import LongList
 from pyraft_fast.errors import RaftException
+from tests.support.samples import IS_LONG
 from tests.unit.commands.fake_node import FakeNode
 from tests.unit.commands.subscribers import Ear, Telling
 
-TRIES = 12  # for each command and type
+TRIES = 12 if IS_LONG else 6  # for each command and type
 TYPES = {
     "missing": [],
     "string": ["set k 12"],

@@ -270,7 +270,7 @@ def run_noted(node: FakeNode, command: Command) -> tuple[Any, int, Any]:
     return reply, store.tracker.end(command[0], store.data, store.deadlines), touched
 
 
-@pytest.mark.parametrize("seed", sample(2, range(10)))
+@pytest.mark.parametrize("seed", sample(1, range(10)))
 @pytest.mark.parametrize(
     "family", [*FAMILIES, *MORE, None], ids=lambda f: getattr(f, "__name__", "all")
 )

@@ -106,7 +106,7 @@ def observed(node: FakeNode, command: Command, is_digested: bool) -> list[Any]:
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize("seed", sample(2, range(12)))
+@pytest.mark.parametrize("seed", sample(1, range(12)))
 @pytest.mark.parametrize("family", [hashes, sets, zsets, lists], ids=lambda f: f.__name__)
 def test_views_do_what_unpacked_collections_do(family: Any, seed: int) -> None:
     dealer, rng = WideDealer(seed), Random(seed)

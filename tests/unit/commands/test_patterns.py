@@ -9,6 +9,7 @@ from lupa.lua51 import LuaRuntime
 
 from pyraft_fast._commands.lua import engine
 from pyraft_fast.errors import ReplyError
+from tests.support.samples import sample
 from tests.unit.commands.engines import renew_engines
 from tests.unit.commands.fake_node import FakeNode
 
@@ -58,7 +59,7 @@ def dealt(rng: random.Random) -> list[str]:
     return [text, pattern, str(rng.choice((1, 1, 2, 3, 5, 20, 0, -1, -3, -20)))]
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sample(2, range(5)))
 def test_patterns_find_what_they_find_in_lua(node: FakeNode, seed: int) -> None:
     rng = random.Random(seed)
     words = [word for _ in range(2000) for word in dealt(rng)]

@@ -30,9 +30,10 @@ from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._native._entry import KIND_COMMANDS, seal
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._native._wire import HardState
+from tests.support.samples import IS_LONG
 from tests.unit.consensus.lone_driver import job_of
 
-SEEDS = int(os.environ.get("PYRAFT_FAST_LOG_SEEDS", "16"))
+SEEDS = int(os.environ.get("PYRAFT_FAST_LOG_SEEDS", "16" if IS_LONG else "8"))
 JOBS = 60
 SEGMENT_BYTES = 1 << 14
 SIZES = (1, 1, 300, 5000, 40_000)  # of entries; the last is longer than a segment

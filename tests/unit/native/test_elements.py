@@ -81,7 +81,7 @@ def churn(rng: Random, data: Data) -> None:
         data[key] = 1  # the same object at the end
 
 
-@pytest.mark.parametrize("seed", sample(20, range(60)))
+@pytest.mark.parametrize("seed", sample(8, range(60)))
 def test_all_keys_come_in_the_order_of_their_hashes_whatever_has_become_of_the_dict(
     seed: int,
 ) -> None:

@@ -15,6 +15,7 @@ from pyraft_fast.errors import ProtocolError, ReplyError
 from pyraft_fast.protocol.replies import Map, Push, Status, Verbatim
 from tests.fuzz import fuzz_resp
 from tests.support.resp_cases import BROKEN, COMMANDS
+from tests.support.samples import sample
 from tests.support.twins import resp_twin
 
 CORPUS = sorted((Path(__file__).parent / "corpus" / "resp").glob("*.bin"))
@@ -318,7 +319,7 @@ def test_the_twin_agrees_on_the_corpus(path: Path) -> None:
         fuzz_resp.judge(ReplyParser, resp_twin.ReplyParser, data, rng, options)
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_the_twin_agrees_on_random_input(seed: int) -> None:
     for number in range(1000):
         fuzz_resp.one_input(Random(f"{seed}/{number}"))

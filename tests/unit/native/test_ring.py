@@ -19,7 +19,7 @@ from pyraft_fast._native._ring import Ring
 from pyraft_fast.errors import InvariantError
 from tests.fuzz.fuzz_ring import PAIRS, compare, content, fuzz_round
 from tests.support.platform import LINUX_ONLY
-from tests.support.samples import examples
+from tests.support.samples import examples, sample
 from tests.support.sealed_memory import SEALS, memory_file
 from tests.support.twins.ring_twin import CONTROL_BYTES, HEAD, TAIL, TURN, VERSION
 
@@ -440,7 +440,7 @@ def test_both_implementations_answer_alike_on_either_side(calls: list[tuple[str,
     assert compare(calls, SIZE) == ""
 
 
-@pytest.mark.parametrize("seed", range(0, 200, 10))
+@pytest.mark.parametrize("seed", sample(6, range(0, 200, 10)))
 def test_the_ring_withstands_random_use_and_corrupt_memory(seed: int) -> None:
     for number in range(seed, seed + 10):
         assert fuzz_round(number) == ""

@@ -241,7 +241,7 @@ def crash_everywhere(seed: int, stride: int = 1) -> int:
     return crashes
 
 
-@pytest.mark.parametrize("seed", sample(2, range(12)))
+@pytest.mark.parametrize("seed", sample(1, range(12)))
 def test_the_log_survives_a_power_loss_at_every_step(seed):
     assert crash_everywhere(seed) > 20
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from pyraft_fast import Index, Machine, Table, write
 from pyraft_fast.machines._execution.patches import apply_patch, make_patch
+from tests.support.samples import sample
 from tests.unit.machines.bench import Bench
 
 
@@ -54,7 +55,7 @@ def run(bench: Bench, calls: list[list[Any]]) -> list[Any]:
     return [executor.apply(words, one[0], "failed", False)[0] for words, one in pairs]
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sample(4, range(10)))
 def test_a_write_sees_changes_in_flight_as_if_they_were_stored(seed: int) -> None:
     rng, together, alone = random.Random(seed), Bench(Box), Bench(Box)
     ways = ["set", "add", "move", "pop", "expire", "fail"] * 3 + ["refill"]

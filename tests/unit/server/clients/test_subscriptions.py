@@ -13,6 +13,7 @@ import pytest
 from pyraft_fast._ipc.pipe import RoleStatus
 from pyraft_fast._server.clients import subscriptions
 from pyraft_fast._storage.snapshot import Meta, write_snapshot
+from tests.support.samples import sample
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.fake import Client, FakeLog, FakeNode, eventually, running, service
 
@@ -58,7 +59,7 @@ def told(ears: list[Ear], who: int, line: str) -> list[list[bytes]]:
     return [sorted(lines) if is_listed or len(lines) > 8 else lines for lines in heard]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(1, range(4)))
 def test_subscribers_get_the_same_replies_as_from_redis(
     tmp_path: Path, redis_client: Any, seed: int
 ) -> None:

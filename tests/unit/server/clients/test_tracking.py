@@ -18,6 +18,7 @@ from pyraft_fast._storage.snapshot import Meta, write_snapshot
 from pyraft_fast.worker.base_worker import BaseWorker
 from pyraft_fast.worker.redis_worker import RedisWorker
 from pyraft_fast.worker.worker import MergedWorker
+from tests.support.samples import sample
 from tests.unit.commands.conftest import redis_client
 from tests.unit.server.caching_clients import Cacher, Keeper
 from tests.unit.server.fake import eventually, running, service
@@ -68,7 +69,7 @@ def deal(rng: random.Random, number: int) -> list[str]:
     )  # fmt: skip
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sample(1, range(3)))
 def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, seed: int) -> None:
     rng = random.Random(seed)
     port = redis_client.connection_pool.connection_kwargs["port"]
@@ -98,7 +99,7 @@ def test_invalidations_match_those_of_redis(tmp_path: Path, redis_client: Any, s
             assert found == wanted, history[:-5:-1]
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sample(2, range(4)))
 def test_no_client_caches_a_stale_value(tmp_path: Path, seed: int) -> None:
     """Several clients have reads and writes in flight at the same time."""
     rng = random.Random(seed)
