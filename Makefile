@@ -41,10 +41,13 @@ WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? cores + 1 : 8)))
 test: $(VENV)/.ready-test
 	@$(MAKE) --no-print-directory -j2 pytest check-quietly
 
-# Collecting once fills the bytecode cache, or else each worker would compile the same files.
-pytest: $(VENV)/.ready-test
-	@$(PYTEST) --collect-only --quiet >/dev/null || true
+pytest: $(VENV)/.ready-test $(VENV)/.collected
 	$(PYTEST) $(PARALLEL) $(ARGS)
+
+# Before the first run, fill the bytecode cache, or else each worker would compile the same files.
+$(VENV)/.collected: | $(VENV)/.ready-test
+	@$(PYTEST) --collect-only --quiet >/dev/null || true
+	@touch $@
 
 # The checks use the time that the tests spend waiting, and print only if they fail.
 check-quietly:
