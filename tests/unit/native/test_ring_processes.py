@@ -29,7 +29,7 @@ from tests.support.ring_player import (
     stream,
     write_stream,
 )
-from tests.support.samples import sample
+from tests.support.samples import IS_LONG, sample
 
 MODULE = "tests.support.ring_player"
 
@@ -123,7 +123,7 @@ def test_a_notice_is_seen_whole_or_not_at_all() -> None:
     """One process reads the notice continuously while another keeps changing it."""
     newest = changes = 0
     with child_with(4096, part="post") as child:
-        while changes < 5_000:
+        while changes < (5_000 if IS_LONG else 500):
             words = child.ring.posted()
             if words is not None:
                 assert words == (words[0], words[0] * 3, words[0] * 7)

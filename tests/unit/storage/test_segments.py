@@ -184,7 +184,7 @@ def test_every_wrong_byte_in_a_log_is_found_or_harmless(close):
     found = harmless = 0
     for path, file in disk.files.items():
         end = len(bytes(file.live).rstrip(b"\0"))
-        for at in range(0, end, 1 if IS_LONG else 37):
+        for at in range(0, end, 1 if IS_LONG else 29):
             for mask in {1, 1 << at % 8, 255, file.live[at]} - {0}:
                 disk.flip(path, at, mask)
                 try:
