@@ -160,8 +160,8 @@ class Repair:
         differing = self._judge.differing()
         cause = self._guard.search.describe([*differing.values()])
         culprit = self._culprit()
-        if is_majority and culprit and self._host.store.level < rules.RECURRING_DIFFERENCES:
-            # For next time; this repair does not wait.
+        if is_majority and self._host.store.level < rules.RECURRING_DIFFERENCES:
+            # For next time, when the culprit may be known; this repair does not wait.
             self._versions.want(rules.RECURRING_DIFFERENCES)
             culprit = ""
         if is_majority:

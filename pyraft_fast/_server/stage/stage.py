@@ -253,10 +253,26 @@ class Stage:
             ours = staged.header
             if staged.key != key or self._ahead(staged) < 1:
                 continue
+            if ours is None and self._follows_in_order(staged):
+                return
             if ours is None or ours.is_returned or (header is not None and header.id == ours.id):
                 staged.misses += ours is not None and 0 < ours.until_ms <= head.time_ms
                 self._start_over(staged.session if self._ahead(staged) > 1 else None)
                 return
+
+    def _follows_in_order(self, staged: Staged) -> bool:
+        """Whether the batches that its session needs first are in flight before it.
+
+        An entry without results has no id, so a skipped one may be an earlier copy. If each of 50
+        such copies made all 50 batches start over, the log would never catch up.
+        """
+        missing = {*range(1, self._ahead(staged))}
+        for sent in self._flight:
+            if sent is staged:
+                break
+            if sent.session == staged.session:
+                missing.discard(self._ahead(sent))
+        return not missing
 
     def _start_over(self, after_gap: tuple[int, int] | None = None) -> None:
         """Queue all batches in flight again. Drop those of a session that lacks its next one."""
