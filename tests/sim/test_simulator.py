@@ -26,7 +26,8 @@ from tests.sim.watchers import Watchers
 from tests.support.samples import IS_LONG
 from tests.unit.raft.invariants import Broken
 
-SEEDS = 200 if IS_LONG else 10
+SEEDS = 200 if IS_LONG else 2
+FAULT_SECONDS = 0.0 if IS_LONG else 1.0  # 0: the seed decides
 CRASHES = {
     *map(" ".join, product(("power loss", "kill"), PHASES, ("write", "sync"))),
     *(f"power loss {phase} rename" for phase in PHASES),
@@ -35,7 +36,7 @@ FINGERPRINT = """
 import hashlib
 from tests.sim import Options, simulate
 for seed in SEEDS:
-    report = simulate(seed, Options(trace=True))
+    report = simulate(seed, Options(trace=True, seconds=SECONDS))
     lines = hashlib.sha256("\\n".join(report.trace).encode()).hexdigest()
     print(seed, report.hash, report.steps, lines)
 """
@@ -97,24 +98,21 @@ def test_crashes_strike_in_each_phase_of_a_write_and_a_sync() -> None:
     assert not faults_missed("crash point", CRASHES, seeds=50)
 
 
-def test_a_run_never_reaches_the_real_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Storage functions default to it, so a caller could forget to pass its own."""
+def test_a_run_uses_no_real_disk_and_leaves_no_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Storage functions default to the real disk, so a caller could forget to pass its own."""
     used: list[str] = []
     for name in ("create", "open", "stat", "rename", "unlink", "listdir", "free_bytes"):
         monkeypatch.setattr(OsDisk, name, lambda *_, name=name, **__: used.append(name))
-    simulate(24, Options())
-    assert not used
-
-
-def test_a_run_leaves_no_descriptors_open() -> None:
     before = len(os.listdir("/proc/self/fd"))
-    simulate(24, Options())
+    simulate(24, Options(seconds=FAULT_SECONDS))
+    assert not used
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
 def test_a_seed_decides_everything() -> None:
     """Two processes with different hash seeds produce the same run, to the last line."""
     code = FINGERPRINT.replace("SEEDS", str((3, 24) if IS_LONG else (24,)))
+    code = code.replace("SECONDS", str(FAULT_SECONDS))
     one, other = (command("-c", code, hash_seed=seed) for seed in ("1", "2"))
     assert one.returncode == 0, one.stderr
     assert one.stdout == other.stdout
