@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from pyraft_fast._commands.spec import LOCAL, READ, WRITE, CommandSpec, declared, spec_for
+from pyraft_fast._commands.spec import SPECS, LOCAL, READ, WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.words import Words, cited
@@ -224,6 +224,16 @@ class Table:
         """Every command, sorted by name."""
         found = map(self.resolve, sorted(set(self._names()) - CALLBACKS))
         return [spec for spec in found if spec is not None]
+
+    def own_specs(self) -> list[CommandSpec]:
+        """The commands that are not built in. It makes no specs for the hundreds that are."""
+        names = [
+            name
+            for name in self._names()
+            if name not in SPECS or SPECS[name].function is not (self._find(name) or [None])[0]
+        ]
+        found = map(self.resolve, sorted(names))
+        return [spec for spec in found if spec is not None and not spec.is_built_in]
 
 
 def is_http(words: Words) -> bool:

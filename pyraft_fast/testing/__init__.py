@@ -5,8 +5,9 @@
         assert orders.add("a", "pen", 3)
 
 - `plugin`, `_comparison`: the pytest fixture, and the comparison after each test
-- `_cluster`, `_entries`: the object that tests use, and its log
-- `_replica`: one node, built from the parts of a real one
+- `_cluster`: the object that tests use
+- `_consensus`, `_entries`: the leader and the log, in place of Raft
+- `_replica`: one node, with the service and the engine of a real one
 - `_nodes`, `_replies`: that node and its futures, as a program sees them
 - `_timeline`: an event loop with a simulated clock
 - `_history`, `_report`: what each command did, where replicas differed, and the failure message

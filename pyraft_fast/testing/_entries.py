@@ -11,29 +11,29 @@ LOG_BYTES_MAX: Final = 1 << 30
 
 
 class Checkpoint(NamedTuple):
-    """A snapshot, and how many commands of the history are in it."""
+    """A snapshot, its last entry, and how many commands of the history are in it."""
 
     path: str = ""  # empty for the start of the log
+    index: int = 0
     done: int = 0
 
 
 class RecordedEntries:
-    """The entries that follow the snapshot `base`, which ends at index `behind`."""
+    """The entries that follow the snapshot `base`."""
 
-    def __init__(self, base: Checkpoint = Checkpoint(), behind: int = 0) -> None:  # noqa: B008
+    def __init__(self, base: Checkpoint = Checkpoint()) -> None:  # noqa: B008
         self.base = base
         self.records: list[bytes] = []
-        self._behind = behind
         self._bytes = 0
 
     @property
     def last(self) -> int:
         """The index of the newest entry."""
-        return self._behind + len(self.records)
+        return self.base.index + len(self.records)
 
     def after(self, index: int) -> list[bytes]:
         """The entries after this index."""
-        return self.records[index - self._behind :]
+        return self.records[index - self.base.index :]
 
     def add(
         self, kind: int, term: int, time_ms: int, count: int = 0, payload: bytes = b"",

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.data.once import NAME as ONCE
-from pyraft_fast._commands.state.agreement import unpinned
+from pyraft_fast._commands.state.agreement import AGREE, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._serialization import packb, unpackb
@@ -74,6 +74,19 @@ class History:
         )  # counts as seen, so it is not logged
         return known.failure(error)
 
+    def wrap_read(self, function: Function) -> Function:
+        """Make a read handler report its exceptions in the same way."""
+
+        def read(node: Any, words: list[Any]) -> Any:
+            try:
+                return function(node, words)
+            except RaftException:
+                raise
+            except BaseException as error:
+                raise self.failure(unpinned(str(words[0]).lower()), error) from error
+
+        return read
+
 
 class Recorder:
     """Reports the effects of one replica's commands to a history."""
@@ -86,7 +99,7 @@ class Recorder:
 
     def watch(self, row: BoundCommand) -> Function:
         """Wrap a row so that its runs are recorded; see `_tools.replay.tracer.CommandObserver`."""
-        if row.name == ONCE:  # the write that it wraps is recorded
+        if row.name in (ONCE, AGREE):  # a wrapped write is recorded; agreements are not the test's
             return row.perform
         if row.is_built_in and row.spec.applied is not None:  # one node has computed its result
             return row.perform

@@ -61,7 +61,7 @@ class SimulatedNode(RaftNode):
 
     def join(self, timeout: float | None = None) -> bool:
         """Wait for `shutdown`. Raises RaftException if the test's own thread would wait forever."""
-        if timeout is None and not self.shutdown_flag and self.engine.log.is_test_thread():
+        if timeout is None and not self.shutdown_flag and self.engine.owner.is_test_thread():
             raise RaftException("join() would wait forever: call shutdown() first")
         return self.shutdown_event.wait(timeout)
 
@@ -98,7 +98,7 @@ class SimulatedNode(RaftNode):
     def read_log(self, start: int | None, end: int | None) -> Future:
         """See `RaftNode`."""
         until = self.index + 1 if end is None else min(end, self.index + 1)
-        heads = ((_entry.header(record), record) for record in self.engine.log.records)
+        heads = ((_entry.header(record), record) for record in self.engine.group.entries.records)
         items = [
             LogItem(head.term, head.index, head.time_ms / 1000, offset, words).to_dict()
             for head, record in heads

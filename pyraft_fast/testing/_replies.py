@@ -37,8 +37,7 @@ class Reply(PendingRead):
     @classmethod
     def following(cls, time: Time, source: Future) -> Reply:
         """A reply that gets the answer of another future."""
-        reply = cls(time, source.cmd)
-        reply.giver = source.giver
+        reply = cls(time, source.cmd, source.worker_offset)
         reply.follow(source, lambda value: value)
         return reply
 
@@ -61,7 +60,7 @@ class Reply(PendingRead):
     def get(self, timeout: float | None = None) -> Any:
         """See `Future`."""
         try:
-            if self.done() or self.giver or self._time.wait_for(self, timeout):
+            if self.done() or self._time.wait_for(self, timeout):
                 timeout = 0
         except BaseException:
             self._give_up()

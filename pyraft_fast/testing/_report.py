@@ -37,7 +37,8 @@ def text_of(history: History, plain_bytes: PlainBytes) -> str:
         parts = [*_parts(found, plain_bytes)]
         more = f"; and {len(parts) - PARTS_MAX} more" if len(parts) > PARTS_MAX else ""
         lines.append(f"  {found.before.name} {'; '.join(parts[:PARTS_MAX])}{more}")
-        lines.append(f"    command {found.number}: {command_line(history.words[found.number])}")
+        words = history.words[found.number]
+        lines.append(f"    command {found.number + 1}: {command_line(words)}")
     if len(first) > SHOWN_MAX:
         lines.append(f"  and {', '.join([*first][SHOWN_MAX:])}")
     return "\n".join([*lines, ADVICE])

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import heapq
 import itertools
+import math
+import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Any
+from datetime import datetime, timezone
+from typing import Any, Final
 
 Function = Callable[..., object]
+BEGINNING: Final = datetime(2026, 1, 1, tzinfo=timezone.utc)
+BEGINNING_SECONDS: Final = BEGINNING.timestamp()
 
 
 class TimelineHandle:
@@ -27,13 +32,24 @@ class TimelineHandle:
 
 
 class Timeline:
-    """The subset of an event loop that a node needs. Exceptions in callbacks propagate."""
+    """The subset of an event loop that a node needs. Exceptions in callbacks propagate.
 
-    def __init__(self) -> None:
+    The timers of `pollers` repeat forever. They are kept apart and run only on request, so that a
+    day passes in one step, and so that it is known when nothing more will happen.
+    """
+
+    def __init__(self, pollers: tuple[type, ...] = ()) -> None:
+        self.thread = 0  # that is running callbacks
+        self._pollers = pollers
+        self._polls: list[tuple[float, int, TimelineHandle]] = []
         self.seconds = 0.0  # since the beginning
         self._ready: deque[TimelineHandle] = deque()
         self._timers: list[tuple[float, int, TimelineHandle]] = []
         self._count = itertools.count()
+
+    def epoch_ms(self, ahead_seconds: float = 0.0) -> int:
+        """The wall clock."""
+        return round((BEGINNING_SECONDS + (self.seconds + ahead_seconds)) * 1000)
 
     # As in asyncio.AbstractEventLoop
 
@@ -49,6 +65,10 @@ class Timeline:
 
     call_soon_threadsafe = call_soon
 
+    def run_in_executor(self, executor: None, function: Function, *args: Any) -> None:
+        """Call a function in the next turn, since there are no threads."""
+        self.call_soon(function, *args)
+
     def call_later(self, delay: float, function: Function, *args: Any) -> TimelineHandle:
         """Call a function after `delay` seconds."""
         return self.call_at(self.seconds + delay, function, *args)
@@ -56,25 +76,35 @@ class Timeline:
     def call_at(self, when: float, function: Function, *args: Any) -> TimelineHandle:
         """Call a function at the given time."""
         handle = TimelineHandle(function, args)
-        heapq.heappush(self._timers, (when, next(self._count), handle))
+        is_poll = isinstance(getattr(function, "__self__", None), self._pollers)
+        heapq.heappush(self._polls if is_poll else self._timers, (when, next(self._count), handle))
         return handle
 
     # Driving the loop
 
     @property
-    def next_timer(self) -> float | None:
-        """When the next timer is due, or None."""
+    def next_timer(self) -> float:
+        """When the next timer is due, or infinity."""
         while self._timers and self._timers[0][2].is_cancelled:
             heapq.heappop(self._timers)
-        return self._timers[0][0] if self._timers else None
+        return self._timers[0][0] if self._timers else math.inf
+
+    def poll(self) -> None:
+        """Let each overdue poll run once, as in a process that was suspended."""
+        while self._polls and self._polls[0][0] <= self.seconds:
+            self._ready.append(heapq.heappop(self._polls)[2])
 
     def run(self) -> None:
         """Run all callbacks that are due, including those that they schedule."""
-        while True:
-            while (at := self.next_timer) is not None and at <= self.seconds:
-                self._ready.append(heapq.heappop(self._timers)[2])
-            if not self._ready:
-                return
-            handle = self._ready.popleft()
-            if not handle.is_cancelled:
-                handle.function(*handle.args)
+        ready, timers, self.thread = self._ready, self._timers, threading.get_ident()
+        try:
+            while True:
+                while timers and timers[0][0] <= self.seconds:
+                    ready.append(heapq.heappop(timers)[2])
+                if not ready:
+                    return
+                handle = ready.popleft()
+                if not handle.is_cancelled:
+                    handle.function(*handle.args)
+        finally:
+            self.thread = 0

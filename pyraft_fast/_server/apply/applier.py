@@ -124,6 +124,10 @@ class Applier:
         """Record the outcomes of entries there, and compare those that it already has."""
         self._outcomes, self._recorded_index = outcomes, outcomes.recorded_index
 
+    def trace_with(self, track: Track) -> None:
+        """Report entries to this track instead of the guard's."""
+        self._track, self._digests_every = track, track.every
+
     def give_way(self) -> None:
         """Yield the processor between records, unless a local client is waiting.
 

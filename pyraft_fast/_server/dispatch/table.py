@@ -54,6 +54,7 @@ class DispatchTable:
         self.waits: Any = None  # `Waits`
         self.executor = versions.executor
         self.computed: Handler = partial(fail, TryAgain("the node is starting"))  # see Applier
+        self.wrap_read: Callable[[Handler], Handler] = lambda run: run  # for a test cluster
         self.failures: dict[str, int] = {}  # exceptions by handler
         self.stopwatch = Stopwatch()
         self.command_stats: dict[str, CommandStats] = {}  # by handler; they outlive its rows
@@ -293,7 +294,7 @@ class DispatchTable:
         store = self._host.store
         if spec.source is Source.BUILT_IN:
             return function
-        return ReadHandler(function, store.tracker, store.data)
+        return self.wrap_read(ReadHandler(function, store.tracker, store.data))
 
     def _writing(self, spec: CommandSpec) -> Handler:
         """Wrap a program's write to check that its values can be stored."""

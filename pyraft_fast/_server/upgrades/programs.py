@@ -75,8 +75,8 @@ class Functions:
         """
         offers: dict[str, tuple[Meaning, ...]] = {}
         for offset, worker in list(self._worker_map.items()):
-            for spec in worker.table.specs():
-                if spec.logged and not spec.is_built_in:
+            for spec in worker.table.own_specs():
+                if spec.logged:
                     key = key_of(offset, spec.name)
                     offers[key] = self._take(key, spec.function)
         return offers

@@ -41,6 +41,7 @@ class Registry(MachineVersions):
         self.lineages: dict[str, Lineage] = {}
         self._owners: dict[str, Lineage] = {}  # by command
         self._drivers: dict[str, MigrationDriver] = {}
+        self.is_driven = True  # a test cluster uses `entries_at_once` instead
 
     def add(self, lineage: Lineage) -> None:
         """Register a machine. The dicts are replaced, since the serving thread may walk them."""
@@ -188,7 +189,7 @@ class Registry(MachineVersions):
 
     def drive(self, leads: bool) -> None:
         for driver in map(self._driver, self.lineages.values()):
-            if leads:
+            if leads and self.is_driven:
                 driver.start()
             else:
                 driver.stop()

@@ -198,13 +198,14 @@ def test_code_that_takes_a_node_gets_one(cluster: Cluster) -> None:
         return await node[Orders].add("b", "pen", 3)
 
     assert asyncio.run(ask()) is True
+    assert node.last_checkpoint == 0
     cluster.restart()
     cluster.change_leader()
     assert node.sync[Orders].count()[0] == 2
     assert node.request("incr", "count") == 1
     assert node.propose(["get", "count"]) == "1"
     assert "role:slave" in node.request("info", "replication")
-    assert node.last_checkpoint == 0
+    assert 0 < node.last_checkpoint < node.index  # it has restarted from that snapshot
     assert [*node.get_peers()] == ["2", "3"]
     with pytest.raises(CommandError, match="a command is a list of words"):
         node.propose("get")

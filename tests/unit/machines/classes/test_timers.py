@@ -162,12 +162,10 @@ def test_a_failing_timer_is_undone_kept_and_retried(
 
 
 def test_a_follower_runs_a_timer_that_the_leader_neglects(cluster: Cluster) -> None:
-    leader, follower, _ = cluster._replicas
-    leader.timers.lead(False)
+    cluster.leader.timers.lead(False)
     cluster[Desk].plan("a", 1)
     for wanted in ([], [], ["a"]):
         cluster.pass_time(1.1)
-        cluster.run(follower, lambda one: one.timers.second_passed(True))
         assert cluster[Desk].names() == wanted
 
 

@@ -272,6 +272,7 @@ def test_a_unique_index_sees_the_writes_in_flight() -> None:
                 words = method.words((name, User(email=email)), {})
                 leader.call(Call([method.pinned, *words[1:]], 0, answer))
 
-        cluster.run(cluster.leader, send_together)
+        cluster.leader.loop.call_soon(send_together, cluster.leader)
+        cluster.settle()
         assert [type(one.value) is Duplicate for one in answers] == [False, True, False, False]
         assert cluster[Users].page().items == [User(email="x"), User(email="y")]

@@ -146,8 +146,10 @@ class Player:
         compare(found, self._plain.read(self._statements(lines)), lines)
 
     def _write(self, *writes: list[str]) -> None:
-        with mock.patch.object(self.cluster, "_deliver", lambda: None):  # nothing is applied yet
+        group = self.cluster.leader.group
+        with mock.patch.object(group, "deliver", lambda: None):  # nothing is applied yet
             replies = [self.cluster.later[self.names["M"]].run(lines) for lines in writes]
+        group.deliver()
         self.cluster.settle()
         for lines, reply in zip(writes, replies, strict=True):
             wanted = outcome(partial(self._plain.write, self._statements(lines)))
