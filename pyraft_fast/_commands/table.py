@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from pyraft_fast._commands.spec import SPECS, LOCAL, READ, WRITE, CommandSpec, declared, spec_for
+from pyraft_fast._commands.spec import LOCAL, READ, SPECS, WRITE, CommandSpec, declared, spec_for
 from pyraft_fast._commands.state.agreement import unpinned
 from pyraft_fast._commands.syntax import ANY
 from pyraft_fast._commands.words import Words, cited

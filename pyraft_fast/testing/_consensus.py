@@ -5,10 +5,10 @@ An entry is committed as soon as it is appended. Raft itself does not run.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 from pyraft_fast._ipc.pipe import Computed, Ready, RoleStatus, Uncomputed
+from pyraft_fast._ipc.readiness import CANDIDACY_PREFIX, KEEP_LEAD, PREFIX
 from pyraft_fast._native import _entry
 from pyraft_fast._serialization import packb
 from pyraft_fast._server.consensus import ConsensusEvents, ConsensusRequest
@@ -19,6 +19,7 @@ from pyraft_fast.testing._timeline import Timeline
 CLUSTER: Final = 1
 PORT: Final = 5010
 ENTRY_SECONDS: Final = 0.001  # between two entries
+ABOUT_LEADING: Final = (PREFIX, CANDIDACY_PREFIX, KEEP_LEAD)  # notes that only Raft reads
 
 
 def addr_of(number: int) -> str:
@@ -109,7 +110,7 @@ class InMemoryConsensus:
         self._published: int | None = None  # unknown until the node has loaded its snapshot
         self.post = group.timeline.call_soon
         group.members[number] = self
-        ready = Ready(CLUSTER, str(number), number, group.starts, saved.path, saved.index)
+        ready = Ready(CLUSTER, str(number), number, group.starts, saved.path, saved.last)
         self.post(events.ready, ready)
 
     def propose(self, start: int, batch: int, count: int, payload: bytes) -> bool:
@@ -152,18 +153,20 @@ class InMemoryConsensus:
 
     def digests(self, nid: str, note: bytes) -> None:
         """Notes reach cut nodes too, so that a test can add a handler while some are cut."""
+        if note.startswith(ABOUT_LEADING):
+            return
         for number, member in self._group.members.items():
             if number != self._number and nid in ("", str(number)):
                 self.post(member.events.digests, str(self._number), note)
 
     def request(self, request_id: int, request: ConsensusRequest) -> None:
-        answers: dict[str, Callable[..., Any]] = {"status": self._status, "transfer": self._transfer}
         try:
-            if request.name not in answers:
+            if request.name not in ("status", "transfer"):
                 raise MembershipError(
                     "a test cluster keeps its members; choose their number with Cluster(nodes=N)"
                 )
-            self.post(self.events.done, request_id, answers[request.name](*request.fields), "", "")
+            value = self._status() if request.name == "status" else self._transfer(*request.fields)
+            self.post(self.events.done, request_id, value, "", "")
         except RaftException as error:
             self.post(self.events.done, request_id, None, error.code, str(error))
 

@@ -14,7 +14,7 @@ class Checkpoint(NamedTuple):
     """A snapshot, its last entry, and how many commands of the history are in it."""
 
     path: str = ""  # empty for the start of the log
-    index: int = 0
+    last: int = 0
     done: int = 0
 
 
@@ -29,11 +29,11 @@ class RecordedEntries:
     @property
     def last(self) -> int:
         """The index of the newest entry."""
-        return self.base.index + len(self.records)
+        return self.base.last + len(self.records)
 
     def after(self, index: int) -> list[bytes]:
         """The entries after this index."""
-        return self.records[index - self.base.index :]
+        return self.records[index - self.base.last :]
 
     def add(
         self, kind: int, term: int, time_ms: int, count: int = 0, payload: bytes = b"",

@@ -14,6 +14,7 @@ from pyraft_fast._commands.data.once import NAME as ONCE
 from pyraft_fast._commands.state.agreement import AGREE, unpinned
 from pyraft_fast._commands.state.codes import PLAIN
 from pyraft_fast._commands.state.store import Store
+from pyraft_fast._commands.words import Handler, Words
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._tools.replay.differences import TEXT, Held, held_by, pack_value
@@ -74,10 +75,10 @@ class History:
         )  # counts as seen, so it is not logged
         return known.failure(error)
 
-    def wrap_read(self, function: Function) -> Function:
+    def wrap_read(self, function: Handler) -> Handler:
         """Make a read handler report its exceptions in the same way."""
 
-        def read(node: Any, words: list[Any]) -> Any:
+        def read(node: Any, words: Words) -> Any:
             try:
                 return function(node, words)
             except RaftException:

@@ -14,7 +14,7 @@ from pyraft_fast._ipc.call_mark import LAYOUT
 from pyraft_fast._server.callbacks import Callbacks
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.process.engine import Engine
-from pyraft_fast._server.process.service import NodeService
+from pyraft_fast._server.process.service import STATUS_SECONDS, NodeService
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._storage.disk import OsDisk
@@ -74,7 +74,8 @@ class SimulatedEngine(Engine):
     def submit_here(self, words: Words, offset: int, level: ReadLevel | None = None) -> Future:
         """See `Engine`."""
         if self._replica.state.is_stopping:  # a retried call outlives a restart
-            return self._replica.successor.node.engine.submit_here(words, offset, level)
+            successor: Engine = self._replica.successor.node.engine
+            return successor.submit_here(words, offset, level)
         return self.drive(partial(super().submit_here, words, offset, level))
 
     def _in_loop_soon(self, future: Future, action: Callable[[NodeService], object]) -> Future:
@@ -165,7 +166,7 @@ class InProcessReplica(NodeService):
             map_mark=lambda path, creates: bytearray(LAYOUT.size),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),
         )  # fmt: skip
-        spawn = partial(InMemoryConsensus, group, number, saved)
+        spawn: Any = partial(InMemoryConsensus, group, number, saved)
         super().__init__(node, node.settings, Callbacks(node), loop, spawn, system)
         shard, recorder = self.shard, Recorder(node.store, history, where, saved.done)
         shard.applier.incarnation = number
@@ -187,7 +188,7 @@ class InProcessReplica(NodeService):
     def open(self) -> None:
         """Serve the program, but no clients."""
         self.state.started.set(True)
-        self.refresh_status()
+        self.loop.call_later(STATUS_SECONDS, self.refresh_status)
 
     @property
     def is_serving(self) -> bool:

@@ -254,7 +254,7 @@ async def test_an_outage_drops_clients_and_does_not_count(world: World) -> None:
 async def test_time_starts_over_with_a_leader_even_if_it_has_no_port(world: World) -> None:
     await world.owner()
     await asyncio.sleep(3)
-    world.cluster.transfer("3")
+    world.cluster.node.request_transfer("3").get()
     await asyncio.sleep(6)
     assert world.has()
     await asyncio.sleep(2.3)
