@@ -43,6 +43,7 @@ class System:
     steady_ns: Callable[[], int] = _system.steady_ns
     wall_ms: Callable[[], int] = _system.now_ms
     cpu_seconds: Callable[[], float] = time.thread_time  # of the calling thread
+    memory_bytes: Callable[[], int] | None = None  # in use; None asks the allocators
     boot_id: Callable[[], str] = read_boot_id
     new_rng: Callable[[], Random] = Random
     disk: Disk = OS_DISK

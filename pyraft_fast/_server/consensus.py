@@ -23,7 +23,7 @@ class ConsensusEvents:
     ended: Callable[[str], None]  # the process is gone; the text says how
     digests: Callable[[str, bytes], None]  # a note from another node
     snapshot: Callable[[], None]  # consensus needs a new snapshot
-    compute: Callable[[Uncomputed], None] = lambda batch: None  # a batch for the stage
+    compute: Callable[[Uncomputed], None]  # a batch for the stage
 
 
 @dataclass(slots=True)

@@ -103,7 +103,7 @@ class Cluster:
         return replica
 
     def _migrate(self) -> None:
-        """Record the schemas of the machines, and run the migrations that are due."""
+        """Record the schemas, and run the migrations that are due. A real leader might fork."""
         versions = self.leader.node.machines.versions
         for lineage in versions.lineages.values():
             for words in versions.entries_at_once(lineage):

@@ -87,10 +87,10 @@ class SimulatedEngine(Engine):
 
     def read_here(self, name: str, function: Callable[[], object]) -> PendingRead:
         """See `Engine`."""
-        if name == "changes" and not self._replica.is_serving and self.owner.is_test_thread():
+        shard, waits = self._replica.shard, self._replica.waits
+        if name == "changes" and not shard.role.serving and self.owner.is_test_thread():
             raise ClusterDown("the whole state cannot be read while the node has no majority")
-        rows, waits = self._replica.shard.rows, self._replica.waits
-        row = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, rows.failures)
+        row = BoundCommand(name, lambda node, words: function(), 1, UNLIMITED, shard.rows.failures)
         row.read = True
         reply = self.owner.run(lambda: waits.begin(row, [name], 0))
         reply.parked(reply.abandon)
@@ -163,6 +163,7 @@ class InProcessReplica(NodeService):
             monotonic=loop.time, steady_ms=group.next_time_ms, wall_ms=group.next_time_ms,
             steady_ns=lambda: round(loop.seconds * 1e9), disk=UnsyncedDisk(),
             start_ticker=lambda tick, seconds: None, yield_cpu=lambda: None,
+            memory_bytes=lambda: 0,  # the allocators take 10 ms to walk the heap of a large suite
             map_mark=lambda path, creates: bytearray(LAYOUT.size),
             make_snapshot_writer=partial(InlineSnapshotWriter, owner),
         )  # fmt: skip
@@ -173,7 +174,7 @@ class InProcessReplica(NodeService):
         shard.applier.trace_with(Tracer(node.store, recorder))
         shard.stage.failure, shard.rows.wrap_read = history.failure, history.wrap_read
         shard.versions.is_lenient = True  # a test may change a variable that a handler reads
-        node.machines.versions.is_driven = False  # large migrations would fork; see `upgrade`
+        node.machines.versions.is_driven = False  # see `Cluster._migrate`
         node.engine = SimulatedEngine(self, program)
         program.install(node)
 
@@ -189,11 +190,6 @@ class InProcessReplica(NodeService):
         """Serve the program, but no clients."""
         self.state.started.set(True)
         self.loop.call_later(STATUS_SECONDS, self.refresh_status)
-
-    @property
-    def is_serving(self) -> bool:
-        """Whether it reaches a majority."""
-        return self.shard.role.serving
 
     def abort(self) -> None:
         """Stop at once, and fail all pending calls."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Callable
 from typing import Final
 
 from pyraft_fast._commands.state.store import Store
@@ -46,9 +47,9 @@ def table_bytes(store: Store) -> tuple[int, int]:
 class Footprint:
     """The memory that a node has taken since it started. Create it before any data are loaded."""
 
-    def __init__(self, store: Store) -> None:
-        self._store = store
-        self._baseline_bytes = process_bytes()
+    def __init__(self, store: Store, measure: Callable[[], int] | None = None) -> None:
+        self._store, self._measure = store, measure or process_bytes
+        self._baseline_bytes = self._measure()
         self._startup_bytes, private_bytes = resident_bytes()
         self._peak_bytes = 0
         self._slack_bytes = private_bytes - self._baseline_bytes  # that cannot be returned
@@ -57,7 +58,7 @@ class Footprint:
 
     def used_bytes(self) -> int:
         """The bytes that count against maxmemory: all memory in use beyond that at startup."""
-        return self._account(process_bytes())
+        return self._account(self._measure())
 
     def _account(self, total_bytes: int) -> int:
         used = max(total_bytes - self._baseline_bytes, USED_BYTES_MIN)
@@ -72,11 +73,11 @@ class Footprint:
             self._rest_seconds = 0
             self._is_releasing = not release(POOLS_PER_SECOND)
             if not self._is_releasing:
-                self._slack_bytes = resident_bytes()[1] - process_bytes()
+                self._slack_bytes = resident_bytes()[1] - self._measure()
 
     def _has_slack(self) -> bool:
         began = time.thread_time()
-        total = process_bytes()  # slow when malloc's heap is badly fragmented
+        total = self._measure()  # slow when malloc's heap is badly fragmented
         self._rest_seconds = int((time.thread_time() - began) / TIME_SHARE_MAX)
         slack = resident_bytes()[1] - total
         self._slack_bytes = min(self._slack_bytes, slack)

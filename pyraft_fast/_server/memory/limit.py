@@ -55,7 +55,7 @@ class Memory:
         self._timer: asyncio.TimerHandle | None = None
         self._check_at = 0.0  # when the timer fires
         self._leads = False
-        self._footprint = Footprint(host.store)
+        self._footprint = Footprint(host.store, system.memory_bytes)
         self._received: dict[str, tuple[float, float]] = {}  # how much fuller others are, and when
         self._is_removing = False
         self._cost_seconds = 0.0  # of one measurement

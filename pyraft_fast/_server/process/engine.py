@@ -399,7 +399,7 @@ class Engine:
         self._release_resources()
         if self._service is not None:
             self._service.front.release_sockets()
-            if self._service.direct is not None and not self.in_direct_read():
+            if not self.in_direct_read():
                 self._service.direct.thread = 0
 
     # Commands of this process

@@ -76,16 +76,16 @@ NAMES_SHOWN: Final = 10
 
 @dataclass(slots=True)
 class VersionOwner:
-    """Callbacks into the other parts of a shard. The defaults serve where there is no cluster."""
+    """Callbacks into the other parts of a shard."""
 
-    write_ahead: Callable[[list[Any]], None] = lambda words: None
-    send_note: Callable[[str, bytes], None] = lambda nid, note: None
-    update_loading: Callable[[], None] = lambda: None
-    update_serving: Callable[[], None] = lambda: None
-    agreement_changed: Callable[[], None] = lambda: None
-    peer_memory_changed: Callable[[], object] = lambda: None
-    save_copy: Callable[[Future, str], bool] = lambda saved, path: False  # `MigrationHost.save`
-    describe: Callable[[Program], Program] = lambda program: program  # adds clock and memory
+    write_ahead: Callable[[list[Any]], None]
+    send_note: Callable[[str, bytes], None]
+    update_loading: Callable[[], None]
+    update_serving: Callable[[], None]
+    agreement_changed: Callable[[], None]
+    peer_memory_changed: Callable[[], object]
+    save_copy: Callable[[Future, str], bool]  # `MigrationHost.save`
+    describe: Callable[[Program], Program]  # adds clock and memory
 
 
 def refusal(name: str, nids: Iterable[str]) -> TryAgain:
