@@ -9,12 +9,21 @@ from typing import Any
 
 import pytest
 
-from pyraft_fast import RaftException
+from pyraft_fast import Machine, RaftException, Table, write
 from pyraft_fast._server.shard.housekeeping import Housekeeping
 from pyraft_fast.testing import Cluster
-from tests.unit.testing.test_nodes import Desk
 
 RATE = 2
+
+
+class Desk(Machine):
+    notes: Table[str, str]
+
+    @write
+    def put(self, name: str, seconds: float | None = None) -> int:
+        self.notes[name] = "new"
+        self.notes.expire(name, seconds)
+        return len(self.notes)
 
 
 def do_bill(node: Any, words: Any) -> int:
