@@ -10,8 +10,6 @@ import pytest
 from tests.e2e.cluster import Cluster
 from tests.support.samples import IS_LONG, sample
 
-pytestmark = pytest.mark.smoke
-
 RUNS = {
     "default": ["-n", "2000" if IS_LONG else "500"],
     "pipeline": ["-n", "4000", "-P", "16"],

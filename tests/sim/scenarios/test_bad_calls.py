@@ -11,6 +11,7 @@ from pyraft_fast._commands.state import rules
 from pyraft_fast._server.stage.suspects import SUSPECT_COMMAND_CALLS
 from pyraft_fast.machines._classes.timers import TimerTable
 from tests.sim.cluster import Cluster
+from tests.support.samples import sample
 
 
 def process():
@@ -100,6 +101,7 @@ def test_a_verdict_outlasts_the_restart_of_each_node(cluster):
     assert not lost(cluster)
 
 
+@pytest.mark.long
 def test_a_call_whose_caller_died_with_it_is_still_distrusted_much_later(cluster):
     leader = cluster.leader()
     cluster.client(leader).send("photos.shrink", "crash")
@@ -147,7 +149,7 @@ def test_a_write_that_crashes_where_it_is_tried_first_costs_one_node(cluster):
     assert lost(cluster) == [first]
 
 
-@pytest.mark.parametrize("size", [1, 3])
+@pytest.mark.parametrize("size", sample(1, [1, 3]))
 def test_a_timer_that_crashes_is_kept_as_failed(size):
     with Cluster(size, machines=[Photos]) as cluster:
         cluster.client().call("photos.plan", "crash", 1)
@@ -166,6 +168,7 @@ def test_a_timer_that_crashes_is_kept_as_failed(size):
         assert not lost(cluster)
 
 
+@pytest.mark.long
 def test_clients_get_their_turn_between_slow_timers_which_keep_their_order(cluster):
     client = cluster.client()
     client.call("photos.plan", "slow", 70)

@@ -12,6 +12,7 @@ from pyraft_fast._raft.work import UNKNOWN_SETTINGS
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
 from tests.sim.scenarios.load import Load
+from tests.support.samples import sample
 from tests.unit.raft.invariants import Broken, require
 
 
@@ -36,6 +37,7 @@ def seconds(cluster: Cluster, node: Node, *words: object) -> float:
     return median(found)
 
 
+@pytest.mark.long
 def test_leadership_returns_to_the_highest_priority_without_an_error(cluster: Cluster) -> None:
     best = cluster.follower()
     with Load(cluster, cluster.others(best)) as load:
@@ -48,6 +50,7 @@ def test_leadership_returns_to_the_highest_priority_without_an_error(cluster: Cl
     assert best.raft.term == term
 
 
+@pytest.mark.long
 def test_a_preferred_node_that_keeps_failing_waits_longer_each_time(cluster: Cluster) -> None:
     best, waits = prefer(cluster, cluster.follower(), 2), []
     prefer(cluster, next(node for node in cluster.followers() if node is not best), 0)
@@ -74,7 +77,7 @@ def test_priority_zero_wins_if_only_it_has_the_log_and_then_hands_over(cluster: 
     assert cluster.client().call("get", "k") == "v"
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", sample(1, range(1, 5)))
 def test_priority_zero_lets_the_other_follower_win(seed: int) -> None:
     with Cluster(seed=seed) as cluster:
         leader, (last, other) = cluster.leader(), cluster.followers()
@@ -84,7 +87,7 @@ def test_priority_zero_lets_the_other_follower_win(seed: int) -> None:
         assert other.raft.is_leader
 
 
-@pytest.mark.parametrize("far", [0, 1])
+@pytest.mark.parametrize("far", sample(1, [0, 1]))
 @pytest.mark.parametrize("far_priority", [1, 2])
 def test_a_stopping_leader_chooses_by_priority_and_then_by_distance(
     far: int, far_priority: int
@@ -100,7 +103,7 @@ def test_a_stopping_leader_chooses_by_priority_and_then_by_distance(
         assert cluster.leader() is (near if far_priority == 1 else distant)
 
 
-@pytest.mark.parametrize("round_trip", [0.03, 0.15])
+@pytest.mark.parametrize("round_trip", sample(1, [0.03, 0.15]))
 def test_commands_take_the_round_trips_that_the_manual_names(
     cluster: Cluster, round_trip: float
 ) -> None:
@@ -137,6 +140,7 @@ def test_reads_see_a_write_that_only_a_follower_has_committed(level: str) -> Non
     read_behind_a_followers_write(level)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", ["lease-behind-delegate", "read-behind-follower"])
 def test_a_scenario_catches_a_read_behind_a_follower(bug: str) -> None:
     with named(bug).apply(), pytest.raises(Broken):
@@ -158,6 +162,7 @@ def test_followers_have_leases_at_30_ms() -> None:
         assert "ms away" not in cluster.leader().log
 
 
+@pytest.mark.long
 def test_a_follower_too_far_for_leases_is_named_with_a_timeout_that_works() -> None:
     with Cluster(reads="lease") as cluster:
         spread(cluster, 0.15)

@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.agreement import LEVEL_MIN, Agreement
 from pyraft_fast._commands.state.computed import SIGNATURE
 from pyraft_fast._commands.state.store import Store
@@ -34,9 +35,7 @@ from pyraft_fast._server.process.service import NodeService
 from pyraft_fast._server.reads import queue as reads
 from pyraft_fast._server.writes import propose
 from pyraft_fast.errors import InvariantError
-from pyraft_fast.worker.base_worker import BaseWorker
-from pyraft_fast.worker.redis_worker import RedisWorker
-from pyraft_fast.worker.worker import MergedWorker
+from tests.support.workers import new_worker
 
 INCARNATION = 77
 
@@ -320,9 +319,9 @@ class FakeNode:
     ) -> None:
         self.nid = "1"
         self.log = log or FakeLog()
-        self.store = Store()
+        self.store, self.command_gate = Store(), Gate()
         self.data_lock = threading.RLock()
-        self.worker = MergedWorker(None, BaseWorker(), RedisWorker())
+        self.worker = new_worker()
         self.worker_map = {0: self.worker}
         self.lines: list[str] = []
         self.failures: list[tuple[str, int]] = []
