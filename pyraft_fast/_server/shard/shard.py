@@ -51,7 +51,6 @@ from pyraft_fast._server.snapshots.scheduler import SnapshotScheduler
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
 from pyraft_fast._server.stage.call_supervisor import CallSupervisor
 from pyraft_fast._server.stage.stage import Stage
-from pyraft_fast._server.stage.stage_link import StageLink
 from pyraft_fast._server.stage.takeover import Takeover
 from pyraft_fast._server.stage.watchdog import Watchdog
 from pyraft_fast._server.state import ShardState
@@ -138,10 +137,10 @@ class Shard:
             host, settings, versions.executor, link, self.watchdog,
             lambda: self.roles.reported.term, system,
         )  # fmt: skip
-        stage_link = StageLink(
-            state, self.applier, self.availability, self.clocks, self.supervisor, system
-        )
-        self.stage = Stage(host, loop, self.applier, self.reader, self.rows.failures, stage_link)
+        self.stage = Stage(
+            host, loop, self.applier, self.reader, self.rows.failures, state, self.availability,
+            self.clocks, self.supervisor, system,
+        )  # fmt: skip
         self._takeover = Takeover(
             host, loop, self.proposer, link, self.roles, self.availability, self.events,
             self.stage.extend_pause,

@@ -29,7 +29,8 @@ cdef class Staged(CallTally):
 
 
 cdef class Stage:
-    cdef public object failure, soon, _owner, _flight
+    cdef public object failure, soon, _flight
+    cdef object _state, _supervisor, _monotonic, _may_compute, _log_time_ms
     cdef public bint is_busy
     cdef public dict _queue
     cdef Applier _applier
@@ -53,3 +54,4 @@ cdef class Stage:
     cdef _run_calls(self, Staged staged, Progress progress)
     cdef _seal(self, Staged staged, header, wait_ms)
     cdef _propose(self, Staged staged)
+    cdef _submit(self, batch)

@@ -22,7 +22,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import count
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from msgspec.msgpack import encode
 
@@ -31,21 +31,25 @@ from pyraft_fast._commands.state import ttl_pause
 from pyraft_fast._commands.state.agreement import LEVEL_MIN
 from pyraft_fast._commands.state.computed import (
     PART,
-    Result,
     ResultHeader,
     count_parts,
     system_command,
 )
 from pyraft_fast._commands.words import integer
 from pyraft_fast._ipc.pipe import Computed, Uncomputed
+from pyraft_fast._ipc.system import System
 from pyraft_fast._limits import KIB, MIB, RECORD_BYTES_MAX
 from pyraft_fast._native._entry import KIND_COMMANDS, Header, decode_record, packb, seal
 from pyraft_fast._native._system import monotonic_ns
 from pyraft_fast._server.apply.applier import Applier
+from pyraft_fast._server.cluster.availability import Availability
+from pyraft_fast._server.cluster.clocks import Clocks
 from pyraft_fast._server.deferred_call import DeferredCall
 from pyraft_fast._server.dispatch.bound_command import UNLIMITED, BoundCommand
 from pyraft_fast._server.host import Host
 from pyraft_fast._server.reads.reader import Reader
+from pyraft_fast._server.stage.call_supervisor import CallSupervisor
+from pyraft_fast._server.state import ShardState
 from pyraft_fast._server.writes.calls import Calls, CallTally
 from pyraft_fast._server.writes.propose import Proposer
 from pyraft_fast.errors import SURELY_NOT, RaftException
@@ -63,33 +67,6 @@ MISSES_MAX: Final = 50  # before a batch is left to its node, which sends it aga
 EMPTY_ENTRY: Final = Computed(0, 0, 0, 0, 0, b"")
 
 Key: TypeAlias = tuple[int, int, int]  # a batch's incarnation, start and number
-
-
-class StageOwner(Protocol):
-    """The shard, as its stage sees it."""
-
-    def may_compute(self) -> bool:
-        """Whether the data are whole and the cluster's time is known."""
-
-    def log_time_ms(self) -> int:
-        """The time that an entry would get now, or a little less."""
-
-    def submit(self, batch: Computed | Uncomputed) -> None:
-        """Pass a batch on to consensus."""
-
-    def monotonic(self) -> float:
-        """A clock in seconds that advances while calls run."""
-
-    def begin_calls(self, goes_on: bool) -> None:
-        """The program's code is about to run; with `goes_on`, for the rest of a batch."""
-
-    def run_call(
-        self, calls: list[list[Any]], place: int, failure: Callable[[str, BaseException], Any]
-    ) -> Result:
-        """Run one of a batch's calls; see `Executor.run`."""
-
-    def end_calls(self) -> None:
-        """The time slice is over."""
 
 
 class Staged(CallTally):
@@ -147,7 +124,8 @@ class Stage:
 
     def __init__(
         self, host: Host, loop: asyncio.AbstractEventLoop, applier: Applier, reader: Reader,
-        failures: dict[str, int], owner: StageOwner,
+        failures: dict[str, int], state: ShardState, availability: Availability, clocks: Clocks,
+        supervisor: CallSupervisor, system: System,
     ) -> None:  # fmt: skip
         self._host = host
         self._loop = loop
@@ -156,7 +134,8 @@ class Stage:
         self._executor = applier.results.executor
         self._reader = reader
         self._proposer: Proposer = reader.proposer
-        self._owner = owner
+        self._state, self._supervisor, self._monotonic = state, supervisor, system.monotonic
+        self._may_compute, self._log_time_ms = availability.may_compute, clocks.now_ms
         self.failure: Callable[[str, BaseException], Any] = lambda name, error: BoundCommand(
             name, str, 1, UNLIMITED, failures
         ).failure(error)
@@ -180,7 +159,7 @@ class Stage:
         if self._leads:
             self.add(batch)
         else:
-            self._owner.submit(batch)
+            self._submit(batch)
 
     def add(self, batch: Uncomputed) -> None:
         """Queue a batch. If this node does not lead, its sender will try the next leader."""
@@ -297,7 +276,7 @@ class Stage:
     def run(self) -> None:
         """Compute and propose what can be, for at most a time slice."""
         try:
-            if not self._is_resting and self._owner.may_compute():
+            if not self._is_resting and self._may_compute():
                 self._run()
         except Exception as error:  # the program's own exceptions are results
             logger.error("computing a batch failed", exc_info=error)
@@ -305,7 +284,7 @@ class Stage:
 
     def _run(self) -> None:
         self._retire()
-        flight, until = self._flight, self._owner.monotonic() + SLICE_SECONDS
+        flight, until = self._flight, self._monotonic() + SLICE_SECONDS
         if flight and flight[-1].progress is not None:
             self._compute(flight[-1], flight[-1].progress)
         elif flight and flight[-1].parts:
@@ -316,7 +295,7 @@ class Stage:
             if not (is_known or self._start(staged)):
                 break
             del self._queue[staged.key]
-            if self._owner.monotonic() > until:
+            if self._monotonic() > until:
                 self.soon()
                 break
         self.is_busy = bool(self._queue or flight)
@@ -334,7 +313,7 @@ class Stage:
         # Each entry moves the paused TTLs until an empty one comes. This node's may be behind us.
         if self._resumed_term != self._applier.term:
             self._resumed_term = self._applier.term
-            self._owner.submit(EMPTY_ENTRY)
+            self._submit(EMPTY_ENTRY)
         return False
 
     def _start(self, staged: Staged) -> bool:
@@ -354,7 +333,7 @@ class Stage:
         elif calls and len(batch.payload) <= ENTRY_BYTES_MAX:
             ids = [sent.header.id for sent in self._flight if sent.header is not None]
             base = ids[-1] if ids else self._results.state_id
-            staged.progress = Progress(calls, base, self._applier.term, self._owner.monotonic())
+            staged.progress = Progress(calls, base, self._applier.term, self._monotonic())
             self._compute(staged, staged.progress)
         else:
             self._seal(staged, None, 0)
@@ -392,20 +371,20 @@ class Stage:
         # They can only succeed if they run for the time at which they will be done.
         early_ms = staged.took_ms * 5 // 4 if staged.misses and not progress.done else 0
         if self._leads:
-            now_ms = max(now_ms, self._owner.log_time_ms()) + early_ms
+            now_ms = max(now_ms, self._log_time_ms()) + early_ms
         now_ms = progress.now_ms = max(now_ms, progress.now_ms)
         earlier = [
             changes for sent in self._flight if sent is not staged for changes in sent.changes
         ]
         with self._host.data_lock:
             before_ms, store.now_ms, reader.reading = store.now_ms, now_ms, True
-            self._owner.begin_calls(progress.done > 0)
+            self._supervisor.begin(progress.done > 0)
             self._executor.begin(earlier + staged.changes)
             try:
                 self._run_calls(staged, progress)
             finally:
                 is_timed, until_ms = self._executor.end()
-                self._owner.end_calls()
+                self._supervisor.end()
                 store.now_ms, reader.reading = before_ms, False
         progress.limit(until_ms)
         if is_timed:
@@ -415,7 +394,7 @@ class Stage:
             self._finish(staged, progress)
 
     def _finish(self, staged: Staged, progress: Progress) -> None:
-        staged.took_ms = int((self._owner.monotonic() - progress.began) * 1000)
+        staged.took_ms = int((self._monotonic() - progress.began) * 1000)
         data = encode(progress.results)
         staged.parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
         if len(staged.batch.payload) + len(staged.parts[-1]) > ENTRY_BYTES_MAX:
@@ -427,10 +406,10 @@ class Stage:
         if progress.errors:
             self._results.own_errors[header.id] = progress.errors
         is_early = staged.misses and self._leads
-        self._seal(staged, header, progress.now_ms - self._owner.log_time_ms() if is_early else 0)
+        self._seal(staged, header, progress.now_ms - self._log_time_ms() if is_early else 0)
 
     def _run_calls(self, staged: Staged, progress: Progress) -> None:
-        stopwatch, until = self._reader.stopwatch, self._owner.monotonic() + BATCH_SLICE_SECONDS
+        stopwatch, until = self._reader.stopwatch, self._monotonic() + BATCH_SLICE_SECONDS
         while progress.done < len(progress.words):
             place = progress.done
             progress.done += 1
@@ -440,7 +419,7 @@ class Stage:
             if staged.skips_timers and self._executor.is_timer(words):
                 continue
             began_ns = monotonic_ns()
-            data, changes, size, answer = self._owner.run_call(progress.words, place, self.failure)
+            data, changes, size, answer = self._supervisor.run(progress.words, place, self.failure)
             if (took_ns := monotonic_ns() - began_ns) >= stopwatch.slow_ns and stopwatch.on_slow:
                 stopwatch.on_slow(took_ns, once or words, None)
             progress.results[progress.positions[place]] = len(staged.changes), data
@@ -453,7 +432,7 @@ class Stage:
                 progress.limit(integer(once[3]) + 1)
                 if not isinstance(answer, (Wait, *SURELY_NOT)):
                     staged.numbers[str(once[1])] = integer(once[2])
-            if self._owner.monotonic() > until:  # so also after every interrupted call
+            if self._monotonic() > until:  # so also after every interrupted call
                 self._rest(staged, self._executor.is_timer(words))
                 return
 
@@ -512,8 +491,20 @@ class Stage:
                 self._propose(staged)
             else:
                 command = system_command([PART, staged.header.id, stored, staged.parts[stored]])
-                self._owner.submit(Computed(0, 0, 0, 1, 0, command))
+                self._submit(Computed(0, 0, 0, 1, 0, command))
 
     def _propose(self, staged: Staged) -> None:
         if staged.entry is not None:
-            self._owner.submit(staged.entry)
+            self._submit(staged.entry)
+
+    def _submit(self, batch: Computed | Uncomputed) -> None:
+        """Pass a batch on to consensus."""
+        consensus = self._state.consensus
+        if consensus is None:
+            return
+        is_own = batch.incarnation == self._applier.incarnation
+        if is_own and isinstance(batch, Computed) and not batch.time_ms:  # the mailbox is faster
+            self._proposer.stop_growing()
+            consensus.propose(batch.start, batch.batch, batch.count, batch.payload)
+        else:
+            consensus.pass_on(batch)

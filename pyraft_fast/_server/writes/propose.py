@@ -453,10 +453,14 @@ class Proposer:
 
     def resend(self) -> None:
         """Resend all unapplied batches in order, after a gap or a change of leader or link."""
-        self.reclaim()
-        self._growing = None  # both copies must stay identical
+        self.stop_growing()  # both copies must stay identical
         for batch in self._sent:
             self._propose(batch)
+
+    def stop_growing(self) -> None:
+        """Add nothing to the last sent batch. `add` extends whichever one consensus got last."""
+        self.reclaim()
+        self._growing = None
 
     def gap_seen(self, applied: int) -> None:
         """Resend once after the log skipped a batch. `applied` is the last one that it took."""

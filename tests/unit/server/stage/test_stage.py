@@ -1,4 +1,4 @@
-"""The stage proposes its batches again only if a skipped entry shows that it has to."""
+"""The stage proposes a batch again only if it has to, and disturbs no other batch."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from types import SimpleNamespace
 
 from pyraft_fast._ipc.pipe import Uncomputed
 from pyraft_fast._native._entry import Batch
+from pyraft_fast._server.clients.calls import Call
+from pyraft_fast.future import Future
 from tests.unit.server.fake import FakeLog, eventually, running, service
 
 
@@ -31,3 +33,29 @@ def test_earlier_copies_of_batches_in_flight_cause_no_new_ones(tmp_path: Path) -
 
         node.in_loop(send_and_skip)
         assert [entry.batch for entry in sent] == [*numbers]
+
+
+def test_writes_do_not_join_an_entry_that_the_stage_has_sent_since(tmp_path: Path) -> None:
+    log, batch = FakeLog(), Batch()
+    batch.add(["set", "key", "value"], 0)
+    with running(tmp_path, log) as node:
+        eventually(lambda: service(node).availability.is_current)
+        shard, consensus, added = service(node).shard, node.consensus(), []
+        consensus.propose = lambda *batch: True  # it has room, and consensus has yet to take it
+        consensus.add = lambda *commands: not added.append(commands)
+
+        def write() -> None:
+            service(node).call(Call(["incr", "n"], 0, Future()))
+            shard.proposer.end_turn()
+
+        def write_around_the_stage() -> None:
+            write()
+            write()
+            assert len(added) == 1
+            own = shard.applier.incarnation, shard.proposer.start
+            shard.stage.add(Uncomputed(*own, 99, 1, 1, batch.take()))
+            shard.stage.run()
+            write()
+            assert len(added) == 1
+
+        node.in_loop(write_around_the_stage)
