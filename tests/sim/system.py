@@ -9,10 +9,12 @@ from functools import partial
 from random import Random
 from typing import Any, NoReturn
 
+from pyraft_fast._consensus.call_watch import POLL_SECONDS
 from pyraft_fast._consensus.system import ConsensusSystem
 from pyraft_fast._native._wal_writer import WalWriter
 from pyraft_fast._server.process.system import ServingSystem
 from pyraft_fast._server.snapshots.snapshot import SnapshotWriter
+from pyraft_fast._server.stage.suspects import QUICK_LIMIT_SECONDS
 from pyraft_fast._storage.disk import write_all
 from pyraft_fast._storage.snapshot import snapshot_path, write_snapshot
 from pyraft_fast.errors import RaftException
@@ -289,6 +291,9 @@ class SimSandbox:
             exported = self._function(self._calls[place])
         finally:
             machine.sandbox = None
+        if isinstance(self.ending, TimeoutError) and seconds == QUICK_LIMIT_SECONDS:
+            for process in machine.pause("serving"):  # news of the call arrives while it hangs
+                process.world.harness.after(2 * POLL_SECONDS, process.go_on)
         if self.ending is not None:
             raise self.ending
         return exported
