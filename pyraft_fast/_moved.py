@@ -17,7 +17,7 @@ from typing import Any
 
 OLD_PATH = re.compile(r"(pyraft_fast\.(client|machines|protocol|testing)\.)_?([a-z]\w*)")
 FOLDERS = {
-    "_values": "answer arguments codecs constraints decoders models records table unknown_fields",
+    "_values": "answer arguments codecs constraints models records table unknown_fields",
     "_state": "assignments attributes containers overlay views",
     "_indexes": "entries index indexer",
     "_classes": "machine savepoints shape timers",
@@ -31,7 +31,8 @@ NEW_NAMES = {
     ("machines", "computer"): "_execution.executor",
     ("machines", "followers"): "_changes",
     ("machines", "forms"): "_values.value_type",
-    ("machines", "gaps"): "_values.missing_defaults",
+    ("machines", "gaps"): "_values.codecs",
+    ("machines", "decoders"): "_values.codecs",
     ("machines", "loops"): "_values.dict_views",
     ("machines", "ordered"): "_calls",
     ("machines", "state"): "_state.tables",

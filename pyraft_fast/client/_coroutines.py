@@ -199,14 +199,14 @@ class AsyncClient(BaseClient):
             calls = self._calls[machine] = Calls(machine, asking(machine, self._send))
         return calls  # type: ignore[return-value]
 
-    def _send(self, words: list[Any], kind: CommandKind, read: Callable[[Any], Any]) -> Future:
+    def _send(self, words: list[Any], kind: CommandKind) -> Future:
         answer = SentCall(words)
 
         async def run() -> None:
             try:
                 if answer.is_abandoned and kind.waits:
                     raise TryAgain("the call was cancelled before it was sent")
-                answer.set(read(await self._run(words, kind, None)))
+                answer.set(await self._run(words, kind, None))
             except Exception as error:
                 answer.set(error)
             except BaseException:

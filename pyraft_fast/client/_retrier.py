@@ -119,7 +119,7 @@ class Retrier:
         newest = self.node.machines.versions.lineages[words[0].partition(".")[0]].newest
         method = newest.methods[words[0]]
         kind = kind_of(newest.shape.kind, method)
-        retry = Retry(self, words, kind, timeout, method.answer.received)
+        retry = Retry(self, words, kind, timeout)
         if _needs_place(kind):
             with self._lock:
                 if not self._places:
@@ -153,21 +153,18 @@ class Retry(Future):
         "_is_sent",
         "_kind",
         "_operation",
-        "_read",
         "_retrier",
         "_seconds",
         "_timer",
     )  # fmt: skip
 
     def __init__(
-        self, retrier: Retrier, words: list[Any], kind: CommandKind, seconds: float,
-        read: Callable[[Any], Any],
-    ) -> None:  # fmt: skip
+        self, retrier: Retrier, words: list[Any], kind: CommandKind, seconds: float
+    ) -> None:
         super().__init__(words)
         self._retrier = retrier
         self._kind = kind
         self._seconds = seconds
-        self._read = read
         self._operation: Operation | None = None
         self._is_sent = self._is_late = False
         self._began = retrier.clock.time()
@@ -223,7 +220,6 @@ class Retry(Future):
         if operation.kind.is_write:
             try:
                 value = answer_of(value, operation.kind.module)
-                value = value if isinstance(value, BaseException) else self._read(value)
             except Exception as error:  # or the caller would never get an answer
                 value = error
         if isinstance(value, BaseException):

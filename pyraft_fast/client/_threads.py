@@ -8,7 +8,6 @@ import signal
 import time
 import traceback
 from collections import defaultdict
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pyraft_fast._config.address import Address
@@ -82,9 +81,9 @@ class Client(BaseClient):
         return calls
 
     def _calls_of(self, machine: type[M]) -> M:
-        def send(words: list[Any], kind: CommandKind, read: Callable[[Any], Any]) -> Future:
+        def send(words: list[Any], kind: CommandKind) -> Future:
             answer = Future(words)
-            answer.set(read(self._run(words, kind, None)))
+            answer.set(self._run(words, kind, None))
             return answer
 
         return Waiting(lambda kind: None, asking(machine, send))[machine]

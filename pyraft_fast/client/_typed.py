@@ -1,7 +1,7 @@
-"""Machine calls over a connection: encodes their arguments and decodes their replies.
+"""Machine calls over a connection: encodes their arguments.
 
 A node takes lists and dicts from its own program as they are. Over a connection they travel as
-JSON, as from any Redis client. Bytes come back as text, and only the declared type identifies them.
+JSON, as from any Redis client.
 """
 
 from __future__ import annotations
@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import msgspec
+from msgspec.inspect import AnyType, StrType
 
 from pyraft_fast.client._rules import CommandKind
 from pyraft_fast.errors import CommandError
 from pyraft_fast.future import Future
 from pyraft_fast.machines._calls import Ask
 from pyraft_fast.machines._classes.machine import Machine
-from pyraft_fast.machines._classes.shape import Method, shape_of
+from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
+from pyraft_fast.machines._values.plain import to_json
 
-# Words, kind, reply decoder.
-Send = Callable[[list[Any], CommandKind, Callable[[Any], Any]], Future]
+Send = Callable[[list[Any], CommandKind], Future]
 
 
 def asking(machine: type[Machine], send: Send) -> Ask:
@@ -35,7 +35,7 @@ def asking(machine: type[Machine], send: Send) -> Ask:
             refusal = Future(words)
             refusal.set(error)
             return refusal
-        return send(sent, kind_of(machine, method), method.answer.received)
+        return send(sent, kind_of(machine, method))
 
     return ask
 
@@ -67,9 +67,8 @@ def written(method: Method, words: list[Any]) -> list[Any]:
         words = words[:-1]  # omitting it means the same
     sent = words[:1]
     for at, word in enumerate(words[1:]):
+        parameter = method.parameters[at] if at < len(method.parameters) else method.more
         if word is None:
-            more = at >= len(method.parameters) and method.more is not None
-            parameter = method.more if more else method.parameters[at]
             if parameter is None or parameter.read("null") is not None:
                 raise CommandError(
                     f"{method.name}: None cannot be sent in place of a string: give the "
@@ -77,19 +76,23 @@ def written(method: Method, words: list[Any]) -> list[Any]:
                 )
             word = "null"
         elif isinstance(word, bool):
-            word = int(word)
+            word = _spelled(word, parameter)
         elif isinstance(word, (list, tuple, dict)):
-            word = msgspec.json.encode(_with_text_keys(word))
+            word = to_json(_with_text_keys(word)).encode()
         sent.append(word)
     return sent
+
+
+def _spelled(word: bool, parameter: Parameter | None) -> int | str:
+    """True is sent as 1, unless that would arrive as a number."""
+    traits = None if parameter is None else parameter.form.traits
+    is_mixed = traits and traits.hides_bools and not traits.kinds & {StrType, AnyType}
+    return str(word).lower() if is_mixed else int(word)
 
 
 def _with_text_keys(data: Any) -> Any:
     """JSON has no tuples or booleans as keys, so they are sent as JSON text themselves."""
     if isinstance(data, dict):
-        keys = [
-            msgspec.json.encode(key).decode() if isinstance(key, tuple | bool) else key
-            for key in data
-        ]
+        keys = [to_json(key) if isinstance(key, tuple | bool) else key for key in data]
         return dict(zip(keys, map(_with_text_keys, data.values()), strict=True))
     return [*map(_with_text_keys, data)] if isinstance(data, list | tuple) else data

@@ -40,6 +40,7 @@ class MachineCommand:
             if name in release.methods
         }
         self.newest = self._methods[max(self._methods)]
+        self.local_name = self.newest.pinned  # see `CommandRun`
         self.runs = {version: self._make_run(version) for version in self._methods}
         self._leasts = {version: method.least for version, method in self._methods.items()}
 
@@ -76,17 +77,17 @@ class MachineCommand:
             return parameter.form.is_simple and (method.is_write or parameter.intake is None)
 
         lineage, method = self._lineage, self._methods[version]
-        release, form = lineage.releases[version], method.answer
+        release = lineage.releases[version]
         executor = self._executor if method.is_write else None
         run: CommandRun = CommandRun(
             self._transaction, release.machine, method.name, method.positional,
             [param.form.kind if is_plain(param) else None for param in method.parameters],
             [_reader(method, parameter) for parameter in method.parameters],
-            None if method.more is None else _reader(method, method.more),
-            (lambda value: form.reply(value, run.is_typed)) if form.has_replies else form.answer,
+            None if method.more is None else _reader(method, method.more), method.answer,
             lambda words, nothing: waiting(lineage, run, executor, words, nothing),
             method.waits, partial(lineage.admit, release, method),
         )  # fmt: skip
+        run.local_name = self.local_name
         if method.is_write and version > 1:
             run.screen = _screen(method)
         return run
@@ -161,7 +162,7 @@ def _screen(method: Method) -> GapScreen | None:
         [parameter.form for parameter in method.parameters],
         method.more.form if method.more else None,
     )
-    is_needed = any(form.generated_gaps for form in (*forms, more) if form)
+    is_needed = any(form.has_generated for form in (*forms, more) if form)
     return GapScreen(forms, more) if is_needed else None
 
 

@@ -98,8 +98,6 @@ class Machines:
         lineage = Lineage(self._transaction, [self._make(shape) for shape in shapes])
         self._known[kind] = lineage.newest.machine
         self.versions.add(lineage)
-        for name, method in lineage.newest.methods.items():
-            self.methods[name] = (method, method.pinned)
         releases = lineage.releases.values()
         self._executor.codes[COMPUTED_STEP] = 0
         for release in releases:
@@ -114,6 +112,8 @@ class Machines:
             command = MachineCommand(name, lineage, self._executor)
             self._node.worker.handler[name] = command.spec()
             self._earlier_levels.add(lineage, name, command.runs)
+            if name in lineage.newest.methods:
+                self.methods[name] = command.newest, command.local_name
             if len(tables) == 1:
                 for spelling in (name, command.newest.pinned):
                     self._node.store.databases.first_keys[spelling] = tables[0].data
@@ -208,7 +208,7 @@ class Machines:
             return lineage.stamp(release)
 
         run = CommandRun(
-            self._transaction, machine, look.__name__, look, [], [], None, lambda value: value,
+            self._transaction, machine, look.__name__, look, [], [], None, None,
             lambda words, nothing: waiting(lineage, run, None, words, nothing), True, admit,
         )  # fmt: skip
         return lambda: run.read([look.__name__])

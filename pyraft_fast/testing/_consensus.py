@@ -38,7 +38,9 @@ class Group:
         self.cut: set[int] = set()
         self.leader, self.term, self.starts = 1, 0, 1
         voters = [[str(number), addr_of(number), number, "voter"] for number in self.numbers]
-        self.append(_entry.KIND_CONFIG, 0, packb([CLUSTER, voters, [], None]))
+        founding = packb([CLUSTER, voters, [], None])
+        # No time passes, so that the nodes see themselves as founders and choose the newest level.
+        self.entries.add(_entry.KIND_CONFIG, self.term, self.next_time_ms(), 0, founding)
 
     @property
     def has_majority(self) -> bool:

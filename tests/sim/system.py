@@ -292,11 +292,15 @@ class SimSandbox:
         finally:
             machine.sandbox = None
         if isinstance(self.ending, TimeoutError) and seconds == QUICK_LIMIT_SECONDS:
-            for process in machine.pause("serving"):  # news of the call arrives while it hangs
-                process.world.harness.after(2 * POLL_SECONDS, process.go_on)
+            self._process.world.harness.after(0, self._take_time)
         if self.ending is not None:
             raise self.ending
         return exported
+
+    def _take_time(self) -> None:
+        """News of the call arrives while it hangs."""
+        for process in () if self._process.is_dead else self._process.machine.pause("serving"):
+            process.world.harness.after(2 * POLL_SECONDS, process.go_on)
 
     def close(self) -> str:
         return ""

@@ -17,6 +17,15 @@ from pyraft_fast.errors import CommandError
 FIXED: Final = frozenset({type(None), bool, int, float, str, bytes})
 
 
+class Unshared:
+    """Wraps a result that is already its caller's own, so that it is not copied again."""
+
+    __slots__ = ("value",)
+
+    def __init__(self, value: object) -> None:
+        self.value = value
+
+
 def copied(value: object) -> Any:
     """A value that shares no container with this one."""
     return value if type(value) in FIXED else _keyspace.copied(value, copy_other)
@@ -25,7 +34,7 @@ def copied(value: object) -> Any:
 def handed_out(value: object) -> object:
     """Copy a handler's result, or return an error if that fails."""
     try:
-        return copied(value)
+        return value if type(value) is Unshared else copied(value)
     except Exception as error:  # raised by a program's class, or for a list that contains itself
         kind = type(value).__name__
         return CommandError(f"a {kind} cannot be handed out: {type(error).__name__}: {error}")

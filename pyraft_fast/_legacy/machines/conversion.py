@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._commands.upgrades import MIGRATE
+from pyraft_fast._legacy.machines.values import Level3ValueType
 from pyraft_fast._native._elements import HashOrder
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
@@ -32,7 +33,7 @@ class CursorConversion:
 
     def __init__(self, table: StoredDict, step: FieldMigration) -> None:
         self.cursor = 0
-        self._table = table
+        self._table, self._form = table, Level3ValueType(table.form)
         self._step = step
         self._databases = table.transaction.databases
         self._ahead = self._databases.enter(f"{table.title}@ahead")
@@ -42,7 +43,7 @@ class CursorConversion:
         """A stored value as the new version stores it."""
         if _hash(name) < self.cursor or name in self._ahead.data:
             return stored
-        return converted(self._step, self._table.form, stored, self._table.title, name)
+        return converted(self._step, self._form, stored, self._table.title, name)
 
     def written(self, names: Iterable[str]) -> None:
         """A command of the new version has written these items."""

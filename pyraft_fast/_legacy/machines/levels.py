@@ -5,24 +5,31 @@ from __future__ import annotations
 import contextlib
 import inspect
 from collections.abc import Callable
-from copy import copy
 from functools import cache, partial
-from typing import Any, NoReturn
+from typing import Any, Final, NoReturn
 
 from pyraft_fast._legacy import rules
 from pyraft_fast._legacy.machines.lineage import EarlierLineage
 from pyraft_fast._legacy.machines.tables import Level2Dict, Level4Dict, stand_in
-from pyraft_fast._legacy.machines.values import Level2ValueType, Level3ValueType
+from pyraft_fast._legacy.machines.values import (
+    Level2ValueType,
+    Level3ValueType,
+    Level4ValueType,
+    decoder_of,
+)
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter, Shape
 from pyraft_fast.machines._execution.runner import CommandRun
+from pyraft_fast.machines._indexes.indexer import Indexer
 from pyraft_fast.machines._state.attributes import assign_attribute, assign_for_command
 from pyraft_fast.machines._state.containers import PausedTtlTable
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
-from pyraft_fast.machines._values.codecs import Model
-from pyraft_fast.machines._values.value_type import reading
+from pyraft_fast.machines._values.arguments import reading
+from pyraft_fast.machines._values.rare_codecs import Model
 from pyraft_fast.machines._versions.lineage import Lineage, Release
+
+VALUE_TYPES: Final = {2: Level2ValueType, 3: Level3ValueType, 4: Level4ValueType}
 
 
 class CatchableNothingYet(NothingYet, Exception):
@@ -39,11 +46,11 @@ def level_of(shape: Shape) -> int:
         for parameter in (*method.parameters, method.more)
         if parameter
     ]
-    parts = (part for form in (*shape.forms, *given) for part in form.codec.walk(set()))
+    parts = (part for form in (*shape.forms, *given) for part in form.traits.parts)
     if any(isinstance(part, Model) for part in parts):
         return rules.COMPLETE_VALUES
     is_new = shape.indexes or shape.steps or shape.kind.machine_drops
-    needs_codec = any(form.needs_codec for form in shape.forms)
+    needs_codec = any(decoder_of(form) is None for form in shape.forms)
     return rules.MACHINE_CATALOG if is_new or needs_codec else rules.AGREEMENTS
 
 
@@ -73,7 +80,8 @@ class EarlierLevels:
         lineages = [*self._lineages.values()]
         if level == rules.COMPUTED_WRITES:
             for lineage, _, method, run in self._commands:
-                if not method.answer.has_replies and method.answer.has_bools:
+                traits = method.answer.traits
+                if traits.may_show_bools and not traits.is_foreign:
                     old = cache(partial(Level2ValueType, method.answer))
                     self._replace(run, answer=partial(_kept_answer, lineage, run, old, run.answer))
         if level >= rules.COMPUTED_WRITES or not lineages:
@@ -102,39 +110,39 @@ class EarlierLevels:
     def _adapt_command(
         self, lineage: Lineage, release: Release, method: Method, run: CommandRun, level: int
     ) -> None:
-        self._replace(run, answer=method.answer.answer)
+        old = VALUE_TYPES[level]
+        self._replace(
+            run, answer=old(method.answer).answer,
+            readers=[_reader(method, parameter, old) for parameter in method.parameters],
+            more=method.more and _reader(method, method.more, old),
+        )  # fmt: skip
         if level < rules.COMPLETE_VALUES:
             self._replace(run, screen=None)
         if level < rules.MACHINE_CATALOG:
-            self._replace(
-                run, answer=Level2ValueType(method.answer).answer,
-                readers=[_reader(method, parameter) for parameter in method.parameters],
-                more=method.more and _reader(method, method.more),
-                admit=partial(_admit, lineage, release, method, level_of(release.shape)),
-            )  # fmt: skip
+            needed = level_of(release.shape)
+            self._replace(run, admit=partial(_admit, lineage, release, method, needed))
 
     def _adapt_state(self, release: Release, level: int) -> None:
-        fields, empties = release.machine._fields, release.shape.empties
-        old = Level2ValueType if level < rules.MACHINE_CATALOG else Level3ValueType
-        if level < rules.COMPLETE_VALUES:
-            codecs = {name: old(form) for name, form in fields.forms.items()}
-            find = fields.default_of
-            if old is Level2ValueType:
-                find = _defaults(release.shape, codecs).get
+        fields, empties, old = release.machine._fields, release.shape.empties, VALUE_TYPES[level]
+        codecs = {name: old(form) for name, form in fields.forms.items()}
+        find = _defaults(release.shape, codecs).get if old is Level2ValueType else fields.default_of
 
-            def default_of(name: str) -> Any:
-                return None if name in empties else find(name)  # such a collection has no value
+        def default_of(name: str) -> Any:
+            """A collection without a default has no value."""
+            return None if name in empties and level < rules.COMPLETE_VALUES else find(name)
 
-            self._replace(fields, codecs=codecs, default_of=default_of)
+        self._replace(fields, codecs=codecs, default_of=default_of)
         for name, table in release.tables.items():
-            names = table.names
-            if level < rules.COMPLETE_VALUES:
-                names = old(names)
-                self._replace(table, value_codec=old(table.form))
-                if isinstance(table, PausedTtlTable):
-                    self._shadow(table, put=partial(StoreView.put, table))
+            self._replace(table, value_codec=old(table.form))
+            if level < rules.COMPLETE_VALUES and isinstance(table, PausedTtlTable):
+                self._shadow(table, put=partial(StoreView.put, table))
             kind = Level2Dict if level < rules.MACHINE_CATALOG else Level4Dict
-            self._shadow(release.machine, **{name: stand_in(kind, table, names)})
+            self._shadow(release.machine, **{name: stand_in(kind, table, old(table.names))})
+            for view in table.views:
+                if isinstance(view, Indexer) and view.sorts_keys:  # ties follow the keys' text
+                    self._replace(view, sorts_keys=False)
+                    self._restoring.callback(view.stop)
+                    view.stop()
 
     def _adapt_machine(
         self, machine: Machine, lineage: Lineage, level: int, resets: dict[Any, Any]
@@ -203,7 +211,7 @@ def _waiting(transaction: MachineTransaction, *given: Any) -> NothingYet:
     return (CatchableNothingYet if transaction.is_write else NothingYet)(*given)
 
 
-def _defaults(shape: Shape, codecs: dict[str, Level3ValueType]) -> dict[str, Any]:
+def _defaults(shape: Shape, codecs: dict[str, Level4ValueType]) -> dict[str, Any]:
     """The declared defaults as level 2 stores them."""
     defaults = {}
     for name in shape.defaults.keys() - shape.empties:
@@ -212,14 +220,11 @@ def _defaults(shape: Shape, codecs: dict[str, Level3ValueType]) -> dict[str, Any
     return defaults
 
 
-def _reader(method: Method, parameter: Parameter) -> Callable[..., Any]:
-    """The parser of an argument at level 2."""
-    read = reading(Level2ValueType(parameter.form), f"{method.name}: {parameter.name}")
-    if parameter.intake is None or method.is_write:
-        return read
-    intake = copy(parameter.intake)
-    intake.read = read
-    return intake.accept
+def _reader(method: Method, parameter: Parameter, old: Any) -> Callable[..., Any]:
+    """The parser of a write's argument. Reads are not in the log, and use the current one."""
+    if parameter.intake is not None and not method.is_write:
+        return parameter.intake.accept
+    return reading(old(parameter.form), f"{method.name}: {parameter.name}")
 
 
 def _admit(lineage: Lineage, release: Release, method: Method, needed: int, called: str) -> bool:

@@ -35,6 +35,10 @@ class Level4Dict(StoredDict):
     def __reversed__(self) -> Iterator[Any]:
         return self.keys_of(self.in_order(backwards=True))
 
+    def find_name(self, key: Any) -> str:
+        """Looking up a key of another type raises TypeError."""
+        return self.name_of(key)
+
     def keys(self) -> Any:
         return dict.fromkeys(self).keys()
 

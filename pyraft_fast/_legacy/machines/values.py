@@ -1,21 +1,138 @@
-"""Values at levels 2 and 3, where a log must have the effect that it had in its release."""
+"""Values below level 5, where a log must have the effect, to the byte, that it had in its release.
+
+Those releases left a value to msgspec alone unless its type was known to need more.
+"""
 
 from __future__ import annotations
 
-from typing import Any
+import contextlib
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Any, Final
 
 import msgspec
+from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values.codecs import Purpose
-from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, _plain, too_large
+from pyraft_fast.machines._values import plain
+from pyraft_fast.machines._values.codecs import ANSWER, ENCODE, STORE, MapCodec, Purpose, Scalar
+from pyraft_fast.machines._values.value_type import ITEM_BYTES_MAX, ValueType, too_large
+
+SHARED: Final = "root", "codec", "kind", "title", "declared", "traits", "classes", "is_simple"
+LIMITED: Final = Purpose("stored", "zones", "limits")
 
 
-class Level3ValueType(ValueType):
+@lru_cache(maxsize=1024)
+def decoder_of(form: ValueType) -> Any:
+    """msgspec's own decoder for a type, or None if it has none."""
+    with contextlib.suppress(TypeError):
+        if not form.traits.is_foreign:
+            return msgspec.msgpack.Decoder(form.kind, strict=not form.traits.has_sets).decode
+    return None
+
+
+@lru_cache(maxsize=1024)
+def fingerprinted(form: ValueType) -> list[type]:
+    """The classes in a type that count in the fingerprint of a command."""
+    if decoder_of(form) is None:
+        return form.classes
+    return [part.cls for part in _parts(kinds.type_info(form.kind), set()) if hasattr(part, "cls")]
+
+
+def _parts(kind: Any, seen: set[Any]) -> Iterator[Any]:
+    if getattr(kind, "cls", None) in seen:
+        return
+    seen.update([kind.cls] if hasattr(kind, "cls") else [])
+    yield kind
+    inner = [getattr(kind, name, None) for name in ("item_type", "key_type", "value_type")]
+    inner += [*getattr(kind, "types", ()), *getattr(kind, "item_types", ())]
+    for part in filter(None, [*inner, *(field.type for field in getattr(kind, "fields", ()))]):
+        yield from _parts(part, seen)
+
+
+def _has_json_keys(codec: Any) -> bool:
+    key = codec.key if isinstance(codec, MapCodec) else Scalar(str)
+    return not isinstance(key, Scalar) or key.allows(kinds.BoolType, kinds.NoneType)
+
+
+class Level4ValueType(ValueType):
+    """Checks a value by decoding it again, and then stores the defaults that it lacks."""
+
+    def __init__(self, exact: ValueType) -> None:
+        for name in (*SHARED, "is_fixed", "has_limits", "has_generated"):
+            setattr(self, name, getattr(exact, name))
+        traits, self.escapes_null, self._decode = exact.traits, False, decoder_of(exact)
+        self._is_unusual = self._decode is None or any(map(_has_json_keys, traits.parts))
+        self._has_hooks = any(record.post_init for record in traits.records)
+
+    def _is_lifted(self, is_typed: bool) -> bool:
+        return self._is_unusual or (self._has_hooks and is_typed)
+
+    def read(self, word: Any, is_typed: bool = False) -> Any:
+        if self.is_simple or self._is_lifted(is_typed) or self.is_prepared(word):
+            return ValueType.read(self, word, is_typed)
+        if self.traits.has_parts and type(word) is str and word[:1] in ("{", "["):
+            return msgspec.json.decode(word, type=self.kind, strict=False)
+        return msgspec.convert(word, self.kind, strict=False)
+
+    def answer(self, value: Any) -> Any:
+        """A value as every caller gets it. An error undoes the write, so it must match too."""
+        if self._is_unusual or self.traits.has_sets or kinds.AnyType in self.traits.kinds:
+            value = self.root.lower(value, ANSWER)
+        return plain.replace_leaves(plain.plain(value), bool, int)
+
+    def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
+        if self.is_simple:
+            return ValueType.keep(self, value, before, has_limits)
+        traits = self.traits
+        lowers = self._is_unusual or self._has_hooks or traits.has_sets or traits.has_zones
+        stored = plain.encode(self.root.lower(value, ENCODE) if lowers else value)
+        if stored == before:
+            return stored
+        if len(stored) > ITEM_BYTES_MAX:
+            raise too_large(stored)
+        if lowers:
+            self._verify(stored)
+        elif not _equal(self._decode(stored), value):  # a subclass, a NaN, or a set in a list
+            stored = plain.encode(self.root.lower(value, ENCODE))
+        stored = self.completed(stored) if has_limits else stored
+        if has_limits and stored != before:
+            self.root.lower(value, LIMITED)
+        return stored
+
+    def fetch(self, stored: Any, purpose: Purpose = ENCODE) -> Any:
+        """msgspec leaves a missing field to the class, so that it stays missing."""
+        value = ValueType.fetch(self, stored, purpose)
+        if self.traits.has_defaults and not (self._is_unusual or self._has_hooks):
+            with contextlib.suppress(msgspec.ValidationError):  # as for a named time zone
+                return self._decode(stored)
+        return value
+
+    def _verify(self, stored: bytes) -> None:
+        if not (self._is_unusual or self._has_hooks):
+            try:
+                self._decode(stored)
+                return
+            except msgspec.ValidationError as error:
+                if "RFC3339" not in str(error):  # as for a named time zone
+                    raise
+        self.root.lift(plain.decode(stored), STORE)
+
+
+def _equal(one: Any, other: Any) -> bool:
+    with contextlib.suppress(ArithmeticError):  # a signaling NaN
+        return bool(one == other)
+    return False
+
+
+class Level3ValueType(Level4ValueType):
     """Checks no constraints, and stores no default that a value lacks."""
 
     def __init__(self, exact: ValueType) -> None:
-        super().__init__(exact.kind, exact.title, exact.declared.kind)
-        self.has_rules, self.generated_gaps = False, None
+        super().__init__(exact)
+        self.has_limits = self.has_generated = False
+
+    def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
+        return super().keep(value, before)
 
 
 class Level2ValueType(Level3ValueType):
@@ -26,43 +143,44 @@ class Level2ValueType(Level3ValueType):
         self._generic = None if exact.declared is exact else Level2ValueType(exact.declared)
 
     def read(self, word: Any, is_typed: bool = False) -> Any:
-        if self._generic is not None:
-            return self._generic.read(word)
-        return super().read(word, is_typed)
+        return super().read(word, is_typed) if self._generic is None else self._generic.read(word)
 
     def _is_lifted(self, is_typed: bool) -> bool:
-        return self.needs_codec
+        return self._decode is None
+
+    def _builtins(self, value: Any, str_keys: bool) -> Any:
+        return msgspec.to_builtins(
+            value, builtin_types=plain.KEPT, str_keys=str_keys, enc_hook=plain.as_container,
+            order="deterministic" if self.traits.has_sets else None,
+        )  # fmt: skip
 
     def answer(self, value: Any) -> Any:
-        if type(value) in (str, int) or value is None:
-            return value
-        if self.needs_codec:
-            plain = _plain(self.codec.lower(value, Purpose.ANSWER))
-        else:
-            plain = self._builtins(value, False)  # an error undoes the write, so it must match too
-        return _numbers(plain) if self.has_bools else plain
+        if self._decode is None:
+            return _numbers(plain.plain(self.root.lower(value, ANSWER)))
+        data = self._builtins(value, False)
+        return _numbers(data) if self.traits.may_show_bools else data
 
     def name(self, key: Any) -> str:
-        plain = self._builtins(key, False)
-        return plain if type(plain) is str else msgspec.json.encode(plain).decode()
+        data = self._builtins(key, False)
+        return data if type(data) is str else msgspec.json.encode(data).decode()
 
     def key(self, name: str) -> Any:
         return self.read(name, True)
 
-    def keep(self, value: Any, before: Any = None) -> Any:
+    def keep(self, value: Any, before: Any = None, has_limits: bool = False) -> Any:
         if self.is_simple:
             return super().keep(value, before)
         if self._generic is not None:
             return self._generic.keep(value, before)
-        stored = self._encode(self._builtins(value, True) if self._has_sets else value)
+        stored = plain.encode(self._builtins(value, True) if self.traits.has_sets else value)
         if stored != before:
             if len(stored) > ITEM_BYTES_MAX:
                 raise too_large(stored)
             self._decode(stored)
         return stored
 
-    def fetch(self, stored: Any) -> Any:
-        return stored if self.is_simple else self.declared._decode(stored)
+    def fetch(self, stored: Any, purpose: Purpose = ENCODE) -> Any:
+        return stored if self.is_simple else (self._generic or self)._decode(stored)
 
 
 def _numbers(value: Any) -> Any:

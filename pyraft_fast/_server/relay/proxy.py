@@ -190,10 +190,7 @@ class Proxy:
             if type(reply) is CommandError and (word := WORD.match(str(reply))):
                 return CommandError(f"word {int(word[1]) - len(prefix)}{str(reply)[word.end() :]}")
             method = self._method(row)
-            value = answer_of(reply, "" if method is None else method.function.__module__)
-            if method is None or value is reply or isinstance(value, BaseException):
-                return value
-            return method.answer.received(value)
+            return answer_of(reply, "" if method is None else method.function.__module__)
 
         is_read = row is None or not (row.logged or row.local)
         try:

@@ -15,6 +15,7 @@ import msgspec
 
 from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.reach import reach_of
+from pyraft_fast._legacy.machines.values import fingerprinted
 from pyraft_fast.errors import ConfigError
 from pyraft_fast.machines._classes.machine import Command, Converter, Machine, check_names
 from pyraft_fast.machines._classes.timers import Timer, Timers, TimerTable, firing
@@ -22,12 +23,14 @@ from pyraft_fast.machines._indexes.index import Index
 from pyraft_fast.machines._state.attributes import ImplicitField, implicit_fields
 from pyraft_fast.machines._state.containers import CounterTable, DefaultTable, PausedTtlTable
 from pyraft_fast.machines._state.tables import Field, StoredDict
-from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of
-from pyraft_fast.machines._values.codecs import Foreign, ItemsCodec, MapCodec, factory_of
-from pyraft_fast.machines._values.constraints import annotate, check_of
+from pyraft_fast.machines._values.arguments import ArgumentIntake, intake_of, reading
+from pyraft_fast.machines._values.codecs import ItemsCodec, MapCodec
+from pyraft_fast.machines._values.constraints import check_of
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.rare_codecs import Foreign, factory_of
 from pyraft_fast.machines._values.records import bind
 from pyraft_fast.machines._values.table import Leases, Table
-from pyraft_fast.machines._values.value_type import ValueType, explained, reading
+from pyraft_fast.machines._values.value_type import ValueType
 
 logger = logging.getLogger(__name__)
 
@@ -172,7 +175,7 @@ class Shape(NamedTuple):
         """A fingerprint of a command's code and of the types in the state."""
         found = fingerprint(method.function)
         forms = [form.declared for form in self.forms]
-        classes = dict.fromkeys(cls for form in forms for cls in form.classes)
+        classes = dict.fromkeys(cls for form in forms for cls in fingerprinted(form))
         types = [repr(form.kind) for form in forms] + [*map(repr, self.indexes.values())]
         for cls in classes:
             found += fingerprint(cls)
@@ -262,7 +265,7 @@ def _table(
     where = f"{kind.__name__}.{name}"
     if get_origin(annotated) is Annotated:
         annotated, *metadata = get_args(annotated)
-        if check_of(annotate(dict, metadata), is_argument=False):
+        if check_of(dict, metadata, is_argument=False):
             logger.warning("%s: only constraints on its keys and values are checked", where)
     rest = (int if Counter in (hint, get_origin(hint)) else Any,)
     pairs = [(*(get_args(alias) or (str,)), *rest)[:2] for alias in (hint, annotated)]
@@ -270,7 +273,7 @@ def _table(
         ValueType(bind(bare, kind, name), place, bare, bind(full, kind, name))
         for bare, full, place in zip(*pairs, (f"{where}, its keys", where), strict=True)
     )
-    if keys.needs_codec and not (isinstance(keys.codec, Foreign) and keys.is_fixed):
+    if keys.traits.is_foreign and not (isinstance(keys.codec, Foreign) and keys.is_fixed):
         raise ConfigError(f"{where}: {keys.title} can be a value, but not a key")
     return keys, values
 
@@ -356,8 +359,9 @@ def _method(kind: type[Machine], name: str, command: Command[Any, Any, Any]) -> 
                 f"{called}: annotate the type of {declared.name!r}, as in {declared.name}: str"
             )
         what = f"{called}: {declared.name}"
-        form = ValueType(bind(hints[declared.name], kind, name), what, hints[declared.name])
-        intake = intake_of(form, bind(annotated[declared.name], kind, name), what)
+        hint, full = hints[declared.name], bind(annotated[declared.name], kind, name)
+        form = ValueType(bind(hint, kind, name), what, hint, full, is_argument=True)
+        intake = intake_of(form, what)
         parameter = Parameter(
             declared.name, form, reading(form, what), declared.default is declared.empty, intake
         )

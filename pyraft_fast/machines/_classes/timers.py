@@ -89,6 +89,8 @@ class TimerTable(StoredDict):
         """Any key counts as its text."""
         return str(key)
 
+    find_name = name_of
+
     def touched(self, names: Any) -> None:
         """Also tell the leader, whose next timer may be another one now."""
         super().touched(names)

@@ -31,9 +31,10 @@ from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, mak
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
+from pyraft_fast.protocol.replies import Boolean
 
 ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a real change
-TUPLE, LONG_INT = range(2)  # msgpack extensions in answers
+TUPLE, LONG_INT, BOOLEAN = range(3)  # msgpack extensions in answers
 CLEARED_ITEMS_MIN: Final = 32
 
 
@@ -289,6 +290,8 @@ def _extension(value: Any) -> Any:
     kind: Any
     if isinstance(value, tuple):
         return msgpack.ExtType(TUPLE, _pack_answer(list(value)))
+    if type(value) is Boolean:
+        return msgpack.ExtType(BOOLEAN, bytes([value]))
     if type(value) is int:
         return msgpack.ExtType(LONG_INT, hex(value).encode())
     for kind in (str, int, float, bytes, list, dict):
@@ -306,4 +309,6 @@ def _unpack_answer(packed: Any) -> Any:
 
 
 def _from_extension(code: int, data: bytes) -> Any:
+    if code == BOOLEAN:
+        return Boolean(data[0])
     return tuple(_unpack_answer(data)) if code == TUPLE else int(data, 16)

@@ -21,7 +21,9 @@ cdef class CommandRun:
     cdef public list kinds
     cdef public list readers
     cdef public object more
-    cdef public object answer
+    cdef ValueType form
+    cdef public object answer, local_name
+    cdef bint is_local
     cdef public object wait
     cdef public bint may_wait
     cdef public object admit

@@ -14,6 +14,7 @@ from typing import Any
 
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._commands.state.rules import TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import TryAgain
@@ -53,7 +54,9 @@ class CommandRun:
     """Runs one version of a machine's command on one node.
 
     An argument that already has its type in `kinds` is used as it is. `readers` parse the others,
-    and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer.
+    and `more` parses variadic arguments. `wait` turns `NothingYet` into an answer. `form` is the
+    type of the answers, or None if they are passed on as they are. A read whose name is the very
+    object `local_name` comes from this process, and its answer need not be plain data.
 
     `admit(name)` raises if a call by that name may not touch the state. Its verdict holds until the
     machine's catalog entry changes. It returns whether it changed the state for this command.
@@ -62,7 +65,7 @@ class CommandRun:
     def __init__(
         self, transaction: MachineTransaction, machine: Machine, name: str,
         function: Callable[..., Any], kinds: Sequence[Any], readers: Sequence[Callable[..., Any]],
-        more: Callable[..., Any] | None, answer: Callable[[Any], Any],
+        more: Callable[..., Any] | None, form: ValueType | None,
         wait: Callable[[Any, NothingYet], Any], may_wait: bool, admit: Callable[[str], bool],
     ) -> None:  # fmt: skip
         self.transaction = transaction
@@ -72,7 +75,10 @@ class CommandRun:
         self.kinds = list(kinds)
         self.readers = list(readers)
         self.more = more
-        self.answer = answer
+        self.form = form
+        self.answer: Callable[[Any], Any] = self._reply
+        self.local_name: str | None = None
+        self.is_local = False
         self.wait = wait
         self.may_wait = may_wait
         self.admit = admit
@@ -92,6 +98,13 @@ class CommandRun:
         has_changed = self.admit(name)
         self.admitted_entry, self.admitted_name, self.is_typed = entry, name, "@" in name
         return has_changed
+
+    def _reply(self, value: Any) -> Any:
+        if self.form is None:
+            return value
+        if self.is_local:
+            return self.form.hand_over(value)
+        return self.form.reply(value, self.is_typed, self.transaction.level >= TRUE_IN_UNIONS)
 
     def value(self, words: Any, at: int) -> Any:
         """Parse the argument at position `at`. Raises CommandError."""
@@ -164,9 +177,10 @@ class CommandRun:
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            transaction.is_write = False
+            transaction.is_write, self.is_local = False, words[0] is self.local_name
             return self.answer(self.call(words))
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
+            self.is_local = False
             transaction.end()

@@ -1,64 +1,52 @@
-"""The entries of an index: what it takes from an item, in a form that compares quickly.
-
-An entry is a tuple of the indexed fields and then the item's name. The functions here take many
-items at once, because a starting node makes millions of entries.
-"""
+"""The entries of an index: what it takes from an item. `_native._index` describes their bytes."""
 
 from __future__ import annotations
 
 import base64
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
-from functools import reduce
-from itertools import repeat
-from operator import attrgetter, sub
 from typing import Any, Final
 from uuid import UUID
 
 import msgspec
 from msgspec import inspect as kinds
 
+from pyraft_fast._native._index import fields_key, follow, sort_key
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._values.codecs import (
+    ANSWER,
+    Choice,
     Codec,
-    Foreign,
     ItemsCodec,
     Purpose,
     RecordCodec,
     Scalar,
 )
-from pyraft_fast.machines._values.decoders import decoder_of
+from pyraft_fast.machines._values.rare_codecs import Foreign
 from pyraft_fast.machines._values.value_type import ValueType
 
-Entry = tuple[Any, ...]
+TOP: Final = b"\xff"  # after a prefix, greater than all entries that have it
 NUMBERS: Final = (kinds.IntType, kinds.FloatType, kinds.BoolType)
 ORDERED: Final = frozenset({str, int, bool, bytes, date, timedelta, type(None)})  # as they are
 CURSOR_TYPES: Final = {kind.__name__: kind for kind in (*ORDERED, float, Decimal, time)}
+EXAMPLES: Final[dict[type, Any]] = {
+    **dict.fromkeys((int, bool, kinds.DecimalType, kinds.UUIDType), 0),
+    **dict.fromkeys((kinds.DateTimeType, kinds.TimeDeltaType), timedelta()),
+    **dict.fromkeys((kinds.BytesType, kinds.ByteArrayType), b""),
+    kinds.DateType: date.min, kinds.TimeType: time.min,
+}  # fmt: skip
 NAIVE_EPOCH: Final = datetime(1970, 1, 1)
 EPOCH: Final = NAIVE_EPOCH.replace(tzinfo=timezone.utc)
-
-
-class _Top:
-    """Greater than everything. It ends an inclusive upper bound."""
-
-    def __lt__(self, other: object) -> bool:
-        return False
-
-    def __gt__(self, other: object) -> bool:
-        return True
-
-
-TOP: Final = _Top()
 
 
 class Column:
     """One indexed field, such as "address.city". Raises TypeError if it has no order."""
 
     def __init__(self, form: ValueType, field: str) -> None:
-        self.path = field.split(".") if field else []
+        self.path = tuple(field.split(".")) if field else ()
         leaves = [*_leaves(form.codec, self.path, 0, None)]
         found = {(kind, split) for codec, split in leaves for kind in _kinds(codec)}
         if not found:
@@ -70,27 +58,26 @@ class Column:
                 "such as a number, a string or a date, or a list of these"
             )
         self._foreign = next((leaf for leaf, _ in leaves if isinstance(leaf, Foreign)), None)
+        is_number = self._foreign is not None and _is_integer(self._foreign)
+        self.example = 0 if is_number else EXAMPLES.get(kind, "")  # of a comparable value
+        self.kept = ORDERED if self._foreign is None else frozenset()  # need no conversion
 
-    def comparables(self, values: list[Any]) -> list[Any]:
-        """The values as entries have them. None stands for one that has no place in the order."""
-        if self._foreign is not None:
-            return [
-                None if value is None else _foreign_key(self._foreign, value) for value in values
-            ]
-        types = {*map(type, values)}
-        if types <= ORDERED:
-            return values
-        if types == {datetime} and None not in map(attrgetter("tzinfo"), values):
-            return [*map(sub, values, repeat(EPOCH))]
-        if types == {UUID}:
-            return [*map(attrgetter("int"), values)]
-        if len(types) == 1 and isinstance(values[0], Enum):
-            return [*map(attrgetter("_value_"), values)]
-        return [*map(_comparable, values)]
+    def comparable(self, value: Any) -> Any:
+        """A value in a type that has a sort key, or None if it has no place in the order."""
+        if self._foreign is None or value is None:
+            return comparable(value)
+        if _is_integer(self._foreign):
+            return int(value)
+        data = self._foreign.lower(value, ANSWER)  # pydantic's types are ordered by their text
+        return data if type(data) is str else msgspec.json.encode(data).decode()
+
+
+def _is_integer(codec: Foreign) -> bool:
+    return isinstance(codec.cls, type) and issubclass(codec.cls, int)
 
 
 def _leaves(
-    codec: Codec, path: list[str], at: int, split: int | None
+    codec: Codec, path: tuple[str, ...], at: int, split: int | None
 ) -> Iterator[tuple[Codec, int | None]]:
     """The types that a path may lead to, and after how many names it enters a collection."""
     for member in getattr(codec, "members", [codec]):
@@ -98,7 +85,7 @@ def _leaves(
             yield from _leaves(member.item, path, at, at)
         elif at == len(path):
             yield member, split
-        elif isinstance(member, RecordCodec) and not issubclass(member.cls, dict):
+        elif isinstance(member, RecordCodec):
             for field, inner in member.fields:
                 if field.name == path[at]:
                     yield from _leaves(inner, path, at + 1, split)
@@ -115,7 +102,7 @@ def _kinds(codec: Codec) -> Iterator[type]:
             yield int if isinstance(info, NUMBERS) else type(info)
 
 
-def _comparable(value: Any) -> Any:
+def comparable(value: Any) -> Any:
     """Enums are ordered by value. Times without a zone count as UTC, so that all compare."""
     if isinstance(value, datetime):
         return value - (NAIVE_EPOCH if value.tzinfo is None else EPOCH)
@@ -125,29 +112,41 @@ def _comparable(value: Any) -> Any:
         return value.value if isinstance(value, Enum) else value.int
     if isinstance(value, bytearray):
         return bytes(value)
+    if isinstance(value, tuple):  # a key of the table
+        return tuple(map(comparable, value))
     return value if value == value else None
 
 
-def _foreign_key(codec: Foreign, value: Any) -> Any:
-    """pydantic's types are ordered by their text, or as the integers that they are."""
-    if isinstance(codec.cls, type) and issubclass(codec.cls, int):
-        return int(value)
-    data = codec.lower(value, Purpose.ANSWER)
-    return data if type(data) is str else msgspec.json.encode(data).decode()
+class Projected(Codec):
+    """Reads each alternative of a union in part."""
+
+    def __init__(self, choice: Choice, paths: list[tuple[str, ...]]) -> None:
+        super().__init__()
+        self._choice = choice
+        self._members = {member: projection(member, paths) for member in choice.members}
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        return self._members[self._choice.member(data)].lift(data, purpose)
 
 
-def _follow(values: list[Any], path: list[str]) -> list[Any]:
-    """For each value, the attribute at the end of a path, or None."""
-    try:
-        return [*map(attrgetter(".".join(path)), values)] if path else values
-    except AttributeError:  # None, or a member of a union that lacks the field
-        return [reduce(lambda one, name: getattr(one, name, None), path, value) for value in values]
-
-
-def reader_of(form: ValueType, columns: list[Column], lifts: bool = False) -> Callable[[Any], Any]:
-    """A function that reads these fields from stored bytes, without building the item."""
-    paths = [column.path for column in columns]
-    return decoder_of(form.codec, Purpose.FETCH, paths, lifts) if all(paths) else form.fetch
+def projection(codec: Codec, paths: list[tuple[str, ...]]) -> Codec:
+    """A codec that reads only these fields, into dicts. The others may be large, or unreadable."""
+    if not all(paths):
+        return codec
+    if type(codec) is ItemsCodec:
+        return ItemsCodec(list, projection(codec.item, paths))
+    if isinstance(codec, Choice) and not codec.is_foreign:
+        return Projected(codec, paths)
+    if not isinstance(codec, RecordCodec) or codec.is_array:
+        return codec
+    rests = {field.name: [path[1:] for path in paths if path[0] == field.name]
+             for field, _ in codec.fields}  # fmt: skip
+    part = RecordCodec(dict, None)
+    part.set_fields([
+        (field, projection(inner, rests[field.name]))
+        for field, inner in codec.fields if rests[field.name]
+    ])  # fmt: skip
+    return part
 
 
 class Layout:
@@ -159,48 +158,54 @@ class Layout:
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
-        self._many = many[0] if many else None
-        self.decode = reader_of(form, self.columns)
-        self.decode_slowly = reader_of(form, self.columns, lifts=True)  # takes named time zones
-
-    def entries(self, names: list[str], values: list[Any]) -> list[Entry]:
-        """The entries of some items."""
-        many, elements = self._many, []
-        if many is not None:
-            lists = _follow(values, many.path[: many.split])
-            rows = [(at, item) for at, items in enumerate(lists) for item in items or ()]
-            names, values = [names[at] for at, _ in rows], [values[at] for at, _ in rows]
-            elements = _follow([row for _, row in rows], many.path[many.split :])
-        if not names:
-            return []
-        columns = [
-            column.comparables(elements if column is many else _follow(values, column.path))
+        self.kinds = bytes(sort_key(column.example)[0] for column in self.columns)
+        self._list_path = many[0].path[: many[0].split] if many else None
+        self._steps = [
+            (column.path[column.split :], column in many, column.comparable, column.kept)
             for column in self.columns
         ]
-        entries = [*zip(*columns, names, strict=True)]
-        if any(type(None) in map(type, column) for column in columns):
-            entries = [entry for entry in entries if None not in entry]
-        return entries if many is None else [*dict.fromkeys(entries)]
 
-    def bound(self, given: Any) -> Entry:
-        """The start of the entries that a caller's bound stands for."""
-        parts = () if given is None else given if isinstance(given, tuple) else (given,)
-        if any(part != part for part in parts):
-            raise CommandError("NaN cannot be a bound of an index")
-        pairs = zip(self.columns, parts, strict=False)
-        return (*(pair.comparables([part])[0] for pair, part in pairs), *parts[len(self.columns) :])
+    def prefixes(self, value: Any) -> list[bytes]:
+        """The sort keys of an item's fields: one for each of its entries."""
+        if self._list_path is None:
+            key = fields_key(self._steps, value, None)
+            return [] if key is None else [key]
+        elements = follow(value, self._list_path) or ()
+        return [*filter(None, {fields_key(self._steps, value, element) for element in elements})]
+
+    def fields_in(self, entry: bytes, value: Any) -> list[Any]:
+        """The comparable fields of the entry that an item has."""
+        for element in [None] if self._list_path is None else follow(value, self._list_path):
+            if entry.startswith(fields_key(self._steps, value, element) or TOP):
+                break
+        return [
+            convert(follow(element if is_in_element else value, path))
+            for path, is_in_element, convert, _ in self._steps
+        ]
+
+    def bound(self, given: Any) -> list[bytes]:
+        """The sort keys of a caller's bound, up to its first None."""
+        keys = []
+        parts = given if isinstance(given, tuple) else (given,)
+        for column, part in zip(self.columns, parts, strict=False):
+            if part is None:
+                break
+            if part != part:
+                raise CommandError("NaN cannot be a bound of an index")
+            keys.append(sort_key(part if type(part) in column.kept else column.comparable(part)))
+        return keys
 
 
-def write_cursor(entry: Entry) -> str:
-    """An entry as text that fits into a URL."""
-    text = json.dumps([(type(value).__name__, msgspec.to_builtins(value)) for value in entry])
-    return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
+def write_cursor(fields: list[Any], name: str) -> str:
+    """The place of an entry as text that fits into a URL."""
+    parts = [(type(value).__name__, msgspec.to_builtins(value)) for value in (*fields, name)]
+    return base64.urlsafe_b64encode(json.dumps(parts).encode()).decode().rstrip("=")
 
 
-def read_cursor(cursor: str) -> Entry:
-    """The opposite of `write_cursor`. Raises ValueError or TypeError."""
+def read_cursor(cursor: str) -> list[Any]:
+    """The fields and the name in a cursor. Raises ValueError or TypeError."""
     try:
         parts = json.loads(base64.urlsafe_b64decode(cursor + "=="))
-        return tuple(msgspec.convert(data, CURSOR_TYPES[name]) for name, data in parts)
+        return [msgspec.convert(data, CURSOR_TYPES[name]) for name, data in parts]
     except (KeyError, RecursionError, msgspec.ValidationError):
         raise ValueError(cursor) from None

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import sys
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import chain, islice
+from itertools import islice
 from typing import Any, Final, Generic, TypeVar
 
+from pyraft_fast._native._index import name_in, sort_key
 from pyraft_fast.errors import CommandError, ConfigError
-from pyraft_fast.machines._indexes.entries import TOP, Entry, Layout, read_cursor, write_cursor
+from pyraft_fast.machines._indexes.entries import TOP, Layout, read_cursor, write_cursor
 from pyraft_fast.machines._indexes.indexer import Entries, Indexer
 from pyraft_fast.machines._state.tables import StoredDict
 from pyraft_fast.machines._values.value_type import ValueType
@@ -35,7 +37,7 @@ class Index(Generic[V]):
     out. If a field is a list or a set, an item appears once for each of its elements.
 
     Bounds are inclusive, and None means no bound. With several fields, a bound is a value of the
-    first field or a tuple for the first few.
+    first field or a tuple for the first few. Equal items are in the order of their keys.
 
     With `unique`, a write that leaves two items with the same fields raises `Duplicate`.
     """
@@ -55,25 +57,25 @@ class Index(Generic[V]):
     ) -> list[V]:
         """The values from `low` to `high`. A write may change them in place."""
         query = Query(self._order, low, high)
-        return [query.fetch(entry[-1]) for entry in islice(query.entries(reverse), limit)]
+        return [*map(query.fetch, query.names(reverse, limit))]
 
     def keys(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[Any]:
         """The keys that these items have in their table."""
-        names = self._order.names(low, high, limit, reverse)
-        return [*map(self._order.indexer.table.key_of, names)]
+        query = Query(self._order, low, high)
+        return [*map(query.table.key_of, query.names(reverse, limit))]
 
     def items(
         self, low: Any = None, high: Any = None, *, limit: int | None = None, reverse: bool = False
     ) -> list[tuple[Any, V]]:
         """Their keys and values."""
         query = Query(self._order, low, high)
-        return [query.item(entry[-1]) for entry in islice(query.entries(reverse), limit)]
+        return [*map(query.item, query.names(reverse, limit))]
 
     def count(self, low: Any = None, high: Any = None) -> int:
         """How many items lie from `low` to `high`."""
-        return self._order.count(low, high)
+        return Query(self._order, low, high).count()
 
     def get(self, value: Any) -> V | None:
         """The first item that has this value, or None."""
@@ -123,83 +125,78 @@ class Order:
         known = [view for view in table.views if isinstance(view, Indexer) and view.table is table]
         self.indexer = known[0] if known else Indexer(table)
         self.entries = Entries(Layout(table.form, fields), unique)
-        self.indexer.orders.append(self.entries)
-
-    def names(self, low: Any, high: Any, limit: int | None, reverse: bool) -> list[str]:
-        """The names of the items within the bounds, in order."""
-        return [entry[-1] for entry in islice(Query(self, low, high).entries(reverse), limit)]
-
-    def count(self, low: Any, high: Any) -> int:
-        """How many items lie within the bounds."""
-        return Query(self, low, high).count()
-
-    def start(self) -> None:
-        """See `View`."""
-        self.indexer.start()
-
-    def stop(self) -> None:
-        """See `View`."""
-        self.indexer.stop()
-
-    def update(self, names: Iterable[str]) -> None:
-        """See `View`."""
-        self.indexer.update(names)
+        self.indexer.add(self.entries)
 
 
 class Query:
     """The entries between two bounds. Those of the running command replace the stored ones."""
 
     def __init__(self, index: Order, low: Any, high: Any) -> None:
-        indexer, order = index.indexer, index.entries
+        indexer, order = self._indexer, self._order = index.indexer, index.entries
         table = self.table = indexer.table
         table.walk()
         indexer.prepare()
         self.fetch: Callable[[str], Any] = table.fetch
-        self._indexer, self._order = indexer, order
-        self._first, self._last = order.layout.bound(low), (*order.layout.bound(high), TOP)
+        self._first = self._prefix(order.layout.bound(low))
+        self._end = (self._first if high is low else self._prefix(order.layout.bound(high))) + TOP
         self._touched = {*table.held, *table.changes}
+        self._own: list[bytes] = []
         assignments = table.transaction.assignments
-        assigned = table if assignments is None else assignments.value_of(table)
+        if self._touched or assignments is not None:
+            self._add_own(table if assignments is None else assignments.value_of(table))
+
+    def _prefix(self, keys: list[bytes]) -> bytes:
+        """Join the sort keys of a bound. Raises TypeError if they belong to other types."""
+        kinds = self._order.layout.kinds
+        if bytes([key[0] for key in keys]) != kinds[: len(keys)] and self._order.sorted.size:
+            fields = " and ".join(self._order.layout.fields) or "its values"
+            raise TypeError(f"the bound of an index over {fields} has another type")
+        return b"".join(keys)
+
+    def _add_own(self, assigned: Any) -> None:
+        table, layout = self.table, self._order.layout
         if assigned is table:
             values = {name: table.fetch(name) for name in self._touched if table.has(name)}
         else:
             values = {table.name_of(key): value for key, value in assigned.items()}
             self._touched.update(table.in_order())
             self.fetch = values.__getitem__
-        self._own = self._within(order.layout.entries([*values], [*values.values()]))
+        ends = {name: self._indexer.end_of(name) for name in values}
+        self._own = [key + ends[name] for name in values for key in layout.prefixes(values[name])]
 
-    def _within(self, entries: list[Entry]) -> list[Entry]:
-        return [entry for entry in entries if self._first < entry < self._last]
+    def _within(self, entries: list[bytes]) -> list[bytes]:
+        return [entry for entry in entries if self._first <= entry < self._end]
 
     def item(self, name: str) -> tuple[Any, Any]:
         """The key and the value of an item."""
         return self.table.key_of(name), self.fetch(name)
 
-    def entries(self, reverse: bool) -> Iterator[Entry]:
-        """The entries in order."""
-        table, touched = self.table, self._touched
-        found: Iterator[Entry] = self._order.sorted.irange(
-            self._first, self._last, (False, False), reverse
-        )
+    def names(self, reverse: bool, limit: int | None) -> Iterator[str]:
+        """The names of the first items."""
+        return map(name_in, self._entries(reverse, limit))
+
+    def _entries(self, reverse: bool, limit: int | None) -> list[bytes]:
+        table, touched, order = self.table, self._touched, self._order
+        limit = sys.maxsize if limit is None else limit
+        if limit < 0:
+            raise ValueError(f"a limit cannot be negative, as {limit} is")
         if not (touched or table.may_have_due):
-            return found
-        found = (
-            entry for entry in found if entry[-1] not in touched and table.was_there(entry[-1])
+            return order.sorted.between(self._first, self._end, reverse, limit)
+        stored = (
+            entry
+            for entry in order.between(self._first, self._end, reverse)
+            if (name := name_in(entry)) not in touched and table.was_there(name)
         )
-        return iter(heapq.merge(found, sorted(self._own, reverse=reverse), reverse=reverse))
+        own = sorted(self._within(self._own), reverse=reverse)
+        return [*islice(heapq.merge(stored, own, reverse=reverse), limit)]
 
     def count(self) -> int:
         """How many entries there are."""
         if self.table.may_have_due:
-            return sum(1 for _ in self.entries(False))
-        entries = self._order.sorted
-        try:
-            stored: int = max(0, entries.bisect_left(self._last) - entries.bisect_left(self._first))
-        except BaseException:  # a signal may have left the list's table of positions half built
-            entries._index.clear()
-            raise
+            return len(self._entries(False, None))
         stale = self._within(self._indexer.entries_of(self._order, self._touched))
-        return stored - len(stale) + len(self._own)
+        stored = self._order.sorted.count(self._first, self._end)
+        return stored - len(stale) + len(self._within(self._own))
 
     def page(
         self, get: Callable[[str], V], after: str | None, limit: int, reverse: bool
@@ -212,17 +209,20 @@ class Query:
                 self._skip(read_cursor(after), reverse)
             except (TypeError, ValueError, ArithmeticError):
                 raise CommandError(f"{after!r:.100} is not a cursor of this index") from None
-        entries = [*islice(self.entries(reverse), limit + 1)]
-        following = write_cursor(entries[limit - 1]) if len(entries) > limit else None
-        return Page([get(entry[-1]) for entry in entries[:limit]], following)
+        entries = self._entries(reverse, limit + 1)
+        page = Page([get(name_in(entry)) for entry in entries[:limit]], None)
+        if len(entries) > limit:
+            name = name_in(entries[limit - 1])
+            value = self.fetch(name) if name in self._touched else self._indexer.fields_of(name)
+            page.next = write_cursor(self._order.layout.fields_in(entries[limit - 1], value), name)
+        return page
 
-    def _skip(self, cursor: Entry, reverse: bool) -> None:
-        # Comparing part by part raises for a cursor of another index.
-        sample = next(chain(self._order.sorted, self._own), cursor)
-        for pair in zip(sample, cursor, strict=True):
-            min(pair)
+    def _skip(self, cursor: list[Any], reverse: bool) -> None:
+        *fields, name = cursor
+        if len(fields) != len(self._order.layout.columns):
+            raise ValueError(cursor)
+        entry = self._prefix([*map(sort_key, fields)]) + self._indexer.end_of(name)
         if reverse:
-            self._last = min(self._last, cursor)
+            self._end = min(self._end, entry)
         else:
-            self._first = max(self._first, cursor)
-        self._own = self._within(self._own)
+            self._first = max(self._first, entry + b"\0")

@@ -37,6 +37,8 @@ cdef class StoredDict(StoreView):
 
     @cython.locals(names=ValueType)
     cpdef str name_of(self, key)
+    cpdef str find_name(self, key)
+    cpdef key_of(self, str name)
     cpdef check_write(self, str name)
     cpdef remove(self, str name)
     cpdef walk(self)

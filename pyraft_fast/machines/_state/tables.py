@@ -22,6 +22,7 @@ from pyraft_fast.machines._state.transaction import (
     TooManyItems,
 )
 from pyraft_fast.machines._state.views import Spellings
+from pyraft_fast.machines._values.codecs import STORE_LIMITED
 from pyraft_fast.machines._values.dict_views import (
     TableItems,
     TableKeys,
@@ -122,8 +123,8 @@ class StoredDict(StoreView):
         self.form = self.value_codec = form
         self.has_texts = names.kind is str  # for keys
         self.is_simple = form.is_simple
-        self.kind = None if form.has_rules else form.kind  # of values that need no check
-        self.spellings = Spellings(self) if names.has_spellings else None
+        self.kind = None if form.has_limits else form.kind  # of values that need no check
+        self.spellings = Spellings(self) if names.traits.has_spellings else None
         self.is_iterated = False  # by the running command
         self.resizes = 0  # changes when it gains or loses a key, or the command ends
         self.has_warned = False
@@ -139,9 +140,9 @@ class StoredDict(StoreView):
         StoreView.check_write(self, name)
         if self.is_iterated and not self.has(name):
             self.resizes += 1
-        if self.names.check is not None and not self.has(name):
+        if self.names.has_limits and not self.has(name):
             try:
-                self.names.check(self.key_of(name))
+                self.names.root.lower(self.key_of(name), STORE_LIMITED)
             except msgspec.ValidationError as error:
                 raise CommandError(
                     f"{self.transaction.command} cannot use {name!r} as a key of {self.title}: "
@@ -164,6 +165,17 @@ class StoredDict(StoreView):
         if self.spellings is not None and not self.has(name):
             return self.spellings.find(key, name)
         return name
+
+    def find_name(self, key: Any) -> str | None:
+        """The same for a lookup. None for a key that equals none of this type, such as None."""
+        kind = self.names.kind
+        if type(key) is kind or not self.names.is_simple:
+            return self.name_of(key)
+        hash(key)
+        try:
+            return self.name_of(kind(key)) if kind(key) == key else None  # as 1.0 and True equal 1
+        except (TypeError, ValueError, OverflowError):
+            return None
 
     def key_of(self, name: str) -> Any:
         """The key that is stored under a name."""
@@ -188,9 +200,8 @@ class StoredDict(StoreView):
         return (self.store.find(name) if self.ends else get_untracked(self.data, name)) is not None
 
     def __getitem__(self, key: Any) -> Any:
-        name = self.name_of(key)
-        value = self.fetch(name)
-        if value is GONE:
+        name = self.find_name(key)
+        if name is None or (value := self.fetch(name)) is GONE:
             raise KeyError(key)
         if self.deadlines or self.has_deadlines():
             self.updated.add(name)
@@ -198,14 +209,17 @@ class StoredDict(StoreView):
 
     def get(self, key: Any, default: Any = None) -> Any:
         """Like `dict.get`."""
-        name = self.name_of(key)
+        name = self.find_name(key)
+        if name is None:
+            return default
         value = self.fetch(name)
         if (self.deadlines or self.has_deadlines()) and type(value) in NUMBERS:
             self.updated.add(name)
         return default if value is GONE else value
 
     def __contains__(self, key: Any) -> bool:
-        return self.has(self.name_of(key))
+        name = self.find_name(key)
+        return name is not None and self.has(name)
 
     def __setitem__(self, key: Any, value: Any) -> None:
         name = self.name_of(key)
@@ -224,10 +238,13 @@ class StoredDict(StoreView):
             self.assign(name, value)
 
     def __delitem__(self, key: Any) -> None:
-        name = self.name_of(key)
-        if not self.has(name):
+        self.remove(self._existing(key))
+
+    def _existing(self, key: Any) -> str:
+        name = self.find_name(key)
+        if name is None or not self.has(name):
             raise KeyError(key)
-        self.remove(name)
+        return name
 
     def forget(self) -> None:
         """Also end the command's loops, and drop the key spellings that it used."""
@@ -322,9 +339,8 @@ class StoredDict(StoreView):
 
     def pop(self, key: Any, default: Any = NONE) -> Any:
         """Remove an item and return it."""
-        name = self.name_of(key)
-        value = self.fetch(name)
-        if value is not GONE:
+        name = self.find_name(key)
+        if name is not None and (value := self.fetch(name)) is not GONE:
             self.remove(name)
             return value
         if default is NONE:
@@ -388,9 +404,7 @@ class StoredDict(StoreView):
 
     def expire(self, key: Any, seconds: float | None) -> None:
         """Expire an item after `seconds`; None removes its expiry. Raises KeyError."""
-        name = self.name_of(key)
-        if not self.has(name):
-            raise KeyError(key)
+        name = self._existing(key)
         if not self.transaction.may_change():
             raise self.transaction.refuse(f"the end of {self.title}[{name!r}]")
         if self.transaction.savepoint is not None:
@@ -400,9 +414,7 @@ class StoredDict(StoreView):
 
     def seconds_left(self, key: Any) -> float | None:
         """The time until an item expires, or None if it never does. Raises KeyError."""
-        name = self.name_of(key)
-        if not self.has(name):
-            raise KeyError(key)
+        name = self._existing(key)
         deadline = self.deadline_of(name)
         return None if deadline is None else max(0, self.transaction.store.left_ms(deadline)) / 1000
 

@@ -1,6 +1,7 @@
 cimport cython
 
 from pyraft_fast._native._keyspace cimport asked, get_untracked
+from pyraft_fast.machines._values.codecs cimport Purpose
 from pyraft_fast.machines._values.value_type cimport ValueType
 from pyraft_fast.machines._state.overlay cimport Overlay
 
@@ -28,6 +29,8 @@ cdef class MachineTransaction:
     cdef public dict overlays
     cdef public list captured
     cdef public object unknown
+    cdef bint has_unknown
+    cdef Purpose fetching
     cdef public object savepoint
     cdef public object decimals
     cdef public object on_timers
@@ -83,9 +86,8 @@ cdef class StoreView:
     cpdef enter(self)
     cpdef fetch(self, str name)
     cdef _note_use(self, str name)
-    @cython.locals(form=ValueType)
+    @cython.locals(form=ValueType, notes=Purpose)
     cdef _decode(self, str name, stored)
-    cdef _decode_on_stage(self, ValueType form, str name, stored)
     @cython.locals(form=ValueType)
     cpdef assign(self, str name, value)
     cpdef remove(self, str name)

@@ -26,8 +26,9 @@ from pyraft_fast._native._keyspace import asked, get_untracked
 from pyraft_fast.errors import CommandError, TryAgain
 from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.views import View
-from pyraft_fast.machines._values.unknown_fields import UnknownFields, known_fetcher
-from pyraft_fast.machines._values.value_type import ValueType, explained
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.unknown_fields import UnknownFields
+from pyraft_fast.machines._values.value_type import ValueType, noting
 
 if TYPE_CHECKING:
     from pyraft_fast._commands.state.store import Store
@@ -91,6 +92,8 @@ class MachineTransaction:
         self.overlays: dict[str, Overlay] | None = None  # by title, while the stage runs
         self.captured: list[Any] | None = None  # what the call that it runs has changed
         self.unknown = UnknownFields()
+        self.has_unknown = False  # the running write has fetched such fields
+        self.fetching = noting()
         self.savepoint: Any = None  # while an inner call runs
         self.decimals = decimal.getcontext().copy()  # every command gets a copy
         self.on_timers: Callable[[], object] = bool  # called when a timer has changed
@@ -120,7 +123,8 @@ class MachineTransaction:
     def end(self) -> None:
         """Finish the command, and drop its copies."""
         self.is_open = False
-        if self.overlays is not None and self.unknown:
+        if self.has_unknown:
+            self.has_unknown = False
             self.unknown.clear()
         if self.assignments is not None:
             self.assignments.undo()
@@ -321,30 +325,21 @@ class StoreView:
 
     def _decode(self, name: str, stored: Any) -> Any:
         """A private copy of a stored value. It is held if the command can change it in place."""
-        form = self.codec_of(name)
-        if self.is_incomplete and self.overlay is None:
-            gaps = form.generated_gaps
-            if gaps is not None and gaps.in_stored(stored):
-                self.refuse_incomplete(f"{self.title}[{name!r}]")
+        form, notes = self.codec_of(name), self.transaction.fetching
+        notes.lacks_generated = notes.has_unknown = False
         try:
-            if self.overlay is None or not form.classes:
-                value = form.fetch(stored)
-            else:
-                value = self._decode_on_stage(form, name, stored)
+            value = form.fetch(stored, notes)
         except msgspec.ValidationError as error:
             raise self.unreadable(name, error) from None
+        if self.overlay is None:
+            if notes.lacks_generated and self.is_incomplete and form.has_generated:
+                self.refuse_incomplete(f"{self.title}[{name!r}]")
+        elif notes.has_unknown:  # only a newer release knows them, and a write must keep them
+            self.transaction.has_unknown = True
+            self.transaction.unknown.note((self.title, name), form, stored, value)
         if not form.is_fixed:
             self.held[name] = value
         return value
-
-    def _decode_on_stage(self, form: ValueType, name: str, stored: Any) -> Any:
-        """Also remember the fields that only a newer release knows, so that a write keeps them."""
-        try:
-            return (form.fetch_known or known_fetcher(form))(stored)
-        except msgspec.ValidationError:
-            value = form.fetch(stored)
-            self.transaction.unknown.note((self.title, name), form, stored, value)
-            return value
 
     def unreadable(self, name: str, error: Exception) -> Exception:
         """The error for an item that cannot be decoded."""
@@ -395,18 +390,10 @@ class StoreView:
             self.transaction.savepoint.note(self, name)
 
     def kept(self, form: ValueType, name: str, value: Any, before: Any = None) -> Any:
-        """Like `ValueType.keep`, but checks constraints and completes a new value.
-
-        Raises a CommandError that names the item.
-        """
+        """Like `ValueType.keep`, with constraints. Raises a CommandError that names the item."""
         try:
-            stored = form.keep(value, before)
-            if form.has_rules and self.transaction.is_write:
-                if before is None or stored != before:
-                    stored = form.completed(stored)
-                if form.check is not None and stored != before:
-                    form.check(value)
-            if self.overlay is not None and form.classes and self.transaction.unknown:
+            stored = form.keep(value, before, self.transaction.is_write)
+            if self.transaction.has_unknown and form.classes:
                 return self.transaction.unknown.restore((self.title, name), form, stored, value)
             return stored
         except (msgspec.ValidationError, TypeError, ValueError, OverflowError) as error:

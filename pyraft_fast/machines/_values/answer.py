@@ -10,7 +10,8 @@ import msgspec
 
 from pyraft_fast.errors import HandlerError, NoAnswer
 from pyraft_fast.future import AwaitableCall, Future
-from pyraft_fast.machines._values.value_type import ValueType, explained
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.value_type import ValueType
 
 logger = logging.getLogger(__name__)
 

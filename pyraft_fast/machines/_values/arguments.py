@@ -7,82 +7,70 @@ For example, `SHOP.ADD {"item":"pen"}` is logged with the id that this node has 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import chain, repeat
 from typing import Any
 
 import msgspec
 
-from pyraft_fast.errors import ConfigError
-from pyraft_fast.machines._values.codecs import Purpose, PydanticCodec, RecordCodec
-from pyraft_fast.machines._values.constraints import check_of
+from pyraft_fast.machines._values.codecs import NEW_ARGUMENT, NEW_TEXT
+from pyraft_fast.machines._values.messages import misfit
 from pyraft_fast.machines._values.records import may_assign
-from pyraft_fast.machines._values.value_type import ValueType, misfit, reading
+from pyraft_fast.machines._values.value_type import ValueType
+
+
+def reading(form: ValueType, what: str) -> Callable[..., Any]:
+    """`form.read` with errors that name the parameter `what`."""
+
+    def read(word: Any, is_typed: bool = False) -> Any:
+        try:
+            return form.read(word, is_typed)
+        except (msgspec.DecodeError, ValueError) as error:
+            raise misfit(form.title, what, word, None if form.is_simple else error) from None
+
+    return read
 
 
 class ArgumentIntake:
     """How the arguments of one parameter are accepted. `what` names it in errors."""
 
-    def __init__(self, form: ValueType, annotated: Any, what: str) -> None:
-        self._form = form
-        self._what = what
-        self.read = reading(form, what)
-        self._check = check_of(annotated, is_argument=True)
-        records = [codec for codec in form.codec.walk(set()) if isinstance(codec, RecordCodec)]
-        self._has_validators = any(isinstance(record, PydanticCodec) for record in records)
-        self._has_hooks = any(
+    def __init__(self, form: ValueType, what: str) -> None:
+        self._form, self._what = form, what
+        self._is_checked = form.has_limits or form.traits.has_validators
+        self._has_hooks = any(  # that may set a field to the time of day
             record.post_init and may_assign(record.cls, record.post_init, set())
-            for record in records
-        )  # that may set a field to the time of day
-        self.has_checks = bool(
-            self._check or self._has_validators or self._has_hooks or form.has_zones
+            for record in form.traits.records
         )
+        self.has_checks = self._is_checked or self._has_hooks or form.traits.has_zones
 
     def accept(self, word: Any, is_typed: bool) -> Any:
         """The value in a new word, checked in every way. Raises CommandError."""
-        return self._accept(word, is_typed)[0]
-
-    def _accept(self, word: Any, is_typed: bool) -> tuple[Any, bool]:
-        """Also returns whether a validator in `Annotated` has replaced the value."""
-        form = self._form
         try:
-            if self._has_validators or form.names_zone(word):
-                is_call = is_typed or not self._has_validators
-                use = Purpose.NEW_ARGUMENT if is_call else Purpose.NEW_TEXT
-                value = form.codec.lift(form.data(word), use)
-            else:
-                value = self.read(word, is_typed)
-            checked = value if self._check is None else self._check(value)
+            return self._form.parse(word, NEW_ARGUMENT if is_typed else NEW_TEXT)
         except (msgspec.DecodeError, ValueError) as error:
-            raise misfit(form, self._what, word, error) from None
-        return checked, checked is not value and checked != value
+            raise misfit(self._form.title, self._what, word, error) from None
 
     def prepare(self, word: Any, is_typed: bool) -> Any:
         """The word to put into the log. Raises CommandError."""
         form = self._form
         if form.is_prepared(word):  # its command had to wait, and is admitted again
             return word
-        varies = (self._has_hooks and not is_typed) or form.lacks_generated(word)
         # Only a prepared word names a time zone, so that no earlier release finds one in the log.
-        names_zone = form.names_zone(word)
-        if not (varies or names_zone or self._check or self._has_validators):
-            return word
-        value, is_replaced = self._accept(word, is_typed)
-        if not (names_zone or varies or is_replaced or self._has_validators):
+        varies = (self._has_hooks and not is_typed) or form.traits.has_validators
+        varies = varies or form.lacks_generated(word) or form.names_zone(word)
+        value = self.accept(word, is_typed) if varies or self._is_checked else None
+        if not varies:
             return word
         try:
-            return form.plain(value, False) if form.takes_bytes else form.prepared(value)
+            return form.plain(value, False) if form.traits.takes_bytes else form.prepared(value)
         except (TypeError, ValueError, OverflowError) as error:
-            raise misfit(form, self._what, word, error) from None
+            raise misfit(form.title, self._what, word, error) from None
 
 
-def intake_of(form: ValueType, annotated: Any, what: str) -> ArgumentIntake | None:
-    """A parameter's intake, or None if reading a word is all it needs. Raises ConfigError."""
-    try:
-        intake = ArgumentIntake(form, annotated, what)
-    except TypeError as error:
-        raise ConfigError(f"{what}: {error}") from None
-    return intake if intake.has_checks or form.generated_gaps else None
+def intake_of(form: ValueType, what: str) -> ArgumentIntake | None:
+    """A parameter's intake, or None if reading a word is all it needs."""
+    intake = ArgumentIntake(form, what)
+    return intake if intake.has_checks or form.has_generated else None
 
 
 class Preparation:

@@ -1,112 +1,170 @@
-"""Converts the values that msgspec alone would not bring back unchanged.
+# cython: binding=False
+"""A `Codec` is a tree that follows a type, with one class for each kind of type.
 
-msgspec moves a datetime to UTC, runs `__post_init__` again, drops the fields of a subclass, writes
-a set in hash order and has no unions of dataclasses. A `Codec` is a tree that follows a type:
-`lower` turns a value into something msgspec encodes faithfully, and `lift` turns decoded data back.
-The layout is msgspec's own wherever it has one, so either side reads what the other wrote.
+It has two passes. `lower` checks a value and turns it into data that msgspec encodes faithfully.
+`lift` turns decoded data back, fills in defaults, and notes what the data lack or have in excess.
+The state, arguments and answers differ only in the `Purpose` of the pass.
+
+The layout is msgspec's own wherever it has one. `tree` builds codecs, and `rare_codecs` has the
+kinds that need not be compiled.
 """
 
 from __future__ import annotations
 
-import contextlib
 import copy
-import operator
-import types
-import typing
-from collections import Counter, abc, defaultdict, deque
+import re
+from collections import abc, deque
 from collections.abc import Callable, Iterator
-from datetime import datetime, timezone
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from enum import Enum, auto
-from functools import partial, reduce
-from typing import Annotated, Any, Final, get_args, get_origin
-from zoneinfo import ZoneInfo
+from typing import Any, Final
+from uuid import UUID
 
 import msgspec
-from msgspec import ValidationError
+from msgspec import UNSET, ValidationError
 from msgspec import inspect as kinds
 
-from pyraft_fast.machines._values import models, records
+from pyraft_fast.machines._values import leaves, models
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
+from pyraft_fast.machines._values.plain import (
+    decode,
+    descend,
+    encode,
+    from_json,
+    plain,
+    rank,
+    to_json,
+)
 
 TAG: Final = "@type"  # names the class of a value in a union of dataclasses
-GIVEN: Final = "@given"  # lists the fields that the caller has set in a pydantic model
-MAXLEN: Final = "@maxlen"  # in the first element of a deque that has one
-UNCHANGED: Final = frozenset({str, int, bool, bytes, type(None)})
-COLLECTIONS: Final = {
-    list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
-    abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
-    deque: deque,
-}  # fmt: skip
-MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
+UTC: Final = timezone.utc
 SEQUENCES: Final = (list, tuple, set, frozenset)
 LISTED: Final = (*SEQUENCES, TableKeys, TableValues)  # as in `return self.orders.values()`
+CLASSES: Final = {
+    kinds.NoneType: type(None), kinds.BoolType: bool, kinds.IntType: int, kinds.FloatType: float,
+    kinds.StrType: str, kinds.BytesType: bytes, kinds.DateTimeType: datetime, kinds.DateType: date,
+    kinds.TimeType: time, kinds.TimeDeltaType: timedelta, kinds.DecimalType: Decimal,
+    kinds.UUIDType: UUID,
+}  # fmt: skip
+# Where None is the key "null", these strings get one more backslash.
+NULL_LIKE: Final = re.compile(r"\\*null")
 
 
-class Purpose(Enum):
-    """Why a value is converted."""
+class Purpose:
+    """The rules of a pass, and what `lift` has noticed. Whoever reads that has its own copy."""
 
-    STORE = auto()  # into the state; `lift` then checks types strictly
-    FETCH = auto()  # out of the state, or out of an answer
-    ANSWER = auto()
-    ARGUMENT = auto()  # of a Python caller, whose `__post_init__` has run already
-    TEXT = auto()  # an argument of a Redis client
-    KEY = auto()  # equal values get the same spelling
-    # TEXT and ARGUMENT before the log, where the validators of pydantic's dataclasses run as well.
-    NEW_TEXT = auto()
-    NEW_ARGUMENT = auto()
-    # These replace ARGUMENT and ANSWER in `lower` from level 5 on.
-    CALL = auto()  # of a Python caller, with the names of time zones
-    RETURN = auto()  # to a Python caller, with the names of time zones
-    SHOW = auto()  # to a Redis client, which sees a model as pydantic writes it
+    def __init__(self, *rules: str) -> None:
+        self.is_stored = "stored" in rules  # into or out of the state
+        self.is_strict = "strict" in rules  # types must fit
+        self.has_limits = "limits" in rules  # constraints must hold
+        self.has_zones = "zones" in rules  # times keep the names of their zones
+        self.is_key = "key" in rules  # equal values get the same spelling
+        self.is_call = "call" in rules  # the data are words of a command
+        self.is_argument = "argument" in rules  # `__post_init__` and validators may refuse it
+        self.is_text = "text" in rules  # from a Redis client, so no hook has run yet
+        self.is_answer = "answer" in rules
+        self.is_shown = "shown" in rules  # to a Redis client, as pydantic writes a model
+        self.is_local = "local" in rules  # to a caller in this process, who can share leaves
+        self.lacks_default = self.lacks_generated = self.has_unknown = False
 
 
-TEXTS: Final = (Purpose.TEXT, Purpose.NEW_TEXT)
-ARGUMENTS: Final = (*TEXTS, Purpose.ARGUMENT, Purpose.NEW_ARGUMENT)
-CALLS: Final = (Purpose.ARGUMENT, Purpose.CALL)
-ANSWERS: Final = (Purpose.ANSWER, Purpose.RETURN, Purpose.SHOW)
-WRITES_ZONES: Final = (Purpose.STORE, Purpose.CALL, Purpose.RETURN)
-READS_ZONES: Final = (Purpose.STORE, Purpose.FETCH, Purpose.NEW_ARGUMENT)
+ENCODE: Final = Purpose("stored", "zones")  # and fetch
+STORE: Final = Purpose("stored", "zones", "strict")
+STORE_LIMITED: Final = Purpose("stored", "zones", "strict", "limits")
+KEY: Final = Purpose("key")
+CALL: Final = Purpose("call", "zones")
+CALL_WITH_OFFSETS: Final = Purpose("call")
+ARGUMENT: Final = Purpose("call", "argument")
+TEXT: Final = Purpose("call", "argument", "text")
+# The same before the log, and inside a value that pydantic checks as a whole.
+NEW_ARGUMENT: Final = Purpose("call", "argument", "zones", "limits")
+NEW_TEXT: Final = Purpose("call", "argument", "zones", "limits", "text")
+INNER_ARGUMENT: Final = Purpose("call", "argument", "zones")
+ANSWER: Final = Purpose("answer")
+RETURN: Final = Purpose("answer", "zones")
+HAND_OVER: Final = Purpose("answer", "zones", "local")
+SHOW: Final = Purpose("answer", "shown")
+
+
+def inside(error: Exception, step: str) -> ValidationError:
+    """An error with one more step at the start of its path, in msgspec's notation."""
+    text, _, path = str(error).partition(" - at `$")
+    return ValidationError(f"{text} - at `${step}{path or '`'}")
+
+
+def unexpected(name: str, data: Any) -> ValidationError:
+    """The error for data of another kind."""
+    return ValidationError(f"Expected `{name}`, got `{type(data).__name__}`")
 
 
 class Codec:
-    """One type. Values that do not fit pass through `lower`, and `lift` refuses them."""
+    """One type."""
 
-    is_mutable = False
-    is_foreign = False  # msgspec does not know the type
+    def __init__(self) -> None:
+        self.bare: Any = self  # without its constraints
+        self.is_mutable = False
+        self.is_foreign = False  # msgspec does not know the type
 
     def children(self) -> abc.Iterable[Codec]:
-        """The types directly inside."""
+        """The bare types directly inside."""
         return ()
 
     def walk(self, seen: set[Codec]) -> Iterator[Codec]:
         """This type and all types inside it, each once."""
-        if self not in seen:
-            seen.add(self)
-            yield self
-            for child in self.children():
-                yield from child.walk(seen)
+        return iter(_reachable(self, seen, []))
 
-    def lower(self, value: Any, use: Purpose) -> Any:
-        """Data for msgspec. Raises TypeError for a value that would not come back."""
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        """Data for msgspec. Raises ValidationError or TypeError if they would not come back."""
         raise NotImplementedError
 
-    def lift(self, data: Any, use: Purpose) -> Any:
+    def lift(self, data: Any, purpose: Purpose) -> Any:
         """The value in decoded data. Raises ValidationError."""
         raise NotImplementedError
 
-    def received(self, data: Any) -> Any:
-        """Restore the bytes in an answer that came over a connection, where they are text."""
-        raise NotImplementedError
+    def lower_other(self, value: Any, purpose: Purpose) -> Any:
+        """A value of another class, such as a dict for a dataclass, counts as what it reads as."""
+        if purpose.is_strict:
+            return self.lower(self.lift(decode(encode(value)), STORE), purpose)
+        return plain(value) if purpose.is_local else value
+
+
+def _reachable(codec: Codec, seen: set[Codec], found: list[Codec]) -> list[Codec]:
+    if codec not in seen:
+        seen.add(codec)
+        found.append(codec)
+        for child in codec.children():
+            _reachable(child, seen, found)
+    return found
+
+
+class Checked(Codec):
+    """A type with constraints. For an argument, `check` may return another value."""
+
+    def __init__(self, inner: Codec, check: Callable[[Any], Any]) -> None:
+        Codec.__init__(self)
+        self.bare, self.inner, self.check = inner.bare, inner, check
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        data = self.inner.lower(value, purpose)
+        if purpose.has_limits:
+            self.check(value)
+        return data
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        value = self.inner.lift(data, purpose)
+        return self.check(value) if purpose.has_limits else value
 
 
 class Scalar(Codec):
-    """A type without parts, a union of such types, or Any."""
+    """A type without parts, or a union of such types. msgspec converts between their forms."""
 
     def __init__(self, hint: Any) -> None:
+        Codec.__init__(self)
         self.hint = hint
         info = kinds.type_info(hint)
         self.infos = [getattr(part, "type", part) for part in getattr(info, "types", [info])]
+        self._members: dict[Any, Any] = {}  # of enums and literals, by their data
+        classes = set()
         for part in self.infos:
             if isinstance(part, kinds.CustomType | kinds.ExtType | kinds.RawType):
                 raise TypeError(
@@ -114,151 +172,116 @@ class Scalar(Codec):
                     "numbers, strings, dates, enums, dataclasses, or types that pydantic can write "
                     "and read, and lists and dicts of these"
                 )
+            if isinstance(part, kinds.EnumType):
+                classes.add(part.cls)
+                self._members.update({member.value: member for member in part.cls})
+            elif isinstance(part, kinds.LiteralType):
+                self._members.update(zip(part.values, part.values, strict=True))
+            elif type(part) in CLASSES:
+                classes.add(CLASSES[type(part)])
+        self._classes = frozenset(classes)
+        self._first = next(iter([kind for kind in (str, int, bytes) if kind in classes]), None)
         self.is_mutable = self.allows(kinds.AnyType, kinds.ByteArrayType)
-        self._has_zones = self.allows(kinds.DateTimeType)
-        self._has_bytes = self.allows(kinds.BytesType) and not self.allows(kinds.StrType)
+        self.hides_bools = self.allows(kinds.AnyType) or (
+            bool in classes and len(classes - {type(None)}) + len(self._members) > 1
+        )  # in which 1 cannot stand for True
+        self._decode = msgspec.msgpack.Decoder(hint, strict=False).decode
+        self._decode_strictly = msgspec.msgpack.Decoder(hint).decode
 
     def allows(self, *wanted: type) -> bool:
         """Whether one of the alternatives is of these kinds."""
-        return any(isinstance(info, wanted) for info in self.infos)
+        return any([isinstance(info, wanted) for info in self.infos])  # noqa: C419
 
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if type(value) in UNCHANGED:
-            is_float = use is Purpose.KEY and self.hint is float and type(value) is int
-            return float(value) if is_float else value
-        if isinstance(value, datetime):
-            return _lower_datetime(value, use) if self._has_zones else value
-        if isinstance(value, Decimal):
-            return _lower_decimal(value, use)
-        if isinstance(value, float):
-            return value + 0.0 if use is Purpose.KEY else value  # -0.0 becomes 0.0
-        if isinstance(value, LISTED):
-            return _lower_items(self, value, use)
-        if isinstance(value, abc.Mapping):
-            return {key: self.lower(item, use) for key, item in value.items()}
-        if use is Purpose.SHOW and models.has_own_output(type(value)):
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        kind, data = type(value), value
+        if kind is self._first:
+            return value
+        is_own = kind in self._classes
+        if is_own and purpose.is_local:
+            return value
+        if kind is bool:
+            data = int(value) if purpose.is_answer and not self.hides_bools else value
+        elif kind is float or (kind is int and self.hint is float):
+            data, is_own = value + 0.0 if purpose.is_key else value, float in self._classes
+        elif isinstance(value, datetime):
+            if value.tzinfo is not None and value.tzinfo is not UTC and datetime in self._classes:
+                data = leaves.lower_datetime(value, purpose.has_zones, purpose.is_key)
+                is_own = False  # its zone must be one that can be looked up
+        elif isinstance(value, Decimal):
+            if value.is_nan() and not purpose.is_answer:
+                raise TypeError("Decimal('NaN') is refused, because comparing it raises an error")
+            data = leaves.without_zeros(value) if purpose.is_key else value
+        elif kind is str or kind is int:
+            is_own = is_own or value in self._members
+        if purpose.is_strict and not is_own:
+            self.lift(decode(encode(data)), purpose)
+        return plain(data) if purpose.is_local else data
+
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        kind = type(data)
+        if kind is self._first or kind in self._classes:
+            return data
+        if (kind is str or kind is int) and data in self._members:
+            return self._members[data]
+        if kind is str:
+            if purpose.has_zones and datetime in self._classes and data.endswith("]"):
+                return leaves.lift_zoned(data)
+            if purpose.is_answer and bytes in self._classes:  # it came over a connection
+                return data.encode("utf-8", "surrogateescape")
+        if purpose.is_stored:
+            return (self._decode_strictly if purpose.is_strict else self._decode)(encode(data))
+        return msgspec.convert(data, self.hint, strict=False)
+
+
+class Anything(Scalar):
+    """Any. It holds plain data."""
+
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        data = self.lower_part(value, purpose)
+        if purpose.is_strict and type(value) is not str:
+            decode(encode(data))  # a dataclass as a key could not be read
+        return plain(data) if purpose.is_local else data
+
+    def lower_part(self, value: Any, purpose: Purpose) -> Any:
+        """The value, with its sets in order."""
+        kind = type(value)
+        if kind is str or kind is int or kind is bool or value is None:
+            return value
+        if isinstance(value, LISTED) or isinstance(value, abc.Mapping):  # noqa: SIM101
+            return descend(self.lower_parts, value, purpose)
+        if isinstance(value, float | Decimal):
+            return Scalar.lower(self, value, KEY if purpose.is_key else _lenient(purpose))
+        if purpose.is_shown and models.has_own_output(kind):
             return models.output_of(value)
         return value
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        if type(data) is self.hint and not self.is_mutable:
-            return data
-        if self._has_zones and use in READS_ZONES and str(data).endswith("]"):
-            return _lift_datetime(str(data))
-        return msgspec.convert(data, self.hint, strict=use is Purpose.STORE)
+    def lower_parts(self, value: Any, purpose: Purpose) -> Any:
+        """The same for a container."""
+        if isinstance(value, LISTED):
+            return _like(value, [self.lower_part(item, purpose) for item in value])
+        return {key: self.lower_part(item, purpose) for key, item in value.items()}
 
-    def received(self, data: Any) -> Any:
-        is_bytes = self._has_bytes and isinstance(data, str)
-        return data.encode("utf-8", "surrogateescape") if is_bytes else data
-
-
-class Foreign(Scalar):
-    """A type that only pydantic knows, such as `Path`. It is stored as pydantic's JSON data."""
-
-    is_foreign = True
-
-    def __init__(self, cls: Any, is_optional: bool = False) -> None:
-        super().__init__(str | None if is_optional else str)
-        self.cls = cls
-        self.is_optional = is_optional
-        self._adapter = models.adapter(cls)
-        # Most classes with a schema of their own are strings, and catalogs record them as such.
-        self.is_text = models.is_custom(cls) and cls.__name__ != "Json"
-        if not self.is_text:
-            self.infos[0] = kinds.CustomType(cls)
-        has_hash = cls.__hash__ not in (None, object.__hash__)
-        self.is_mutable = not (has_hash and isinstance(cls, type)) or cls.__name__ == "Json"
-
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if (value is None and self.is_optional) or (type(value) is str and self.is_text):
-            return value
-        if hasattr(value, "get_secret_value"):  # pydantic would write asterisks
-            return value.get_secret_value()
-        try:
-            data = self._adapter.dump_python(
-                value, mode="json", by_alias=True, round_trip=use is not Purpose.SHOW,
-                warnings=False,
-            )  # fmt: skip
-        except ValueError as error:
-            raise TypeError(str(error)) from None
-        if use is Purpose.STORE and not (self.is_text and type(data) is str):
-            back = self.lift(data, use)
-            is_comparable = any("__eq__" in vars(cls) for cls in type(value).__mro__[:-1])
-            if is_comparable and back != value and back == back:  # NaN equals nothing
-                raise TypeError(f"{value!r:.100} would come back as {back!r:.100}")
+    def lift(self, data: Any, purpose: Purpose) -> Any:
         return data
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        if data is None and self.is_optional:
-            return None
-        with contextlib.suppress(Exception):  # a validator may raise anything for the wrong form
-            return self._adapter.validate_python(data)
-        if type(data) is str and data.startswith(("[", "{")):  # as it comes over a connection
-            return models.called(self._adapter.validate_json, data)
-        return models.validated(self._adapter, data)
+
+def _lenient(purpose: Purpose) -> Purpose:
+    return ANSWER if purpose.is_answer else ENCODE
 
 
-def _lift_datetime(text: str) -> datetime:
-    clock, _, zone = text[:-1].partition("[")
-    key, _, fold = zone.partition(" ")
-    try:
-        return datetime.fromisoformat(clock).replace(tzinfo=ZoneInfo(key), fold=int(fold))
-    except (ValueError, LookupError, OSError):
-        raise ValidationError(f"{text!r:.100} is not a time in a known time zone") from None
-
-
-def _lower_datetime(value: datetime, use: Purpose) -> Any:
-    zone = value.tzinfo
-    if zone is None or zone is timezone.utc:
-        return value
-    if use in WRITES_ZONES and isinstance(zone, ZoneInfo) and zone.key:
-        return f"{value.replace(tzinfo=None).isoformat()}[{zone.key} {value.fold}]"
-    offset = value.utcoffset()
-    # RFC 3339 has whole minutes.
-    if use is Purpose.KEY or not offset or offset.total_seconds() % 60:
-        return value.astimezone(timezone.utc)
-    return msgspec.to_builtins(value)
-
-
-def _lower_decimal(value: Decimal, use: Purpose) -> Decimal:
-    if value.is_nan() and use not in ANSWERS:
-        raise TypeError("Decimal('NaN') is refused, because comparing it raises an error")
-    sign, digits, exponent = value.as_tuple()
-    if use is not Purpose.KEY or not isinstance(exponent, int):
-        return value
-    kept = tuple(bytes(digits).rstrip(b"\0"))  # `normalize` would round to 28 digits
-    return Decimal((sign, kept, exponent + len(digits) - len(kept))) if kept else Decimal(0)
-
-
-def _lower_items(item: Codec, value: Any, use: Purpose) -> Any:
-    items = [item.lower(element, use) for element in value]
-    if isinstance(value, set | frozenset):
-        items.sort(key=_rank)
+def _like(value: Any, items: list[Any]) -> Any:
+    """Lowered items as a tuple if the value is one, and in order if it is a set."""
+    if isinstance(value, (set, frozenset)):
+        items.sort(key=rank)
     return tuple(items) if isinstance(value, tuple) else items
-
-
-def _rank(data: Any) -> tuple[str, Any]:
-    """A total order for lowered data, which is the natural order where there is one."""
-    if isinstance(data, Enum):
-        return _rank(data.value)
-    if isinstance(data, list | tuple | dict):
-        return "parts", [*map(_rank, data.items() if isinstance(data, dict) else data)]
-    if isinstance(data, int | float | Decimal) and data == data:
-        return "number", data
-    return type(data).__name__, data if isinstance(data, bytes) else str(data)
-
-
-def _expect(data: Any, wanted: Any, name: str) -> None:
-    if not isinstance(data, wanted):
-        raise ValidationError(f"Expected `{name}`, got `{type(data).__name__}`")
 
 
 class ItemsCodec(Codec):
     """A list, a set, or a tuple of any length."""
 
     def __init__(self, cls: type, item: Codec) -> None:
-        self.cls = cls
-        self.item = item
+        Codec.__init__(self)
+        self.cls, self.item, self._item = cls, item.bare, item
         self.is_mutable = cls in (list, set, deque)
 
     def children(self) -> abc.Iterable[Codec]:
@@ -268,539 +291,340 @@ class ItemsCodec(Codec):
         """The part of decoded data that stands for the items."""
         return data
 
-    def lower(self, value: Any, use: Purpose) -> Any:
-        return _lower_items(self.item, value, use) if isinstance(value, LISTED) else value
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if type(value) is not list and not isinstance(value, (*LISTED, deque)):
+            return self.lower_other(value, purpose)
+        items: list[Any] = []
+        try:
+            for item in value:
+                items.append(self._item.lower(item, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return _like(value, items)
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        _expect(data, SEQUENCES, "array")
-        return self.cls([self.item.lift(element, use) for element in data])
-
-    def received(self, data: Any) -> Any:
-        return tuple(map(self.item.received, data))
-
-
-class Deque(ItemsCodec):
-    """A deque. Answers leave out its `maxlen`."""
-
-    is_foreign = True
-
-    def elements(self, data: Any) -> Any:
-        return data[1:] if data and type(data[0]) is dict and MAXLEN in data[0] else data
-
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if not isinstance(value, deque):
-            return super().lower(value, use)
-        is_bounded = value.maxlen is not None and use not in ANSWERS
-        return [{MAXLEN: value.maxlen}] * is_bounded + _lower_items(self.item, value, use)
-
-    def lift(self, data: Any, use: Purpose) -> Any:
-        _expect(data, SEQUENCES, "array")
-        items = self.elements(data)
-        maxlen = None if items is data else msgspec.convert(data[0][MAXLEN], int)
-        return deque([self.item.lift(item, use) for item in items], maxlen)
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if type(data) is not list and not isinstance(data, SEQUENCES):
+            raise unexpected("array", data)
+        items: list[Any] = []
+        try:
+            for item in data:
+                items.append(self._item.lift(item, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return items if self.cls is list else self.cls(items)
 
 
 class TupleCodec(Codec):
     """A tuple with a type for each position."""
 
     def __init__(self, items: list[Codec]) -> None:
-        self.items = items
+        Codec.__init__(self)
+        self.items, self._items = [item.bare for item in items], items
 
     def children(self) -> abc.Iterable[Codec]:
         return self.items
 
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if not isinstance(value, tuple | list) or len(value) != len(self.items):
-            return value
-        return tuple(
-            item.lower(element, use) for item, element in zip(self.items, value, strict=True)
-        )
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if not isinstance(value, (tuple, list)) or len(value) != len(self._items):
+            return self.lower_other(value, purpose)
+        return self._each(value, purpose, True)
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        _expect(data, SEQUENCES, "array")
-        if len(data) != len(self.items):
-            raise ValidationError(f"Expected `array` of length {len(self.items)}")
-        return tuple(
-            item.lift(element, use) for item, element in zip(self.items, data, strict=True)
-        )
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if not isinstance(data, (tuple, list)):
+            raise unexpected("array", data)
+        if len(data) != len(self._items):
+            raise ValidationError(f"Expected `array` of length {len(self._items)}")
+        return self._each(data, purpose, False)
 
-    def received(self, data: Any) -> Any:
-        return tuple(item.received(element) for item, element in zip(self.items, data, strict=True))
+    def _each(self, parts: Any, purpose: Purpose, lowers: bool) -> Any:
+        items: list[Any] = []
+        try:
+            for codec in self._items:
+                part = parts[len(items)]
+                items.append(codec.lower(part, purpose) if lowers else codec.lift(part, purpose))
+        except ValidationError as error:
+            raise inside(error, f"[{len(items)}]") from None
+        return tuple(items)
 
 
 class MapCodec(Codec):
     """A dict. Keys that are records or sets become JSON text."""
 
-    is_mutable = True
-
     def __init__(self, key: Codec, item: Codec) -> None:
-        self.key = key
-        self.item = item
-        # msgspec cannot read such keys from JSON, where all keys are strings.
-        is_plain = isinstance(key, Scalar) and not key.allows(kinds.BoolType, kinds.NoneType)
-        self.has_json_keys = not is_plain
+        Codec.__init__(self)
+        self.key, self.item, self._key, self._item = key.bare, item.bare, key, item
+        self.is_mutable = True
+        self._has_parts = not isinstance(self.key, Scalar)
+        self._escapes_null = mistakes_none(self.key)
 
     def children(self) -> abc.Iterable[Codec]:
         return self.key, self.item
 
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if not isinstance(value, abc.Mapping):
-            return value
-        return {
-            self._lower_key(key, use): self.item.lower(item, use) for key, item in value.items()
-        }
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if type(value) is not dict and not isinstance(value, abc.Mapping):
+            return self.lower_other(value, purpose)
+        data = {}
+        try:
+            for key, item in value.items():
+                data[self._lower_key(key, purpose)] = self._item.lower(item, purpose)
+        except ValidationError as error:
+            raise inside(error, "[...]") from None
+        return data
 
-    def _lower_key(self, key: Any, use: Purpose) -> Any:
-        data = self.key.lower(key, use)
+    def _lower_key(self, key: Any, purpose: Purpose) -> Any:
+        data = self._key.lower(key, RETURN if purpose.is_local and self._has_parts else purpose)
+        if self._escapes_null and purpose.is_call:
+            return escape_null(data)
+        if type(data) is str:
+            return data
         try:
             hash(data)
         except TypeError:
-            return msgspec.json.encode(data).decode()
-        if use in CALLS and (data is None or isinstance(data, float | bool | tuple)):
+            return to_json(data)
+        if purpose.is_call and (data is None or isinstance(data, (float, bool, tuple))):
             # The log has no such keys. As text, 1.5 would change if the type is `float | str`.
-            text = repr(data) if isinstance(data, float) else msgspec.json.encode(data).decode()
-            with contextlib.suppress(ValidationError):
-                if self._lift_key(text, Purpose.FETCH) == key:
-                    return text
+            text = repr(data) if isinstance(data, float) else to_json(data)
+            try:
+                return text if self._lift_key(text, CALL) == key else data
+            except ValidationError:
+                return data
         return data
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        _expect(data, dict, "object")
-        return {self._lift_key(key, use): self.item.lift(item, use) for key, item in data.items()}
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if not isinstance(data, dict):
+            raise unexpected("object", data)
+        made = {}
+        try:
+            for key, item in data.items():
+                made[self._lift_key(key, purpose)] = self._item.lift(item, purpose)
+        except ValidationError as error:
+            raise inside(error, "[...]") from None
+        return made
 
-    def _lift_key(self, key: Any, use: Purpose) -> Any:
-        return self.key.lift(msgspec.json.decode(key) if self._is_json(key) else key, use)
-
-    def _is_json(self, key: Any) -> bool:
-        return not isinstance(self.key, Scalar) and type(key) is str and key.startswith(("[", "{"))
-
-    def received(self, data: Any) -> Any:
-        keys = [key if self._is_json(key) else self.key.received(key) for key in data]
-        return dict(zip(keys, map(self.item.received, data.values()), strict=True))
-
-
-class Counts(MapCodec):
-    """A Counter."""
-
-    is_foreign = True
-
-    def lift(self, data: Any, use: Purpose) -> Any:
-        return Counter(super().lift(data, use))
+    def _lift_key(self, key: Any, purpose: Purpose) -> Any:
+        if type(key) is str and self._has_parts and key.startswith(("[", "{")):
+            is_data = purpose.is_stored or purpose.is_answer  # but JSON has other forms of leaves
+            return self._key.lift(from_json(key), CALL if is_data else purpose)
+        if type(key) is str and self._escapes_null and purpose.is_call:
+            key = unescape_null(key)
+        return self._key.lift(key, purpose)
 
 
-class DefaultMap(MapCodec):
-    """A defaultdict. Its factory is not stored, so it must be the one that its type implies."""
-
-    is_foreign = True
-
-    def __init__(self, key: Codec, item: Codec) -> None:
-        super().__init__(key, item)
-        self.factory = factory_of(item)
-
-    def lower(self, value: Any, use: Purpose) -> Any:
-        factory = getattr(value, "default_factory", None) or self.factory
-        if use is Purpose.STORE and factory is not self.factory and factory() != self.factory():
-            raise TypeError(
-                f"this defaultdict would come back with {self.factory()!r} for missing keys: use "
-                "a dict and `setdefault`"
-            )
-        return super().lower(value, use)
-
-    def lift(self, data: Any, use: Purpose) -> Any:
-        return defaultdict(self.factory, super().lift(data, use))
+def mistakes_none(codec: Codec) -> bool:
+    """Whether a type has None and texts, so that the name "null" could stand for either."""
+    is_optional = isinstance(codec, Scalar) and codec.allows(kinds.NoneType)
+    return is_optional and codec.bare.allows(kinds.StrType, kinds.CustomType)
 
 
-def factory_of(codec: Codec) -> Callable[[], Any]:
-    """The factory of a type's empty value, such as 0 or []. Raises TypeError if there is none."""
-    if isinstance(codec, ItemsCodec):
-        return codec.cls
-    if isinstance(codec, DefaultMap):
-        return partial(defaultdict, codec.factory)
-    if isinstance(codec, MapCodec):
-        return Counter if isinstance(codec, Counts) else dict
-    cls: Any = getattr(codec, "cls", None) or getattr(codec, "hint", None)
-    cls = get_args(cls)[0] if get_origin(cls) is Annotated else cls
-    if cls in records.CONSTANT_FACTORIES or (
-        records.is_record(cls)
-        and not any(slot.is_required or slot.is_generated for slot in records.slots_of(cls))
-    ):
-        return cls  # type: ignore[no-any-return]
-    raise TypeError("the values of this defaultdict have no empty value: use a dict")
+def escape_null(data: Any) -> Any:
+    """Give None the name "null", and the text "null" another."""
+    if data is None:
+        return "null"
+    return "\\" + data if type(data) is str and NULL_LIKE.fullmatch(data) else data
+
+
+def unescape_null(name: str) -> str | None:
+    """The opposite of `escape_null`."""
+    return None if name == "null" else name[1:] if NULL_LIKE.fullmatch(name) else name
 
 
 class RecordCodec(Codec):
-    """A class with named fields; see `_records`."""
+    """A class with named fields; see `records`. `rebuild` makes an instance from a dict of them."""
 
-    def __init__(self, hint: Any, known: dict[Any, Codec]) -> None:
-        known[hint] = self  # first, since a field may have this type
-        cls = self.cls = get_origin(hint) or hint
-        config = getattr(cls, "__struct_config__", None)
-        self.is_array = issubclass(cls, tuple) or bool(config and config.array_like)
-        self.tag = {config.tag_field: config.tag} if config and config.tag is not None else {}
-        self.is_mutable = not records.is_frozen(cls)
-        self.post_init = records.post_init_of(cls)
-        self._is_dict = issubclass(cls, dict)
-        self._rebuild = records.rebuilder(cls)
-        hints = records.hints_of(hint)
-        infos = models.fields_of(cls)
-        self.fields = [
-            (field, _field_codec(hints[field.name], infos.get(field.name), known))
-            for field in records.slots_of(cls)
-        ]
+    def __init__(self, cls: Any, rebuild: Callable[[dict[str, Any]], Any] | None) -> None:
+        Codec.__init__(self)
+        self.cls, self._rebuild = cls, rebuild
+        self._class = dict if issubclass(cls, dict) else cls  # of the values
+        self._is_model = models.is_model(cls)
+        self.tag: dict[str, Any] = {}
+        self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
+        self.post_init: Any = None
+        self.set_fields([])
+
+    def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
+        """Give it its fields, which may refer to this very codec."""
+        self.fields = [(field, codec.bare) for field, codec in fields]
+        self._slots = [(field.name, field.stored_name, codec, field) for field, codec in fields]
+        self._blank = dict.fromkeys([field.name for field, _ in fields])
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
 
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if type(value) is not (dict if self._is_dict else self.cls):
-            if use not in ANSWERS and self.cls in type(value).__mro__:
-                name, base = type(value).__name__, self.cls.__name__
-                raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
-            return value
-        data = dict(self.tag)
-        get: Any = dict.get if self._is_dict else getattr
-        for field, codec in self.fields:
-            item = get(value, field.name, msgspec.UNSET)
-            if item is not msgspec.UNSET:
-                data[field.stored_name] = codec.lower(item, use)
+    def lower(self, value: Any, purpose: Purpose) -> Any:
+        if type(value) is not self._class or (purpose.is_shown and self.shows_itself):
+            return self.lower_other(value, purpose)
+        if self.is_recursive:
+            return descend(self.lower_fields, value, purpose)
+        return self.lower_fields(value, purpose)
+
+    def lower_other(self, value: Any, purpose: Purpose) -> Any:
+        if not purpose.is_answer and self.cls in type(value).__mro__:
+            name, base = type(value).__name__, self.cls.__name__
+            raise TypeError(f"{name} would come back as {base}: declare `{base} | {name}`")
+        return Codec.lower_other(self, value, purpose)
+
+    def lower_fields(self, value: Any, purpose: Purpose) -> Any:
+        """The same for a value that has the right class."""
+        given = value.__dict__ if self._is_model else value if self._class is dict else None
+        data, is_short = self.tag.copy(), False
+        for name, stored_name, codec, field in self._slots:
+            item = getattr(value, name, UNSET) if given is None else given.get(name, UNSET)
+            if item is UNSET:
+                is_short = is_short or field.is_required or field.has_default
+                continue
+            try:
+                data[stored_name] = codec.lower(item, purpose)
+            except ValidationError as error:
+                raise inside(error, f".{stored_name}") from None
+        if self.has_extras or (self._is_model and purpose.is_call):
+            self.lower_extras(value, data, purpose)
+        if is_short and purpose.is_strict:  # what is stored must depend on no default
+            return self.lower(self.lift(decode(encode(data)), STORE), purpose)
         return tuple(data.values()) if self.is_array else data
+
+    def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
+        """Add what a model has besides its fields."""
 
     def by_name(self, data: Any) -> dict[str, Any]:
         """The fields in decoded data, by their stored names."""
         if not self.is_array:
-            _expect(data, dict, "object")
-            return data  # type: ignore[no-any-return]
-        _expect(data, SEQUENCES, "array")
-        names = [*self.tag, *(field.stored_name for field, _ in self.fields)]
+            if not isinstance(data, dict):
+                raise unexpected("object", data)
+            return data if type(data) is dict else dict(data)
+        if not isinstance(data, SEQUENCES):
+            raise unexpected("array", data)
+        names = [*self.tag, *[field.stored_name for field, _ in self.fields]]
         return dict(zip(names, data, strict=False))
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        made = self._rebuild(self._lift_fields(data, use))
-        if self.post_init and use in ARGUMENTS:  # it may refuse the argument
-            self.post_init(made if use in TEXTS else copy.deepcopy(made))
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        if purpose.is_argument:
+            return self.lift_argument(data, purpose)
+        made = self.make(self.lift_fields(data, purpose))
+        return self.lift_extras(made, data) if self.has_extras or purpose.is_call else made
+
+    def lift_argument(self, data: Any, purpose: Purpose) -> Any:
+        """The same for an argument, which the class may refuse."""
+        made, given = self.make(self.lift_fields(data, purpose)), self.by_name(data)
+        for name, tag in self.tag.items():
+            if given.get(name, tag) != tag:
+                raise ValidationError(f"Invalid value {given[name]!r:.100} - at `$.{name}`")
+        if getattr(getattr(self.cls, "__struct_config__", None), "forbid_unknown_fields", False):
+            for name in given.keys() - self.tag.keys() - {slot[1] for slot in self._slots}:
+                raise ValidationError(f"Object contains unknown field `{name}`")
+        if self.post_init is not None:
+            try:
+                self.post_init(made if purpose.is_text else copy.deepcopy(made))
+            except TypeError as error:
+                raise ValidationError(str(error)) from None
         return made
 
-    def _lift_fields(self, data: Any, use: Purpose) -> dict[str, Any]:
-        data, fields = self.by_name(data), {}
-        for field, codec in self.fields:
-            if field.stored_name in data:
-                try:
-                    fields[field.name] = codec.lift(data[field.stored_name], use)
-                except ValidationError as error:
-                    raise ValidationError(f"{self.cls.__name__}.{field.name}: {error}") from None
-            elif field.is_required:
-                raise ValidationError(f"Object missing required field `{field.stored_name}`")
-            elif field.default is not None:
-                fields[field.name] = field.default()
+    def lift_extras(self, made: Any, data: dict[str, Any]) -> Any:
+        """Complete a model with what it has besides its fields."""
+        return made
+
+    def make(self, fields: dict[str, Any]) -> Any:
+        """An instance that takes over these fields."""
+        return fields if self._rebuild is None else self._rebuild(fields)
+
+    def lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
+        """The values of the fields by their names."""
+        given, fields, known = self.by_name(data), self._blank.copy(), len(self.tag)
+        for name, stored_name, codec, field in self._slots:
+            item = given.get(stored_name, UNSET)
+            if item is UNSET:
+                _fill(fields, field, purpose)
+                continue
+            try:
+                fields[name] = codec.lift(item, purpose)
+            except ValidationError as error:
+                raise inside(error, f".{stored_name}") from None
+            known += 1
+        if len(data) > known and len(data) > known + (TAG in given):
+            purpose.has_unknown = True
         return fields
 
-    def received(self, data: Any) -> Any:
-        data = dict(self.by_name(data))
-        for field, codec in self.fields:
-            if field.stored_name in data:
-                data[field.stored_name] = codec.received(data[field.stored_name])
-        return tuple(data.values()) if self.is_array else data
 
-
-class PydanticCodec(RecordCodec):
-    """A pydantic dataclass.
-
-    pydantic reads what a Redis client has written. A Python caller's value has been through the
-    validators, so they run on a copy: they may refuse it, but do not double a price twice.
-    """
-
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if use is Purpose.SHOW and models.has_own_output(type(value)):
-            return models.output_of(value)
-        return self._lower_fields(value, use)
-
-    def _lower_fields(self, value: Any, use: Purpose) -> Any:
-        return super().lower(value, use)
-
-    def lift(self, data: Any, use: Purpose) -> Any:
-        if use not in (Purpose.NEW_TEXT, Purpose.NEW_ARGUMENT):
-            return super().lift(data, use)
-        names = {field.name for field, _ in self.fields}
-        if use is Purpose.NEW_TEXT or not names <= self.by_name(data).keys():
-            return self._validated(data)
-        fields = self._lift_fields(data, use)
-        made = self._rebuild(fields)
-        models.check(made, fields)
-        return made
-
-    def _validated(self, data: Any) -> Any:
-        if isinstance(data, dict):
-            data = {name: item for name, item in data.items() if name != TAG}
-        return models.validated(self.cls.__pydantic_validator__, data)
-
-
-class Model(PydanticCodec):
-    """A pydantic model. It is stored and answered by the names of its fields, not their aliases."""
-
-    is_foreign = True
-
-    def __init__(self, hint: Any, known: dict[Any, Codec]) -> None:
-        super().__init__(hint, known)
-        self._generic = self.cls.__pydantic_generic_metadata__["origin"]
-        self._extras = Scalar(Any)
-
-    def _lower_fields(self, value: Any, use: Purpose) -> Any:
-        if type(value) is not self.cls and type(value) is not self._generic:
-            return super()._lower_fields(value, use)
-        given = vars(value)
-        data = {
-            field.name: codec.lower(given[field.name], use)
-            for field, codec in self.fields
-            if field.name in given
-        }
-        if value.model_extra:
-            data.update(self._extras.lower(value.model_extra, use))
-        if use in CALLS:
-            data[GIVEN] = sorted(value.model_fields_set)
-        return data
-
-    def lift(self, data: Any, use: Purpose) -> Any:
-        if use in ARGUMENTS and not (isinstance(data, dict) and GIVEN in data):
-            return self._validated(data)
-        fields = self._lift_fields(data, Purpose.NEW_ARGUMENT if use in ARGUMENTS else use)
-        made = self._rebuild(fields)
-        if made.model_extra is not None:
-            names = {*fields, TAG, GIVEN}
-            made.model_extra.update({key: item for key, item in data.items() if key not in names})
-        if GIVEN in data:
-            made.model_fields_set.clear()
-            made.model_fields_set.update(msgspec.convert(data[GIVEN], list[str]))
-        if use in ARGUMENTS:
-            models.check(made, {**fields, **(made.model_extra or {})})
-        if self.cls.__pydantic_post_init__:  # it sets private attributes, which are not stored
-            derived = made.model_copy(deep=True)
-            with contextlib.suppress(Exception):  # it checks new values, not stored ones
-                derived.model_post_init(None)
-            object.__setattr__(made, "__pydantic_private__", derived.__pydantic_private__)
-        return made
+def _fill(fields: dict[str, Any], field: Any, purpose: Purpose) -> None:
+    purpose.lacks_default |= field.has_default
+    purpose.lacks_generated |= field.is_generated
+    if field.is_required:
+        raise ValidationError(f"Object missing required field `{field.stored_name}`")
+    if field.default is None:
+        del fields[field.name]
+    else:
+        fields[field.name] = field.default(fields)
 
 
 class Choice(Codec):
     """A union in which some alternatives have parts. Several dataclasses get a tag."""
 
     def __init__(self, members: list[Codec]) -> None:
+        Codec.__init__(self)
         self.members = members
-        self._classes = {
-            member.cls: member for member in members if isinstance(member, RecordCodec)
-        }
-        self._scalars = [member for member in members if isinstance(member, Scalar)]
-        self._arrays = [
-            member
-            for member in members
-            if isinstance(member, ItemsCodec | TupleCodec) or getattr(member, "is_array", False)
-        ]
-        self._maps = [member for member in members if member not in self._scalars + self._arrays]
         self.tags: dict[Codec, dict[str, Any]] = {}
-        for alike in (self._arrays, self._maps):
+        self._classes: dict[type, Codec] = {}
+        self._scalars: list[Any] = []
+        self._arrays: list[Any] = []
+        self.maps: list[Any] = []
+        for member in members:
+            if isinstance(member, RecordCodec):
+                self._classes[member.cls] = member
+            is_array = isinstance(member, ItemsCodec | TupleCodec) or getattr(member, "is_array", 0)
+            is_scalar = isinstance(member, Scalar)
+            (self._scalars if is_scalar else self._arrays if is_array else self.maps).append(member)
+        for alike in (self._arrays, self.maps):
             for member in alike if len(alike) > 1 else ():
-                if not isinstance(member, RecordCodec) or (
-                    not member.tag and (member.is_array or issubclass(member.cls, dict))
-                ):
-                    raise TypeError("the alternatives look alike once they are stored")
-                tag = member.tag or {TAG: member.cls.__name__}
-                if tag in self.tags.values():
-                    raise TypeError("two alternatives have the same name")
-                self.tags[member] = tag
-        self._validator: Any = None  # picks one of several models for JSON without a tag
+                self._add_tag(member)
+
+    def _add_tag(self, member: Any) -> None:
+        if not isinstance(member, RecordCodec) or (
+            not member.tag and (member.is_array or issubclass(member.cls, dict))
+        ):
+            raise TypeError("the alternatives look alike once they are stored")
+        tag = member.tag or {TAG: member.cls.__name__}
+        if tag in self.tags.values():
+            raise TypeError("two alternatives have the same name")
+        self.tags[member] = tag
 
     def children(self) -> abc.Iterable[Codec]:
         return self.members
 
-    def lower(self, value: Any, use: Purpose) -> Any:
+    def lower(self, value: Any, purpose: Purpose) -> Any:
         for cls in type(value).__mro__:
-            record = self._classes.get(cls)
-            if record is not None:
-                data, tag = record.lower(value, use), self.tags.get(record, {})
-                if TAG not in tag or not (data is value or isinstance(data, dict)):
-                    return data
-                return {**tag, **(msgspec.to_builtins(data) if data is value else data)}
-        if self.tags and records.is_record(type(value)):
-            raise TypeError(f"{type(value).__name__} is not a member of the declared union")
-        is_untagged = use in CALLS and self._needs_validator(value)
-        return value if is_untagged else self.member(value).lower(value, use)
+            codec = self._classes.get(cls)
+            if codec is not None:
+                return self._tagged(codec, codec.lower(value, purpose), value)
+        return self.lower_unlisted(value, purpose)
 
-    def _needs_validator(self, data: Any) -> bool:
-        if len(self._maps) < 2 or type(data) is not dict or TAG in data:
-            return False
-        return all(isinstance(codec, Model) for codec in self._maps)
+    def lower_unlisted(self, value: Any, purpose: Purpose) -> Any:
+        """The same for a value that is none of the records."""
+        if self.tags and models.is_record(type(value)):
+            raise TypeError(f"{type(value).__name__} is not a member of the declared union")
+        codec = self.member(value)
+        return self._tagged(codec, codec.lower(value, purpose), None)
+
+    def _tagged(self, codec: Codec, data: Any, value: Any) -> Any:
+        tag = self.tags.get(codec)
+        if tag is None or TAG not in tag or not (data is value or isinstance(data, dict)):
+            return data
+        return {**tag, **(msgspec.to_builtins(data) if data is value else data)}
 
     def member(self, data: Any) -> Codec:
         """The alternative that a value or its data belong to. Raises ValidationError."""
-        alike: list[Any] = self._scalars
-        if isinstance(data, (*LISTED, abc.Mapping, deque)):
-            alike = self._maps if isinstance(data, abc.Mapping) else self._arrays
+        if data is None or type(data) is str or type(data) is int:
+            alike = self._scalars
+        elif type(data) is list or isinstance(data, (*LISTED, deque)):
+            alike = self._arrays
+        else:
+            is_map = type(data) is dict or isinstance(data, abc.Mapping)
+            alike = self.maps if is_map else self._scalars
         if len(alike) < 2:
-            return (alike or self.members)[0]
+            return (alike or self.members)[0]  # type: ignore[no-any-return]
         for member in alike:
             if self.tags[member].items() <= member.by_name(data).items():
                 return member  # type: ignore[no-any-return]
-        tags = " or ".join(
-            msgspec.json.encode(self.tags[member]).decode()[1:-1] for member in alike
-        )
+        tags = " or ".join([to_json(self.tags[member])[1:-1] for member in alike])
         raise ValidationError(f"the object must name its class with {tags}")
 
-    def lift(self, data: Any, use: Purpose) -> Any:
-        if use in ARGUMENTS and self._needs_validator(data):
-            if self._validator is None:
-                classes = [codec.cls for codec in self._maps if isinstance(codec, Model)]
-                self._validator = models.adapter(reduce(operator.or_, classes))
-            return models.validated(self._validator, data)
-        return self.member(data).lift(data, use)
-
-    def received(self, data: Any) -> Any:
-        return self.member(data).received(data)
-
-
-class Tagged(Choice):
-    """A union whose alternatives look alike once they are stored, such as `UUID | str`.
-
-    A value becomes a pair like ("UUID", "0b1c..."). Redis clients use only its second half.
-    """
-
-    is_foreign = True
-
-    def __init__(self, hints: list[Any], known: dict[Any, Codec]) -> None:
-        self._pairs: dict[str, TupleCodec] = {}
-        for hint in (hint for hint in hints if hint is not type(None)):
-            bare = get_args(hint)[0] if get_origin(hint) is Annotated else hint
-            name = getattr(get_origin(bare) or bare, "__name__", "type")
-            while name in self._pairs:  # as in `list[UUID] | list[str]`
-                name += "+"
-            self._pairs[name] = TupleCodec([Scalar(str), codec_of(hint, known)])
-        self.members = [*self._pairs.values(), *[Scalar(type(None))] * (type(None) in hints)]
-        self.tags = {pair: {TAG: name} for name, pair in self._pairs.items()}
-
-    def lower(self, value: Any, use: Purpose) -> Any:
-        if value is None:
-            return None
-        fitting = {}
-        for name, pair in self._pairs.items():
-            with contextlib.suppress(TypeError, ValueError, ValidationError):
-                stored = msgspec.msgpack.encode(pair.items[1].lower(value, Purpose.STORE))
-                back = pair.items[1].lift(msgspec.msgpack.decode(stored), Purpose.STORE)
-                fitting[name] = type(back) is not type(value), back != value
-        if not fitting:
-            raise TypeError(f"expected {' | '.join(self._pairs)}, got {type(value).__name__}")
-        name = min(fitting, key=fitting.__getitem__)
-        data = self._pairs[name].items[1].lower(value, use)
-        return data if use is Purpose.SHOW else (name, data)
-
-    def member(self, data: Any) -> Codec:
-        is_pair = isinstance(data, list | tuple) and len(data) == 2 and type(data[0]) is str
-        return self._pairs.get(data[0] if is_pair else "", self.members[-1])
-
-    def lift(self, data: Any, use: Purpose) -> Any:
-        if data is None:
-            return self.members[-1].lift(data, use)
-        if use not in TEXTS:
-            with contextlib.suppress(ValidationError):
-                pair = self.member(data).lift(data, use)
-                if pair[0] in self._pairs:
-                    return pair[1]
-        found = []
-        for other in self._pairs.values() if use is not Purpose.STORE else ():
-            with contextlib.suppress(ValidationError):
-                found.append(other.items[1].lift(data, use))
-        if not found:
-            raise ValidationError(f"Expected `{' | '.join(self._pairs)}`")
-        # Text from a Redis client is the first alternative that fits. A Python string stays one.
-        return data if use not in TEXTS and type(data) in map(type, found) else found[0]
-
-
-def underlying(hint: Any) -> Any:
-    """The type that a type variable, a NewType, an alias or a qualifier stands for."""
-    origin, args = get_origin(hint) or hint, get_args(hint)
-    if isinstance(hint, typing.TypeVar):
-        return underlying(hint.__bound__ or Any)
-    if hasattr(hint, "__supertype__"):  # a NewType
-        return underlying(hint.__supertype__)
-    if type(origin).__name__ == "TypeAliasType":
-        if origin.__name__ == "JsonValue":  # pydantic's, which contains itself
-            return Any
-        return underlying(origin.__value__[args] if args else origin.__value__)
-    if args and getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
-        return underlying(args[0])
-    return hint
-
-
-def codec_of(hint: Any, known: dict[Any, Codec]) -> Codec:
-    """The codec of an annotation; `known` collects those of classes. Raises TypeError."""
-    hint = underlying(hint)
-    origin, args = get_origin(hint) or hint, get_args(hint)
-    if origin is Annotated:  # it may tell pydantic how to write a class that nobody knows
-        inner = _or_foreign(hint, partial(codec_of, args[0], known))
-        return Scalar(hint) if isinstance(inner, Scalar) and not inner.is_foreign else inner
-    if origin in (typing.Union, types.UnionType):
-        hints = [arg for arg in args if arg is not msgspec.UnsetType]
-        members = [codec_of(hint, known) for hint in hints]
-        with contextlib.suppress(TypeError):
-            return _union(members)
-        return Tagged(hints, known)
-    if origin is tuple and args and args[-1] is not Ellipsis:
-        return TupleCodec([codec_of(arg, known) for arg in args])
-    if origin in COLLECTIONS:
-        items = Deque if origin is deque else ItemsCodec
-        return items(COLLECTIONS[origin], codec_of(args[0] if args else Any, known))
-    if origin is Counter:
-        return Counts(codec_of(args[0] if args else Any, known), Scalar(int))
-    if origin in MAPPINGS:
-        mapping = DefaultMap if origin is defaultdict else MapCodec
-        return mapping(*(codec_of(arg, known) for arg in args or (Any, Any)))
-    if records.is_record(origin):
-        return known.get(hint) or _record_codec(hint, origin, known)
-    if models.is_custom(origin):
-        standard = models.standard_type(origin)
-        codec = Scalar(standard) if standard else Foreign(hint)
-        codec.is_foreign = True
-        return codec
-    return _or_foreign(hint, partial(Scalar, hint))
-
-
-def _or_foreign(hint: Any, make: Callable[[], Codec]) -> Codec:
-    """Leave a type to pydantic if `make` refuses it. If both do, our error is raised."""
-    try:
-        return make()
-    except TypeError:
-        with contextlib.suppress(TypeError):
-            return Foreign(hint)
-        raise
-
-
-def _record_codec(hint: Any, cls: Any, known: dict[Any, Codec]) -> Codec:
-    if not models.is_model(cls):
-        return (PydanticCodec if models.is_validated(cls) else RecordCodec)(hint, known)
-    if models.has_serializers(cls):  # they may write a field whose class nobody knows
-        known[hint] = _or_foreign(hint, partial(Model, hint, known))
-    return known.get(hint) or Model(hint, known)
-
-
-def _field_codec(hint: Any, info: Any, known: dict[Any, Codec]) -> Codec:
-    """pydantic keeps the `Annotated` of a field apart from its type."""
-    make, metadata = partial(codec_of, hint, known), getattr(info, "metadata", None)
-    parts = (hint, *(metadata or ()))
-    return _or_foreign(Annotated[parts], make) if metadata else make()
-
-
-def _union(given: list[Codec]) -> Codec:
-    flat = [member for codec in given for member in getattr(codec, "members", [codec])]
-    hints = [member.hint for member in flat if isinstance(member, Scalar)]
-    members: list[Codec] = [member for member in flat if not isinstance(member, Scalar)]
-    if Any in hints:
-        return Scalar(Any)
-    foreign = [member for member in flat if isinstance(member, Foreign)]
-    if foreign:
-        others = len([hint for hint in hints if hint is not type(None)]) - 1
-        if others or (members and not foreign[0].is_text):
-            raise TypeError("pydantic's data cannot be told from the other alternatives")
-        members.append(Foreign(foreign[0].cls, len(hints) > 1 or foreign[0].is_optional))
-    elif hints:
-        members.append(Scalar(reduce(operator.or_, hints)))
-        members[-1].is_foreign = any(
-            member.is_foreign for member in flat if isinstance(member, Scalar)
-        )
-    return Choice(members) if len(members) > 1 else members[0]
+    def lift(self, data: Any, purpose: Purpose) -> Any:
+        return self.member(data).lift(data, purpose)

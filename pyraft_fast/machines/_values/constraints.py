@@ -11,15 +11,15 @@ import operator
 import re
 import types
 import typing
-from collections import abc, deque
+from collections import abc
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin
 
 from msgspec import UNSET, ValidationError
 
-from pyraft_fast.machines._values import models, records
-from pyraft_fast.machines._values.codecs import COLLECTIONS, MAPPINGS, underlying
+from pyraft_fast.machines._values import models
+from pyraft_fast.machines._values.records import COLLECTIONS, MAPPINGS, underlying
 
 Check: TypeAlias = Callable[[Any], Any]  # returns the value, or raises ValidationError
 LIBRARIES: Final = ("msgspec", "annotated_types", "pydantic")
@@ -52,89 +52,59 @@ RULES: Final[dict[str, tuple[Callable[[Any, Any], Any], str]]] = {
 }
 
 
-def check_of(hint: Any, is_argument: bool) -> Check | None:
-    """The check for an annotation, or None if it has no constraints.
+def check_of(
+    hint: Any, metadata: Iterable[Any], is_argument: bool, default: Any = UNSET
+) -> Check | None:
+    """The check of a value as a whole, or None if it has no constraints. `default` always passes.
 
     For an argument it also runs pydantic's validators, which may return another value. Stored
     values are held to limits alone, since a validator need not accept its own result.
     """
-    return _Builder(is_argument).build(hint)
+    known, checks = list(_flattened(metadata)), []
+    if is_argument and has_validator(known):
+        checks.append(_validator(hint, [meta for meta in known if _library(meta) != "msgspec"]))
+        known = [meta for meta in known if _library(meta) == "msgspec"]
+    for note in known:
+        for name, (holds, wanted) in RULES.items():
+            limit = getattr(note, name, None)
+            if limit is not None:
+                checks.append(partial(_limit, holds, limit, wanted.format(limit)))
+        if type(note).__name__ == "Predicate":
+            wanted = f"a value that {getattr(note.func, '__name__', 'its predicate')} accepts"
+            checks.append(partial(_limit, lambda value, test: test(value), note.func, wanted))
+    return partial(_all, checks, default) if checks else None
+
+
+def has_validator(metadata: Iterable[Any]) -> bool:
+    """Whether only pydantic can check an argument with these metadata."""
+    return any(map(models.is_pydantic, _flattened(metadata)))
+
+
+def union_check(hints: list[Any], checks: Iterable[list[Check]]) -> Check | None:
+    """The check of a union, given those of each alternative."""
+    members = [*zip(map(_classes, hints), checks, strict=True)]
+    return partial(_union, members) if any(checks for _, checks in members) else None
+
+
+def attrs_check(cls: Any) -> Check | None:
+    """The validators of an attrs class, if it has any."""
+    fields = [field for field in getattr(cls, "__attrs_attrs__", ()) if field.validator]
+
+    def check(value: Any) -> Any:
+        try:
+            for field in fields if isinstance(value, cls) else ():
+                field.validator(value, field, getattr(value, field.name))
+        except (TypeError, ValueError) as error:
+            raise ValidationError(str(error.args[0] if error.args else error)) from None
+        return value
+
+    return check if fields else None
 
 
 def annotate(hint: Any, metadata: Iterable[Any]) -> Any:
     """A type with this metadata."""
     parts = (hint, *metadata)
     return Annotated[parts]
-
-
-class _Builder:
-    def __init__(self, is_argument: bool) -> None:
-        self._is_argument = is_argument
-        self._records: dict[Any, Check | None] = {}
-
-    def build(self, hint: Any) -> Check | None:
-        hint = underlying(hint)
-        origin, args = get_origin(hint) or hint, get_args(hint)
-        if origin is Annotated:
-            return self._annotated(args[0], args[1:])
-        if self._is_argument and models.standard_type(hint):
-            return partial(models.called, models.adapter(hint).validate_python)
-        if records.is_record(origin):
-            return self._record(hint)
-        is_row = origin is tuple and Ellipsis not in args
-        is_union = origin in (typing.Union, types.UnionType)
-        if not (is_union or origin in COLLECTIONS or origin in MAPPINGS):
-            return None
-        checks = [self.build(arg) for arg in args if arg is not Ellipsis]
-        if not any(checks):
-            return None
-        filled = [check or _unchanged for check in checks]
-        if is_union:
-            return partial(_union, [*zip(map(_classes, args), filled, strict=True)])
-        if origin in MAPPINGS:
-            return partial(_mapping, *[*filled, _unchanged][:2])
-        return partial(_row, filled) if is_row else partial(_items, filled[0])
-
-    def _annotated(self, hint: Any, metadata: Iterable[Any]) -> Check | None:
-        known = list(_flattened(metadata))
-        checks = [self.build(hint)]
-        if self._is_argument and any(map(models.is_pydantic, known)):
-            checks.append(
-                _validator(hint, [limit for limit in known if _library(limit) != "msgspec"])
-            )
-            known = [meta for meta in known if _library(meta) == "msgspec"]
-        for note in known:
-            for name, (holds, wanted) in RULES.items():
-                limit = getattr(note, name, None)
-                if limit is not None:
-                    checks.append(partial(_limit, holds, limit, wanted.format(limit)))
-            if type(note).__name__ == "Predicate":
-                wanted = f"a value that {getattr(note.func, '__name__', 'its predicate')} accepts"
-                checks.append(partial(_limit, lambda value, test: test(value), note.func, wanted))
-        found = [check for check in checks if check is not None]
-        return partial(_all, found) if len(found) > 1 else next(iter(found), None)
-
-    def _record(self, hint: Any) -> Check | None:
-        cls = get_origin(hint) or hint
-        if self._is_argument and models.is_validated(cls):
-            return None  # it validates itself
-        if hint in self._records:
-            return self._records[hint]
-        fields: list[tuple[str, Check, Any]] = []
-        self._records[hint] = partial(_fields, fields)  # first, since a field may have this type
-        infos, hints = models.fields_of(cls), records.hints_of(hint)
-        for name, inner in hints.items():
-            info = infos.get(name)
-            if info is None:
-                check, default = self.build(inner), UNSET
-            else:  # pydantic does not check a default
-                limits = () if _has_validator(cls, name, info) else info.metadata
-                check, default = self._annotated(info.annotation, limits), info.default
-            if check is not None:
-                fields.append((name, check, default))
-        if not fields:
-            self._records[hint] = None
-        return self._records[hint]
 
 
 def _library(one: Any) -> str:
@@ -149,7 +119,7 @@ def _flattened(metadata: Iterable[Any]) -> Iterator[Any]:
             yield note
 
 
-def _has_validator(cls: Any, name: str, info: Any) -> bool:
+def is_converted(cls: Any, name: str, info: Any) -> bool:
     """Whether a field's value is a validator's result, which its limits need not hold for."""
     validators = cls.__pydantic_decorators__.field_validators.values()
     is_named = any({name, "*"} & {*validator.info.fields} for validator in validators)
@@ -161,7 +131,7 @@ def _validator(hint: Any, metadata: list[Any]) -> Check:
     outer = get_origin(hint) or hint
     if outer in COLLECTIONS or outer in MAPPINGS:
         hint = outer
-    elif records.is_record(outer):
+    elif models.is_record(outer):
         hint = Any
     return partial(models.called, models.adapter(annotate(hint, metadata)).validate_python)
 
@@ -184,12 +154,8 @@ def _classes(hint: Any) -> Any:
     return origin if isinstance(origin, type) and origin is not Any else object
 
 
-def _unchanged(value: Any) -> Any:
-    return value
-
-
-def _all(checks: list[Check], value: Any) -> Any:
-    for check in checks:
+def _all(checks: list[Check], default: Any, value: Any) -> Any:
+    for check in checks if default is UNSET or value != default else ():
         value = check(value)
     return value
 
@@ -200,41 +166,9 @@ def _limit(holds: Callable[[Any, Any], Any], limit: Any, wanted: str, value: Any
     raise ValidationError(f"expected {wanted}")
 
 
-def _union(members: list[tuple[Any, Check]], value: Any) -> Any:
+def _union(members: list[tuple[Any, list[Check]]], value: Any) -> Any:
     """The class of the value itself comes first, so that a subclass gets its own check."""
     fitting = [member for member in members if isinstance(value, member[0])]
     if len(fitting) > 1:
         fitting.sort(key=lambda one: one[0] is not type(value))
-    return fitting[0][1](value) if fitting else value
-
-
-def _items(check: Check, value: Any) -> Any:
-    items = [*map(check, value)]
-    if all(map(operator.is_, items, value)):
-        return value
-    return deque(items, value.maxlen) if isinstance(value, deque) else type(value)(items)
-
-
-def _row(checks: list[Check], value: Any) -> Any:
-    items = tuple(check(item) for check, item in zip(checks, value, strict=True))
-    return value if all(map(operator.is_, items, value)) else items
-
-
-def _mapping(keys: Check, values: Check, value: Any) -> Any:
-    items = {keys(key): values(item) for key, item in value.items()}
-    is_same = all(map(operator.is_, [*items, *items.values()], [*value, *value.values()]))
-    return value if is_same else items
-
-
-def _fields(fields: list[tuple[str, Check, Any]], value: Any) -> Any:
-    for name, check, default in fields:
-        old = value.get(name, UNSET) if isinstance(value, dict) else getattr(value, name, UNSET)
-        if old is UNSET or old == default:
-            continue
-        try:
-            new = check(old)
-        except ValidationError as error:
-            raise ValidationError(f"{name}: {error}") from None
-        if new is not old:
-            value = records.replaced(value, name, new)
-    return value
+    return _all(fitting[0][1], UNSET, value) if fitting else value

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 from copy import deepcopy
 from datetime import date, datetime
@@ -20,7 +21,6 @@ STANDARD_TYPES: Final = {
 OUTPUT_KEYS: Final = (  # of a core schema
     "serialization", "serialization_exclude", "serialization_exclude_if", "computed_fields",
 )  # fmt: skip
-_assign: Final = object.__setattr__
 
 
 def is_validated(cls: Any) -> bool:
@@ -31,6 +31,18 @@ def is_validated(cls: Any) -> bool:
 def is_model(cls: Any) -> bool:
     """Whether `cls` is a subclass of `BaseModel`."""
     return is_validated(cls) and hasattr(cls, "model_construct")
+
+
+def is_record(cls: Any) -> bool:
+    """Whether `cls` has named fields; see `records`."""
+    return isinstance(cls, type) and (
+        dataclasses.is_dataclass(cls)
+        or issubclass(cls, msgspec.Struct)
+        or hasattr(cls, "__attrs_attrs__")
+        or (issubclass(cls, tuple) and hasattr(cls, "_fields"))
+        or (issubclass(cls, dict) and hasattr(cls, "__required_keys__"))
+        or is_model(cls)
+    )
 
 
 def is_custom(cls: Any) -> bool:
@@ -77,32 +89,13 @@ def default_of(info: Any, fields: dict[str, Any]) -> Any:
     return info.get_default(call_default_factory=True)
 
 
-def rebuild(cls: Any, infos: dict[str, Any], fields: dict[str, Any]) -> Any:
-    """A model with exactly these fields and the defaults of the others. No validator runs."""
-    for name, info in infos.items() if len(fields) < len(infos) else ():
-        if name not in fields:
-            fields[name] = default_of(info, fields)
-    fields = {name: fields[name] for name in infos}
-    if cls.model_config.get("use_enum_values"):
-        fields = {
-            name: field.value if isinstance(field, Enum) else field
-            for name, field in fields.items()
-        }
-    return assemble(cls, fields, {} if cls.model_config.get("extra") == "allow" else None)
-
-
-def assemble(cls: Any, fields: dict[str, Any], extra: dict[str, Any] | None = None) -> Any:
-    """A model that takes over a dict of all its fields."""
-    made = object.__new__(cls)
-    _assign(made, "__dict__", fields)
-    _assign(made, "__pydantic_fields_set__", set(fields))
-    _assign(made, "__pydantic_extra__", extra)
-    _assign(made, "__pydantic_private__", None)
-    return made
+def without_enum(value: Any) -> Any:
+    """A field's value under `use_enum_values`."""
+    return value.value if isinstance(value, Enum) else value
 
 
 def has_only_fields(cls: Any) -> bool:
-    """Whether `assemble` makes a complete model from values of its fields' types."""
+    """Whether the values of its fields' types make a complete model."""
     config = cls.model_config
     is_special = config.get("extra") == "allow" or config.get("use_enum_values")
     return not (is_special or cls.__pydantic_post_init__)

@@ -7,7 +7,7 @@ import contextlib
 import copy
 import dataclasses
 import dis
-from collections import Counter, defaultdict, deque
+from collections import Counter, abc, defaultdict, deque
 from collections.abc import Callable, Iterator
 from decimal import Decimal
 from functools import partial
@@ -19,13 +19,19 @@ from typing import (
     get_args,
     get_origin,
     get_type_hints,
-    is_typeddict,
 )
 
 import msgspec
 
+from pyraft_fast._native._records import new_model, new_object
 from pyraft_fast.machines._values import models
 
+COLLECTIONS: Final = {
+    list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Collection: list,
+    abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set,
+    deque: deque,
+}  # fmt: skip
+MAPPINGS: Final = (dict, abc.Mapping, abc.MutableMapping, defaultdict, Counter)
 # Factories that give the same value each time.
 CONSTANT_FACTORIES: Final = (
     list, dict, set, frozenset, tuple, str, bytes, bytearray, int, float, bool, Decimal, deque,
@@ -39,21 +45,9 @@ class RecordField(NamedTuple):
     name: str
     stored_name: str
     is_required: bool
-    default: Callable[[], Any] | None = None  # None if the class fills it in by itself
+    default: Callable[[dict[str, Any]], Any] | None = None  # given the fields before it
     has_default: bool = False  # a value stands in for the field if the data lack it
     is_generated: bool = False  # that value may differ each time, as with `uuid4`
-
-
-def is_record(cls: Any) -> bool:
-    """Whether `cls` is one of these classes."""
-    return isinstance(cls, type) and (
-        dataclasses.is_dataclass(cls)
-        or issubclass(cls, msgspec.Struct)
-        or hasattr(cls, "__attrs_attrs__")
-        or (issubclass(cls, tuple) and hasattr(cls, "_fields"))
-        or is_typeddict(cls)
-        or models.is_model(cls)
-    )
 
 
 def is_frozen(cls: Any) -> bool:
@@ -71,40 +65,26 @@ def slots_of(cls: Any) -> Iterator[RecordField]:
     declared: Any
     if issubclass(cls, msgspec.Struct):
         for declared in msgspec.structs.fields(cls):
-            factory = (
-                None if declared.default_factory is msgspec.NODEFAULT else declared.default_factory
-            )
-            has_default = not declared.required and declared.default is not msgspec.UNSET
-            yield RecordField(
-                declared.name,
-                declared.encode_name,
-                declared.required,
-                None,
-                has_default,
-                varies(factory),
-            )
+            has_factory = declared.default_factory is not msgspec.NODEFAULT
+            factory = declared.default_factory if has_factory else None
+            field = _field(declared.name, declared.required, declared.default, factory)
+            yield field._replace(stored_name=declared.encode_name)
     elif issubclass(cls, tuple):
-        defaults = getattr(cls, "_field_defaults", ())
+        defaults = getattr(cls, "_field_defaults", {})
         for name in getattr(cls, "_fields", ()):
-            yield RecordField(name, name, name not in defaults, None, name in defaults)
-    elif is_typeddict(cls):
+            yield _field(name, name not in defaults, defaults.get(name), None)
+    elif issubclass(cls, dict):
         for name in cls.__annotations__:
             yield RecordField(name, name, name in cls.__required_keys__)
     elif hasattr(cls, "__attrs_attrs__"):
         for declared in cls.__attrs_attrs__:
-            is_required = repr(declared.default) == "NOTHING"
-            yield _field(
-                declared.name,
-                is_required,
-                declared.default,
-                getattr(declared.default, "factory", None),
-            )
+            default = declared.default
+            factory = getattr(default, "factory", None)
+            yield _field(declared.name, repr(default) == "NOTHING", default, factory)
     elif models.is_model(cls):
         for name, declared in models.fields_of(cls).items():
-            is_required = declared.is_required()
-            yield RecordField(
-                name, name, is_required, None, not is_required, varies(declared.default_factory)
-            )
+            field = _field(name, declared.is_required(), None, declared.default_factory)
+            yield field._replace(default=partial(models.default_of, declared))
     else:
         yield from map(_dataclass_slot, dataclasses.fields(cls))
 
@@ -115,7 +95,7 @@ def _dataclass_slot(field: dataclasses.Field[Any]) -> RecordField:
         record_field = _field(
             field.name, default.is_required(), default.default, default.default_factory
         )
-        return record_field._replace(is_required=False)  # as schemas have it since level 3
+        return record_field._replace(is_required=False)  # as stored schemas have it
     factory = None if field.default_factory is dataclasses.MISSING else field.default_factory
     return _field(field.name, not factory and default is dataclasses.MISSING, default, factory)
 
@@ -124,7 +104,8 @@ def _field(name: str, is_required: bool, default: Any, factory: Any) -> RecordFi
     if is_required:
         return RecordField(name, name, True)
     make = factory or partial(copy.copy, default)
-    return RecordField(name, name, False, make, default is not msgspec.UNSET, varies(factory))
+    has_default = default is not msgspec.UNSET
+    return RecordField(name, name, False, lambda _: make(), has_default, varies(factory))
 
 
 def varies(factory: Any) -> bool:
@@ -132,7 +113,7 @@ def varies(factory: Any) -> bool:
     factory = get_origin(factory) or factory  # as in `default_factory=list[int]`
     if factory is None or factory in CONSTANT_FACTORIES:
         return False
-    if is_record(factory):
+    if models.is_record(factory):
         return bool(post_init_of(factory)) or any(slot.is_generated for slot in slots_of(factory))
     code = getattr(factory, "__code__", None)
     if code is None or code.co_freevars or code.co_argcount:
@@ -153,16 +134,11 @@ def hints_of(hint: Any) -> dict[str, Any]:
     return {slot.name: bind(hints.get(slot.name, Any), hint, slot.name) for slot in slots_of(cls)}
 
 
-def replaced(value: Any, name: str, item: Any) -> Any:
-    """A copy of a record with another value in one field. No hook runs."""
-    if isinstance(value, dict):
-        return {**value, name: item}
-    if isinstance(value, tuple):
-        return value._replace(**{name: item})  # type: ignore[attr-defined]
-    made = copy.copy(value)
-    is_struct = isinstance(value, msgspec.Struct)
-    (msgspec.structs.force_setattr if is_struct else object.__setattr__)(made, name, item)
-    return made
+def hides_fields(cls: Any) -> bool:
+    """Whether a class has its own idea of what Redis clients see of it."""
+    is_private = any(field.name[0] == "_" for field in getattr(cls, "__attrs_attrs__", ()))
+    config = getattr(cls, "__struct_config__", None)
+    return is_private or bool(config and config.omit_defaults) or models.has_own_output(cls)
 
 
 def post_init_of(cls: Any) -> Any:
@@ -170,17 +146,19 @@ def post_init_of(cls: Any) -> Any:
     return getattr(cls, "__post_init__", None) or getattr(cls, "__attrs_post_init__", None)
 
 
-def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any]:
+def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     """A function that makes an instance with exactly the given fields, as `copy` would."""
+    names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
     if models.is_model(cls):
-        return partial(models.rebuild, cls, models.fields_of(cls))
-    hook = post_init_of(cls)
+        return partial(new_model, cls, names)
+    if issubclass(cls, dict):
+        return None
     if issubclass(cls, msgspec.Struct) and hook:
         return partial(_rebuild_struct, cls)
-    if issubclass(cls, msgspec.Struct | tuple | dict):
+    if issubclass(cls, msgspec.Struct | tuple):
         return lambda fields: cls(**fields)
-    names = {record_field.name for record_field in slots_of(cls)}
-    return partial(_rebuild, cls, hook if hook and may_assign(cls, hook, names) else None)
+    is_derived = hook and may_assign(cls, hook, {*names})
+    return partial(_rebuild_derived, cls, hook) if is_derived else partial(new_object, cls)
 
 
 def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
@@ -192,14 +170,11 @@ def may_assign(cls: Any, hook: Any, fields: set[str]) -> bool:
     )
 
 
-def _rebuild(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
-    made = object.__new__(cls)
-    if derive is not None:
-        # Attributes that are not fields are not stored. The hook derives them from a copy.
-        for name, value in copy.deepcopy(fields).items():
-            object.__setattr__(made, name, value)
-        with contextlib.suppress(Exception):  # it checks new values, not stored ones
-            derive(made)
+def _rebuild_derived(cls: Any, derive: Any, fields: dict[str, Any]) -> Any:
+    """Attributes that are not fields are not stored. The hook derives them from a copy."""
+    made = new_object(cls, copy.deepcopy(fields))
+    with contextlib.suppress(Exception):  # it checks new values, not stored ones
+        derive(made)
     for name, value in fields.items():
         object.__setattr__(made, name, value)
     return made
@@ -211,6 +186,22 @@ def _rebuild_struct(cls: Any, fields: dict[str, Any]) -> Any:
     for name, value in fields.items():
         assign(made, name, value)
     return made
+
+
+def underlying(hint: Any) -> Any:
+    """The type that a type variable, a NewType, an alias or a qualifier stands for."""
+    origin, args = get_origin(hint) or hint, get_args(hint)
+    if isinstance(hint, TypeVar):
+        return underlying(hint.__bound__ or Any)
+    if hasattr(hint, "__supertype__"):  # a NewType
+        return underlying(hint.__supertype__)
+    if type(origin).__name__ == "TypeAliasType":
+        if origin.__name__ == "JsonValue":  # pydantic's, which contains itself
+            return Any
+        return underlying(origin.__value__[args] if args else origin.__value__)
+    if args and getattr(origin, "_name", "") in ("Final", "Required", "NotRequired", "ReadOnly"):
+        return underlying(args[0])
+    return hint
 
 
 def bind(hint: Any, owner: Any, name: str) -> Any:

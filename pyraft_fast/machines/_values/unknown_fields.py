@@ -8,23 +8,22 @@ fetches, and stores them with it wherever it goes. A copy that takes the object'
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from types import GenericAlias
+from collections.abc import Iterator
 from typing import Any, TypeAlias
 
 import msgspec
 
 from pyraft_fast.machines._values.codecs import (
+    ENCODE,
     TAG,
     Choice,
     Codec,
     ItemsCodec,
     MapCodec,
-    Purpose,
     RecordCodec,
-    Tagged,
     TupleCodec,
 )
+from pyraft_fast.machines._values.rare_codecs import Tagged
 from pyraft_fast.machines._values.value_type import ValueType
 
 Path: TypeAlias = tuple[Any, ...]
@@ -36,9 +35,6 @@ class UnknownFields:
     def __init__(self) -> None:
         self._by_object: dict[int, tuple[Any, dict[Any, Any]]] = {}
         self._by_path: dict[Path, Any] = {}
-
-    def __bool__(self) -> bool:
-        return bool(self._by_object)
 
     def clear(self) -> None:
         """The write has ended."""
@@ -75,40 +71,6 @@ class UnknownFields:
         return msgspec.msgpack.encode(tree) if has_grown else stored
 
 
-def known_fetcher(form: ValueType) -> Callable[[bytes], Any]:
-    """`form.fetch`, but it raises ValidationError for unknown fields, and for some other values."""
-    screen = msgspec.msgpack.Decoder(_known(form.codec, ())).decode
-
-    def fetch(stored: bytes) -> Any:
-        screen(stored)
-        return form.fetch(stored)
-
-    form.fetch_known = fetch
-    return fetch
-
-
-def _known(codec: Codec, outer: tuple[Codec, ...]) -> Any:
-    """A type that allows only the known fields. None stands for what it cannot describe."""
-    if not any(isinstance(part, RecordCodec) for part in codec.walk(set())):
-        return msgspec.Raw
-    if isinstance(codec, Choice):
-        kinds = {_known(member, outer) for member in codec.members} - {msgspec.Raw, None}
-        return kinds.pop() | None if len(kinds) == 1 else None
-    if isinstance(codec, ItemsCodec | MapCodec):
-        item = _known(codec.item, outer)
-        if isinstance(codec, ItemsCodec):
-            return GenericAlias(list, item)
-        return GenericAlias(dict, (Any, item))
-    if not isinstance(codec, RecordCodec) or codec.is_array or codec in outer:
-        return None
-    fields = {field.stored_name: _known(child, (*outer, codec)) for field, child in codec.fields}
-    fields |= dict.fromkeys(codec.tag, Any)
-    return msgspec.defstruct(
-        "Known", [(f"_{at}", kind, None) for at, kind in enumerate(fields.values())], gc=False,
-        rename={f"_{at}": name for at, name in enumerate(fields)}, forbid_unknown_fields=True,
-    )  # fmt: skip
-
-
 def _records(
     codec: Codec, data: Any, value: Any, path: Path
 ) -> Iterator[tuple[Path, RecordCodec, Any, Any]]:
@@ -136,7 +98,7 @@ def _records(
         data = codec.elements(data)
         if isinstance(value, (set, frozenset)):  # stored in another order
             members = {item: item for item in value}
-            value = [members.get(codec.item.lift(item, Purpose.FETCH)) for item in data]
+            value = [members.get(codec.item.lift(item, ENCODE)) for item in data]
         inner = ((at, codec.item, *pair) for at, pair in enumerate(zip(data, value, strict=False)))
     for step, child, part, item in inner:
         if isinstance(part, (dict, list)) and item is not None:

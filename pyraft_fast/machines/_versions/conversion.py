@@ -15,7 +15,8 @@ from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.shape import FieldMigration
 from pyraft_fast.machines._state.tables import StoredDict
-from pyraft_fast.machines._values.value_type import ValueType, explained
+from pyraft_fast.machines._values.messages import explained
+from pyraft_fast.machines._values.value_type import ValueType
 
 SPARE: Final = "@spare"  # ends the title of a store that holds a table's next or previous contents
 
@@ -23,7 +24,7 @@ SPARE: Final = "@spare"  # ends the title of a store that holds a table's next o
 def converted(step: FieldMigration, form: ValueType, stored: Any, title: str, name: str) -> Any:
     """The stored form of an old value after its conversion. Raises CommandError."""
     try:
-        return form.keep(step.function(step.old.fetch(stored)))
+        return form.keep(step.function(step.old.fetch(stored)), None, has_limits=True)
     except MemoryError:
         raise
     except Exception as error:

@@ -67,8 +67,8 @@ class Release:
         self._migrate_version: int = stated if is_own else 0
         forms = {**self.shape.fields, **{name: table.form for name, table in self.tables.items()}}
         # The fields whose values may lack a default, and those where it is a generated one.
-        self.with_defaults = [name for name, form in forms.items() if form.gaps]
-        self.with_generated = [name for name, form in forms.items() if form.generated_gaps]
+        self.with_defaults = [name for name, form in forms.items() if form.traits.has_defaults]
+        self.with_generated = [name for name, form in forms.items() if form.has_generated]
 
     def part_of(self, field: str) -> StoreView:
         """Where a field is stored."""
@@ -229,7 +229,7 @@ class Lineage:
             name
             for name, stored in release.shape.defaults.items()
             if name not in fields.data and packb(stored) != packb(fields.defaults[name])
-            and fields.forms[name].generated_gaps is None
+            and not fields.forms[name].has_generated
             and fields.forms[name].fetch(stored) != fields.forms[name].fetch(fields.defaults[name])
         ]  # fmt: skip
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from msgspec import ValidationError
-
 from pyraft_fast._commands.state.databases import Databases
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._limits import KIB, MIB
@@ -14,7 +12,6 @@ from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import VERSION
 from pyraft_fast.machines._state.transaction import StoreView, TooManyItems
-from pyraft_fast.machines._values.value_type import explained
 from pyraft_fast.machines._versions.catalog import CatalogEntry, stores_of
 from pyraft_fast.machines._versions.conversion import Converter, converted
 from pyraft_fast.machines._versions.lineage import Lineage, Release
@@ -111,7 +108,6 @@ class Migration:
         """Try it without changing anything; False if `migrate` is too large for one entry."""
         self._check_plan()
         self._check_drops()
-        self._check_limits()
         for name in self.converting:
             step, form = self._steps[name], self.release.tables[name].form
             title = self._title(step.source)
@@ -122,21 +118,6 @@ class Migration:
         except TooManyItems:
             return False
         return True
-
-    def _check_limits(self) -> None:
-        """Refuse a stricter `msgspec.Meta`, if stored values could not be read with it."""
-        for field in self._kept_fields():
-            view = self.release.part_of(field)
-            form = view.form_of(field)
-            names = view.data if field in self.release.tables else {field} & view.data.keys()
-            for name in () if form.check is None else names:
-                try:
-                    form.fetch(view.data[name])
-                except ValidationError as error:
-                    raise CommandError(
-                        f"{view.title}[{name!r}] does not fit {form.title}: {explained(error)}; "
-                        f"change it first, or convert {field} with @converts"
-                    ) from None
 
     def _check_plan(self) -> None:
         if self.source != self.release.version - 1 and self.source not in (

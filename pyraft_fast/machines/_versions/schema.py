@@ -16,13 +16,13 @@ from pyraft_fast.machines._classes.shape import VERSION, Shape
 from pyraft_fast.machines._values.codecs import (
     Choice,
     Codec,
-    Deque,
     ItemsCodec,
     MapCodec,
     RecordCodec,
     Scalar,
     TupleCodec,
 )
+from pyraft_fast.machines._values.rare_codecs import Deque
 from pyraft_fast.machines._values.value_type import ValueType
 
 Type = dict[str, Any]
@@ -150,6 +150,9 @@ def differences(where: str, old: Type, new: Type | None, may_grow: bool = True) 
 
     With `may_grow`, new alternatives and new fields with a default do not count.
     """
+    if new is not None and "typeddict" in old and "record" in new:
+        # Release 0.5 recorded no fields for a TypedDict of typing_extensions.
+        old = {name: old[name] for name in old if name != "typeddict"} | {"record": new["record"]}
     if new is None:
         yield f"{where} is stored, but no longer declared"
     elif old.keys() - new.keys() or (not may_grow and new.keys() - old.keys()):

@@ -10,7 +10,6 @@ import pytest
 
 from pyraft_fast import Index, Machine, Timers, read, write
 from pyraft_fast.errors import TryAgain
-from pyraft_fast.machines._indexes import indexer
 from pyraft_fast.machines._state import views
 from tests.sim.cluster import Cluster
 from tests.support.samples import sample
@@ -146,7 +145,7 @@ def test_only_one_of_many_callers_gets_a_unique_value() -> None:
 
 
 def test_a_restarted_node_is_ready_only_with_its_indexes(monkeypatch: Any) -> None:
-    monkeypatch.setattr(indexer, "STEP_ITEMS", 8)
+    monkeypatch.setattr(views, "STEP_ITEMS", 8)
     monkeypatch.setattr(views, "READ_ITEMS_MAX", 8)
     with Cluster(1, machines=[Scores]) as cluster:
         node, client = cluster.leader(), cluster.client()

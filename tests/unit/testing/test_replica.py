@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pyraft_fast import Machine, RaftException, Table, write
+from pyraft_fast._commands.state.agreement import LEVEL
 from pyraft_fast._server.shard.housekeeping import Housekeeping
 from pyraft_fast.testing import Cluster
 
@@ -101,3 +102,9 @@ def test_a_node_that_fails_ends_the_test() -> None:
     cluster.leader.state.fail("on purpose", 1)
     with pytest.raises(RaftException, match="node 1 has failed: on purpose"):
         cluster.command("set", "k", "v")
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_new_cluster_has_the_newest_level(nodes: int) -> None:
+    with Cluster(nodes=nodes) as cluster:
+        assert cluster.leader.node.store.level == LEVEL

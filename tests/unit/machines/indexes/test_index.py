@@ -20,7 +20,6 @@ from pyraft_fast._server.clients.calls import Call
 from pyraft_fast.errors import CommandError, ConfigError, Duplicate, TryAgain
 from pyraft_fast.future import Future
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._indexes import indexer
 from pyraft_fast.machines._indexes.entries import write_cursor
 from pyraft_fast.machines._state import views
 from pyraft_fast.machines._values.value_type import ValueType
@@ -39,8 +38,7 @@ class Offer:
 
 @pytest.fixture
 def small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (views, indexer):
-        monkeypatch.setattr(module, "STEP_ITEMS", 8)
+    monkeypatch.setattr(views, "STEP_ITEMS", 8)
 
 
 def test_an_index_agrees_with_sorting_the_table(small_steps: None) -> None:
@@ -248,7 +246,7 @@ def test_a_page_is_an_answer_and_a_bad_cursor_is_refused() -> None:
             cluster[Users].add("d", User(email="a"))
         first = cluster[Users].page()
         assert cluster[Users].page(first.next) == Page([User(email="c")], None)
-        for cursor in ("x", "W10", "é", write_cursor((1, "a")), first.next[:-4]):
+        for cursor in ("x", "W10", "é", write_cursor([1], "a"), first.next[:-4]):
             with pytest.raises(CommandError, match="is not a cursor of this index"):
                 cluster[Users].page(cursor)
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from tests.unit.machines.programs import kinds, statements
 from tests.unit.machines.programs.kinds import NONE, SORTABLE, Kind, collection, union, value
-from tests.unit.machines.programs.known import KNOWN, Call, KnownFault, Rollback
+from tests.unit.machines.programs.known import KNOWN, KnownFault, Rollback
 from tests.unit.machines.programs.player import Step
 
 
@@ -19,13 +19,10 @@ class Drawing:
     def __init__(self, seed: int, known: Sequence[KnownFault] = KNOWN) -> None:
         rng = self._rng = random.Random(seed)
         self._known = known
-        self._kinds = kinds.Kinds(rng, lambda kind: any(one.in_type(kind) for one in known))
-        self._key = self._kinds.allowed(self._kinds.key, self._is_avoided_key)
+        self._kinds = kinds.Kinds(rng)
+        self._key = self._kinds.allowed(self._kinds.key, self._is_refused_key)
         self._item = self._kinds.any(rng.randint(1, 3))
-        self._entry = collection("pair", self._key, self._item)
-        self._row = self._kinds.allowed(
-            self._draw_row, lambda row: any(one.in_row(row) for one in known)
-        )
+        self._row = self._kinds.allowed(self._draw_row)
         self._indexes = self._draw_indexes()
         self._index = 0  # that the statement which is being drawn uses
         keys = [value(rng, self._key, is_key=True) for _ in range(4)]
@@ -37,9 +34,8 @@ class Drawing:
         self.source = self._source()
         self.steps = [*self._steps()]
 
-    def _is_avoided_key(self, key: Kind) -> bool:
-        is_refused = key.form in ("pair", "frozenset", "frozen") and key.has("path", "address")
-        return is_refused or any(one.in_key(key) for one in self._known)
+    def _is_refused_key(self, key: Kind) -> bool:
+        return key.form in ("pair", "frozenset", "frozen") and key.has("path", "address")
 
     def _draw_row(self) -> Kind:
         """f0 to f2 can be indexed, f3 is anything, and the last release loses f4."""
@@ -116,9 +112,7 @@ class Drawing:
         if choice < 0.66:
             return "read", [self._line(statements.QUERIES) for _ in range(4)]
         if choice < 0.8:
-            call = Call(rng.choice(["put", "send"]), self._statements.fill("K, V"), self._entry)
-            if not any(one.in_call(call) for one in self._known):
-                return call.way, call.entry
+            return rng.choice(["put", "send"]), self._statements.fill("K, V")
         return rng.choice([*[("wait", 10)] * 4, ("wait", 20), ("restart",), ("failover",)])
 
     def _write(self) -> list[str]:
@@ -139,9 +133,7 @@ class Drawing:
             template = self._rng.choice(templates)
             if " == " in template and self._item.has("float", "zoned"):
                 continue  # Python compares NaN and an ambiguous time by the object's identity
-            line = self._statements.fill(template)
-            if not any(one.in_line(line) for one in self._known):
-                return line
+            return self._statements.fill(template)
 
     def _changed_row(self) -> str:
         """A row whose last field is removed, renamed or retyped, and its converter."""

@@ -99,11 +99,10 @@ NONE: Final = Kind("none", "None")
 
 
 class Kinds:
-    """Draws the types of one program. It draws again if `is_avoided` says so of any part."""
+    """Draws the types of one program."""
 
-    def __init__(self, rng: random.Random, is_avoided: Callable[[Kind], bool]) -> None:
+    def __init__(self, rng: random.Random) -> None:
         self.rng = rng
-        self._is_avoided = is_avoided
         self._count = 0
         # Each program uses few simple types, so that these meet each other in unions and records.
         self._favourites = rng.sample([*SIMPLE], 5)
@@ -111,12 +110,10 @@ class Kinds:
     def allowed(
         self, draw: Callable[[], Kind], is_unfit: Callable[[Kind], bool] = lambda _: False
     ) -> Kind:
-        """The first type from `draw` that is possible, and has no known fault."""
+        """The first type from `draw` that is possible."""
         while True:
             kind = draw()
-            if not is_unfit(kind) and not any(
-                _is_impossible(part) or self._is_avoided(part) for part in kind.walk()
-            ):
+            if not is_unfit(kind) and not any(map(_is_impossible, kind.walk())):
                 return kind
 
     def simple(self, forms: list[str]) -> Kind:

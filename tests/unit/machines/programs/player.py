@@ -168,7 +168,7 @@ class Player:
         send = shape_of(self.names["M"]).methods["send"]
         words = written(send, send.words((eval(entry, self.names),), {}))
         answer = self.cluster.command(send.pinned, words[1].decode())
-        received = send.answer.take(send.answer.received(over_the_wire(answer, 3)))
+        received = send.answer.take(over_the_wire(answer, 3))
         compare(exactly(received), exactly(self._stored(entry), self._hidden), "the answer")
         assert is_flattened(over_the_wire(answer, 2), over_the_wire(answer, 3))
 

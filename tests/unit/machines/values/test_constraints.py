@@ -241,7 +241,7 @@ def test_a_change_in_place_must_keep_the_limits_of_a_model() -> None:
     shop = Cluster(Shop, nodes=1)[Shop]
     shop.put("a", Order(**FULL))
     shop.take("a", 1)
-    with pytest.raises(CommandError, match="lines: amount: expected a value > 0"):
+    with pytest.raises(CommandError, match=r"expected a value > 0 in \.lines\[0\]\.amount"):
         shop.take("a", 1)
 
 

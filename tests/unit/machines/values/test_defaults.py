@@ -220,15 +220,16 @@ def test_a_converter_must_read_an_enum_as_it_was_stored() -> None:
     assert run(lambda m: m.t["a"]) == [Inserted.PAID]
 
 
-def test_a_stricter_limit_must_fit_the_stored_values() -> None:
+def test_a_stricter_limit_holds_for_a_stored_value_once_it_changes() -> None:
     first = account()
     fields = {"t": dict[str, make_dataclass("Account", [("cents", Annotated[int, Meta(gt=0)])])]}
     old = Bench(machine({"t": dict[str, first]})).migrate()
     old(lambda m: m.t.update(a=first(0)))
-    with pytest.raises(CommandError, match=r"m.t\['a'\] does not fit Account: .* with @converts"):
-        release(old, fields).migrate()
-    old(lambda m: m.t.update(a=first(1)))
-    assert release(old, fields).migrate()(lambda m: m.t["a"].cents) == 1
+    run = release(old, fields).migrate()
+    assert run(lambda m: m.t["a"].cents) == 0
+    with pytest.raises(CommandError, match=r"expected a value > 0 in \.cents"):
+        run(lambda m: setattr(m.t["a"], "cents", -1))
+    run(lambda m: setattr(m.t["a"], "cents", 1))
 
 
 def test_a_key_cannot_gain_a_field() -> None:

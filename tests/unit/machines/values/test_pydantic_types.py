@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 from collections import OrderedDict
@@ -27,8 +26,7 @@ from pyraft_fast._native._resp import ReplyParser, encode
 from pyraft_fast.client._typed import check_arguments, written
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._classes.shape import shape_of
-from pyraft_fast.machines._values.unknown_fields import known_fetcher
-from pyraft_fast.machines._values.value_type import ValueType
+from pyraft_fast.machines._values.value_type import ValueType, noting
 from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench, machine
 
@@ -102,7 +100,7 @@ def check_round_trips(kind: Any, value: Any) -> None:
     reader = ReplyParser(text=True)
     reader.feed(encode(cluster.command(get.pinned), 3))
     answer = reader.take()[0]
-    assert repr(get.answer.take(get.answer.received(answer))) == repr(value)
+    assert repr(get.answer.take(answer)) == repr(value)
 
 
 PLAIN = [
@@ -212,12 +210,11 @@ def test_redis_clients_get_only_the_offset() -> None:
         cluster.command("box.put", "2026-10-25T01:30:00[Mars/Olympus 0]")
 
 
-def test_the_quick_decoder_of_models_notices_fields_of_another_release() -> None:
+def test_fetching_notices_fields_of_another_release() -> None:
     def fetches(kind: Any, data: Any) -> bool:
-        form = ValueType(kind, "here")
-        with contextlib.suppress(msgspec.ValidationError):
-            return bool((form.fetch_known or known_fetcher(form))(msgspec.msgpack.encode(data)))
-        return False
+        notes = noting()
+        assert ValueType(kind, "here").fetch(msgspec.msgpack.encode(data), notes)
+        return not notes.has_unknown
 
     known = {"name": "ann", "hash": "", "token": "t"}
     for user in (known, {**known, "note": "new"}):

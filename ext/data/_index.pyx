@@ -1,0 +1,268 @@
+# cython: language_level=3, auto_pickle=False, autotestdict=False
+"""The entries of an index, as bytes that sort as their values do, and a sorted set of them.
+
+    entry = sort keys of the fields | sort key of the item's key | its name | 0 | the name's length
+
+A sort key begins with a byte for its kind, and is never the start of another one. So all entries
+whose fields begin with `prefix` lie between `prefix` and `prefix + b"\\xff"`.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.unicode cimport PyUnicode_AsEncodedString, PyUnicode_DecodeUTF8
+from libc.math cimport INFINITY, fabs
+from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memchr, memcmp, memcpy
+
+from datetime import date, time, timedelta
+from decimal import MAX_PREC, Context, Decimal
+
+cdef enum:
+    NONE = 0x08
+    NUMBER = 0x10
+    TEXT = 0x20
+    BYTES = 0x30
+    DATE = 0x40
+    DURATION = 0x50
+    TIME = 0x60
+    PAGE_BYTES = 1536  # a page is copied for each change, and searched from its start
+    LONG_NAME = 255  # in place of a length; the four bytes before it have the real one
+
+cdef object subtract = Context(prec=MAX_PREC).subtract
+cdef object MICROSECOND = timedelta.resolution
+cdef bytes INVERTED = bytes(range(255, -1, -1))
+
+
+cdef bytes number_key(unsigned char kind, value):
+    """The nearest float in sortable form, and then whatever that leaves open."""
+    cdef unsigned char key[10]
+    cdef uint64_t bits
+    cdef double near
+    try:
+        near = float(value) + 0.0  # -0.0 becomes 0.0
+    except OverflowError:
+        near = INFINITY if value > 0 else -INFINITY
+    memcpy(&bits, &near, 8)
+    bits = ~bits if bits >> 63 else bits | (<uint64_t>1 << 63)
+    key[0], key[9] = kind, 1
+    for at in range(8):
+        key[8 - at] = (bits >> (8 * at)) & 0xFF
+    if 2.0**53 <= fabs(near) < INFINITY:  # 2**60 + 5 is the float 2**60, and then 5
+        whole = int(near)
+        rest = subtract(value, whole) if isinstance(value, Decimal) else int(value) - whole
+        return (<char *>key)[:9] + number_key(kind, rest)
+    if type(value) is float or (type(value) is int and fabs(near) < INFINITY):
+        return (<char *>key)[:10]
+    exact, rounded = Decimal(value), Decimal.from_float(near)
+    if exact == rounded:
+        return (<char *>key)[:10]
+    key[9] = 0 if exact < rounded else 2  # as for Decimal("0.1"); its digits follow
+    digits = bytes([digit + 1 for digit in exact.as_tuple().digits]).rstrip(b"\1")
+    rest = (exact.adjusted() + 2**63).to_bytes(8, "big") + digits + b"\0"
+    return (<char *>key)[:10] + (rest.translate(INVERTED) if exact < 0 else rest)
+
+
+cdef bytes bytes_key(unsigned char kind, bytes data):
+    if memchr(PyBytes_AS_STRING(data), 0, len(data)):
+        data = data.replace(b"\0", b"\0\xff")
+    cdef Py_ssize_t size = len(data)
+    cdef bytes key = PyBytes_FromStringAndSize(NULL, size + 3)
+    cdef char *to = PyBytes_AS_STRING(key)
+    to[0], to[size + 1], to[size + 2] = kind, 0, 1
+    memcpy(to + 1, PyBytes_AS_STRING(data), size)
+    return key
+
+
+cpdef bytes sort_key(value):
+    """The sort key of a value or a tuple of them. Raises TypeError for a type without an order."""
+    if type(value) is int or isinstance(value, (int, float)):
+        return number_key(NUMBER, value)
+    if isinstance(value, str):
+        return bytes_key(TEXT, PyUnicode_AsEncodedString(value, "utf-8", "surrogatepass"))
+    if isinstance(value, timedelta):
+        return number_key(DURATION, value // MICROSECOND)
+    if isinstance(value, Decimal):
+        return number_key(NUMBER, value)
+    if isinstance(value, bytes):
+        return bytes_key(BYTES, bytes(value))
+    if isinstance(value, date):
+        return number_key(DATE, value.toordinal())
+    if isinstance(value, time):
+        since = timedelta(0, value.second, value.microsecond, 0, value.minute, value.hour)
+        return number_key(TIME, (since - (value.utcoffset() or timedelta())) // MICROSECOND)
+    if isinstance(value, tuple):
+        return b"".join([sort_key(part) for part in value])
+    if value is None:
+        return bytes([NONE])
+    raise TypeError(f"a {type(value).__name__} has no place in an index")
+
+
+def entry_end(bytes key not None, str name not None, /):
+    """The part of an item's entries that follows the fields. `key` is the sort key of its key."""
+    cdef bytes text = PyUnicode_AsEncodedString(name, "utf-8", "surrogatepass")
+    cdef Py_ssize_t size = len(text)
+    cdef unsigned char end[6]
+    cdef uint32_t length = size
+    if size < LONG_NAME:
+        end[0], end[1] = 0, size
+        return b"".join((key, text, (<char *>end)[:2]))
+    end[0], end[5] = 0, LONG_NAME
+    memcpy(end + 1, &length, 4)
+    return b"".join((key, text, (<char *>end)[:6]))
+
+
+cpdef str name_in(bytes entry):
+    """The name of an entry's item."""
+    cdef const char *end = PyBytes_AS_STRING(entry) + len(entry) - 1
+    cdef uint32_t size = <unsigned char>end[0]
+    if size == LONG_NAME:
+        end -= 4
+        memcpy(&size, end, 4)
+    return PyUnicode_DecodeUTF8(<char *>end - 1 - size, size, "surrogatepass")
+
+
+cpdef follow(value, tuple path):
+    """The attribute or key at the end of a path, or None."""
+    for name in path:
+        value = (<dict>value).get(name) if type(value) is dict else getattr(value, name, None)
+    return value
+
+
+def fields_key(list columns not None, item, element, /):
+    """The sort keys of an item's fields, or None if one has no place in the order.
+
+    A column is `(path, is_in_element, comparable, kinds)`. `comparable` converts values whose
+    class is not among `kinds`.
+    """
+    cdef bytes key = b""
+    cdef tuple column
+    for column in columns:
+        value = follow(element if column[1] else item, column[0])
+        if type(value) not in <frozenset>column[3]:
+            value = column[2](value)
+        if value is None:
+            return None
+        key += sort_key(value)
+    return key
+
+
+cdef inline uint32_t size_at(const char *at) noexcept:
+    cdef uint32_t size
+    memcpy(&size, at, 4)
+    return size
+
+
+cdef inline int compare(const char *at, bytes entry) noexcept:
+    """Compare the entry at a place in a page with another."""
+    cdef Py_ssize_t size = size_at(at), other = PyBytes_GET_SIZE(entry)
+    cdef int order = memcmp(at + 4, PyBytes_AS_STRING(entry), min(size, other))
+    return order or (size > other) - (size < other)
+
+
+cdef struct Place:  # of the first entry that is not below a given one; it may be a page's end
+    Py_ssize_t page, offset, number
+    bint is_equal
+
+
+@cython.final
+cdef class SortedEntries:
+    """A sorted set. A page is a bytes object, in which each entry follows its length."""
+
+    cdef list pages, counts
+    cdef readonly Py_ssize_t size
+
+    def __init__(self):
+        self.pages, self.counts = [b""], [0]  # only a sole page is ever empty
+
+    cdef Place find(self, bytes entry) noexcept:
+        cdef Place place = Place(0, 0, 0, False)
+        cdef Py_ssize_t high = len(self.pages), middle
+        cdef int order
+        while high - place.page > 1:
+            middle = (place.page + high) // 2
+            if compare(PyBytes_AS_STRING(self.pages[middle]), entry) > 0:
+                high = middle
+            else:
+                place.page = middle
+        cdef bytes page = self.pages[place.page]
+        cdef const char *start = PyBytes_AS_STRING(page)
+        while place.offset < PyBytes_GET_SIZE(page):
+            order = compare(start + place.offset, entry)
+            if order >= 0:
+                place.is_equal = order == 0
+                break
+            place.offset += 4 + size_at(start + place.offset)
+            place.number += 1
+        return place
+
+    def __contains__(self, bytes entry not None):
+        return self.find(entry).is_equal
+
+    def add(self, bytes entry not None, /):
+        """Add an entry, unless it is there."""
+        cdef Place place = self.find(entry)
+        if place.is_equal:
+            return
+        cdef bytes old = self.pages[place.page]
+        cdef uint32_t length = len(entry)
+        cdef Py_ssize_t size = len(old) + 4 + length, cut = 0, kept = 0
+        cdef Py_ssize_t count = self.counts[place.page] + 1
+        cdef bytes page = PyBytes_FromStringAndSize(NULL, size)
+        cdef char *to = PyBytes_AS_STRING(page)
+        cdef const char *source = PyBytes_AS_STRING(old)
+        memcpy(to, source, place.offset)
+        memcpy(to + place.offset, &length, 4)
+        memcpy(to + place.offset + 4, PyBytes_AS_STRING(entry), length)
+        memcpy(to + place.offset + 4 + length, source + place.offset, len(old) - place.offset)
+        if size > PAGE_BYTES and count > 1:
+            # Entries that come in order, such as times, leave full pages behind.
+            while kept < count - 1 and (cut < size // 2 or place.number == count - 1):
+                cut, kept = cut + 4 + size_at(to + cut), kept + 1
+            self.pages[place.page : place.page + 1] = page[:cut], page[cut:]
+            self.counts[place.page : place.page + 1] = kept, count - kept
+        else:
+            self.pages[place.page], self.counts[place.page] = page, count
+        self.size += 1
+
+    def discard(self, bytes entry not None, /):
+        """Remove an entry, if it is there."""
+        cdef Place place = self.find(entry)
+        if not place.is_equal:
+            return
+        cdef bytes old = self.pages[place.page]
+        page = old[: place.offset] + old[place.offset + 4 + len(entry) :]
+        if page or len(self.pages) == 1:
+            self.pages[place.page] = page
+            self.counts[place.page] -= 1
+        else:
+            del self.pages[place.page], self.counts[place.page]
+        self.size -= 1
+
+    def count(self, bytes first not None, bytes end not None, /):
+        """How many entries lie from `first` up to, but not including, `end`."""
+        cdef Place low = self.find(first), high = self.find(end)
+        if low.page > high.page:
+            return 0
+        return max(0, sum(self.counts[low.page : high.page]) + high.number - low.number)
+
+    def between(self, bytes first not None, bytes end not None, bint reverse, Py_ssize_t limit, /):
+        """Up to `limit` of those entries, from the lowest on or from the highest."""
+        cdef Place low = self.find(first), high = self.find(end)
+        cdef Py_ssize_t number = high.page if reverse else low.page, at, stop, skipped
+        cdef const char *start
+        cdef list found = [], some
+        while low.page <= number <= high.page and len(found) < limit:
+            page = self.pages[number]
+            start, some = PyBytes_AS_STRING(page), []
+            at = low.offset if number == low.page else 0
+            skipped = low.number if number == low.page else 0
+            stop = high.number if number == high.page else self.counts[number]
+            if reverse:
+                while stop - skipped > limit - len(found):
+                    at, skipped = at + 4 + size_at(start + at), skipped + 1
+            for _ in range(min(stop - skipped, limit - len(found))):
+                some.append(start[at + 4 : at + 4 + size_at(start + at)])
+                at += 4 + size_at(start + at)
+            found.extend(reversed(some) if reverse else some)
+            number += -1 if reverse else 1
+        return found

@@ -1,0 +1,6 @@
+"""Makes instances from their fields, without running any code of their class."""
+
+from typing import Any
+
+def new_object(cls: type, fields: dict[str, Any], /) -> Any: ...
+def new_model(cls: type, names: frozenset[str], fields: dict[str, Any], /) -> Any: ...

@@ -1,3 +1,0 @@
-"""Finds named time zones in a value."""
-
-def may_have_zone(value: object, records: frozenset[type], /) -> bool: ...

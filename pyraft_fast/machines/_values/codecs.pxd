@@ -1,0 +1,99 @@
+cimport cython
+
+cdef object UNSET, UTC, datetime, Decimal
+
+
+@cython.final
+cdef class Purpose:
+    cdef readonly bint is_stored, is_strict, has_limits, has_zones, is_key, is_call, is_argument
+    cdef readonly bint is_text, is_answer, is_shown, is_local
+    cdef public bint lacks_default, lacks_generated, has_unknown
+
+
+cdef class Codec:
+    cdef public object bare
+    cdef public bint is_mutable, is_foreign
+
+    cpdef lower(self, value, Purpose purpose)
+    cpdef lift(self, data, Purpose purpose)
+
+
+@cython.final
+cdef class Checked(Codec):
+    cdef readonly Codec inner
+    cdef readonly object check
+
+
+cdef class Scalar(Codec):
+    cdef readonly object hint, infos
+    cdef readonly bint hides_bools
+    cdef dict _members
+    cdef frozenset _classes
+    cdef object _first, _decode, _decode_strictly
+
+    @cython.locals(is_own=bint)
+    cpdef lower(self, value, Purpose purpose)
+
+
+@cython.final
+cdef class Anything(Scalar):
+    cdef lower_part(self, value, Purpose purpose)
+    cpdef lower_parts(self, value, Purpose purpose)
+
+
+cdef _like(value, list items)
+
+
+cdef class ItemsCodec(Codec):
+    cdef readonly object cls, item
+    cdef Codec _item
+
+
+cdef class TupleCodec(Codec):
+    cdef readonly list items
+    cdef list _items
+
+    @cython.locals(codec=Codec)
+    cdef _each(self, parts, Purpose purpose, bint lowers)
+
+
+cdef class MapCodec(Codec):
+    cdef readonly object key, item
+    cdef Codec _key, _item
+    cdef bint _has_parts, _escapes_null
+
+    cdef _lower_key(self, key, Purpose purpose)
+    cdef _lift_key(self, key, Purpose purpose)
+
+
+cdef class RecordCodec(Codec):
+    cdef readonly object cls, fields
+    cdef public dict tag
+    cdef public bint is_array, is_recursive, shows_itself, has_extras
+    cdef public object post_init
+    cdef object _rebuild, _class
+    cdef bint _is_model
+    cdef list _slots
+    cdef dict _blank
+
+    @cython.locals(codec=Codec, given=dict, data=dict, is_short=bint)
+    cpdef lower_fields(self, value, Purpose purpose)
+    cpdef dict by_name(self, data)
+    cpdef make(self, dict fields)
+    @cython.locals(codec=Codec, given=dict, fields=dict, known=Py_ssize_t)
+    cpdef dict lift_fields(self, data, Purpose purpose)
+
+
+cdef class Choice(Codec):
+    cdef public list members
+    cdef public dict tags
+    cdef readonly list maps
+    cdef dict _classes
+    cdef list _scalars, _arrays
+
+    @cython.locals(codec=Codec)
+    cpdef lower(self, value, Purpose purpose)
+    @cython.locals(codec=Codec)
+    cpdef lower_unlisted(self, value, Purpose purpose)
+    cdef _tagged(self, Codec codec, data, value)
+    cpdef Codec member(self, data)

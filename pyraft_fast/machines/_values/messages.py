@@ -1,0 +1,31 @@
+"""Types and their errors in the words of a Python programmer."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from pyraft_fast.errors import CommandError
+
+PYTHON_NAMES: Final = {"null": "None", "NoneType": "None", "array": "list", "object": "dict"}
+
+
+def title_of(kind: Any) -> str:
+    """A type as a program writes it."""
+    return re.sub(r"<\w+ '|'>|(\w+\.|<locals>\.)+", "", str(kind)).replace("NoneType", "None")
+
+
+def explained(error: Exception) -> str:
+    """An error of msgspec, as in "expected int, got None in .amount"."""
+
+    def reworded(found: re.Match[str]) -> str:
+        return " ".join(PYTHON_NAMES.get(word, word) for word in (found[1], *found[2].split()))
+
+    text = re.sub(r" - at `\$([^`]*)`", r" in \1", str(error)).replace("Expected", "expected")
+    return re.sub(r"(expected|got) `([^`]*)`", reworded, text)
+
+
+def misfit(title: str, what: str, word: Any, error: Exception | None) -> CommandError:
+    """The error for an argument that parameter `what` does not take."""
+    detail = "" if error is None else f": {explained(error)}"
+    return CommandError(f"{what} must be {title}, not {word!r:.100}{detail}")

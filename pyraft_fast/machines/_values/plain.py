@@ -1,0 +1,102 @@
+"""Plain data: None, numbers, strings, bytes, and lists and dicts of these."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from decimal import Decimal
+from enum import Enum
+from typing import Any, Final
+
+import msgspec
+
+from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
+from pyraft_fast.machines._values.models import has_own_output, is_model, output_of
+from pyraft_fast.machines._values.table import Table
+
+KEPT: Final = (bytes,)  # besides None, numbers and texts, which are plain anyway
+# JSON has no words for these. Earlier releases refuse such numbers, rather than misread them.
+UNBOUNDED: Final = {"inf": b"1e999", "-inf": b"-1e999", "nan": b"1e9999"}
+
+
+def as_container(value: Any) -> Any:
+    """Encode a table that a command stores or returns as a whole, or a value of type Any."""
+    if isinstance(value, Table):
+        return value.copy()
+    if is_model(type(value)):
+        return dict(value)
+    if isinstance(value, deque | TableKeys | TableValues):
+        return list(value)
+    raise TypeError(f"a {type(value).__name__} cannot be stored or sent")
+
+
+def as_output(value: Any) -> Any:
+    """The same for Redis clients, who see a model as pydantic writes it."""
+    return output_of(value) if has_own_output(type(value)) else as_container(value)
+
+
+encode: Final = msgspec.msgpack.Encoder(enc_hook=as_container).encode
+decode: Final = msgspec.msgpack.Decoder().decode
+
+
+def plain(value: Any) -> Any:
+    """A value as plain data that share no container with it."""
+    return msgspec.to_builtins(value, builtin_types=KEPT, enc_hook=as_container)
+
+
+def replace_leaves(data: Any, kind: type, convert: Callable[[Any], Any]) -> Any:
+    """Plain data in which all leaves of one class are converted, in keys too."""
+    if isinstance(data, dict):
+        pairs = replace_leaves([*data.items()], kind, convert)
+        return dict(pairs)
+    if isinstance(data, list | tuple):
+        return type(data)([replace_leaves(part, kind, convert) for part in data])
+    return convert(data) if type(data) is kind else data
+
+
+def to_json(data: Any) -> str:
+    """Plain data as JSON, from which `from_json` also gets infinity and NaN back."""
+    text = msgspec.json.encode(data)
+    if b"null" in text:
+        text = msgspec.json.encode(_with_unbounded(data))
+    return text.decode()
+
+
+def _with_unbounded(data: Any) -> Any:
+    if isinstance(data, dict):
+        return {key: _with_unbounded(part) for key, part in data.items()}
+    if isinstance(data, list | tuple):
+        return [*map(_with_unbounded, data)]
+    is_unbounded = isinstance(data, float) and not math.isfinite(data)
+    return msgspec.Raw(UNBOUNDED[str(data)]) if is_unbounded else data
+
+
+def _float(text: str) -> float:
+    return math.nan if text == "1e9999" else float(text)
+
+
+def _number(text: str) -> float | Decimal:
+    number = _float(text)
+    return Decimal(text) if math.isfinite(number) and repr(number) != text else number
+
+
+from_json: Final = msgspec.json.Decoder(float_hook=_float).decode
+# For types with decimals: 1.50 keeps its zero, and a long number all its digits.
+from_exact_json: Final = msgspec.json.Decoder(float_hook=_number).decode
+
+
+def rank(data: Any) -> tuple[str, Any]:
+    """A total order for the elements of sets, which is the natural order where there is one."""
+    if isinstance(data, Enum):
+        return rank(data.value)
+    if isinstance(data, list | tuple | dict):
+        return "parts", [*map(rank, data.items() if isinstance(data, dict) else data)]
+    if isinstance(data, int | float | Decimal) and data == data:
+        return "number", data
+    return type(data).__name__, data if isinstance(data, bytes) else str(data)
+
+
+def descend(function: Callable[[Any, Any], Any], value: Any, purpose: Any) -> Any:
+    """Call compiled code through the interpreter, which stops a value that contains itself."""
+    return function(value, purpose)

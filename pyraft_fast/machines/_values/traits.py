@@ -1,0 +1,46 @@
+"""Facts about a type as a whole, which its users need before they see any value."""
+
+from __future__ import annotations
+
+from msgspec import inspect as kinds
+
+from pyraft_fast.machines._values.codecs import TAG, Choice, Codec, ItemsCodec, RecordCodec, Scalar
+from pyraft_fast.machines._values.rare_codecs import Foreign, PydanticCodec
+
+BYTES = (kinds.BytesType, kinds.ByteArrayType, kinds.MemoryViewType, kinds.AnyType)
+SPELLED = {kinds.DateTimeType, kinds.DecimalType, kinds.FloatType}
+
+
+class Traits:
+    """The traits of a codec. With `has_validators`, pydantic checks one of its annotations."""
+
+    def __init__(self, codec: Codec, has_validators: bool) -> None:
+        parts = self.parts = [*codec.walk(set())]
+        scalars = [part for part in parts if isinstance(part, Scalar)]
+        records = self.records = [part for part in parts if isinstance(part, RecordCodec)]
+        fields = [field for record in records for field, _ in record.fields]
+        self.kinds = {type(info) for scalar in scalars for info in scalar.infos}
+        self.classes = [record.cls for record in records]
+        self.has_parts = not isinstance(codec, Scalar)
+        self.is_mutable = any(part.is_mutable for part in parts)
+        # Changes inside such a value show only when it is encoded.
+        self.is_opaque = any(isinstance(part, Foreign) and part.is_mutable for part in parts)
+        self.is_foreign = any(part.is_foreign or _has_own_tags(part) for part in parts)
+        self.has_validators = has_validators or any(isinstance(r, PydanticCodec) for r in records)
+        self.has_defaults = any(field.has_default for field in fields)
+        self.has_generated = any(field.is_generated for field in fields)
+        self.has_zones = kinds.DateTimeType in self.kinds
+        # Equal keys may be written differently.
+        self.has_spellings = bool(self.kinds & SPELLED)
+        self.has_sets = any(isinstance(p, ItemsCodec) and p.cls in (set, frozenset) for p in parts)
+        self.hides_bools = any(scalar.hides_bools for scalar in scalars)
+        self.may_show_bools = bool(self.kinds & {kinds.BoolType, kinds.AnyType, kinds.CustomType})
+        self.may_show_bools |= any(record.shows_itself or record.has_extras for record in records)
+        self.takes_bytes = any(
+            isinstance(part, Scalar) and part.allows(*BYTES)
+            for part in getattr(codec, "members", [codec])
+        )
+
+
+def _has_own_tags(codec: Codec) -> bool:
+    return isinstance(codec, Choice) and any(TAG in tag for tag in codec.tags.values())
