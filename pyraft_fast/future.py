@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
+from collections import deque
 from collections.abc import Callable, Generator, Sequence
+from functools import partial
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -94,6 +96,37 @@ def _current_task() -> object:
         return asyncio.current_task()
     except RuntimeError:  # no event loop
         return None
+
+
+class _Waker:
+    """Resumes the tasks of one event loop from other threads, with one wake-up for many answers."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self._waiters: deque[asyncio.Future[None]] = deque()
+        self._is_due = False
+
+    def wake(self, waiter: asyncio.Future[None], _: object) -> None:
+        self._waiters.append(waiter)
+        if self._is_due:
+            return
+        try:
+            self._is_due = True
+            self.loop.call_soon_threadsafe(self._resume)
+        except RuntimeError:  # the loop is closed
+            self._waiters.clear()
+        except BaseException:  # from a signal handler
+            self._is_due = False
+            raise
+
+    def _resume(self) -> None:
+        self._is_due = False
+        while self._waiters:
+            if not (waiter := self._waiters.popleft()).done():
+                waiter.set_result(None)
+
+
+_threads = threading.local()
 
 
 class Future(AwaitableCall[Any]):
@@ -292,18 +325,11 @@ class Future(AwaitableCall[Any]):
         """Wait inside a coroutine, in any event loop."""
         if not self._done:
             loop = asyncio.get_running_loop()
+            waker = getattr(_threads, "waker", None)
+            if waker is None or waker.loop is not loop:
+                waker = _threads.waker = _Waker(loop)
             waiter: asyncio.Future[None] = loop.create_future()
-
-            def wake() -> None:
-                if not waiter.done():
-                    waiter.set_result(None)
-
-            def forward(_: Future) -> None:
-                try:
-                    loop.call_soon_threadsafe(wake)
-                except RuntimeError:  # the waiting loop is closed
-                    return
-
+            forward = partial(waker.wake, waiter)
             try:
                 if self._join(self._callbacks, forward):
                     yield from waiter

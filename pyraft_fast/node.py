@@ -237,7 +237,7 @@ class RaftNode(NodeContextManager):
     def _ask(self, words: list[Any], level: ReadLevel | None = None) -> Future:
         method, pinned = self.machines.methods[words[0]]
         if method.is_write:
-            return self.machines.submit_pinned(self.engine.submit, words)
+            return self.engine.submit([pinned, *words[1:]])
         return self.engine.submit_read([pinned, *words[1:]], level, method.waits)
 
     def _ask_retrying(self, timeout: float, words: list[Any]) -> Future:

@@ -38,6 +38,7 @@ cdef bytes number_key(unsigned char kind, value):
     cdef unsigned char key[10]
     cdef uint64_t bits
     cdef double near
+    cdef int at
     try:
         near = float(value) + 0.0  # -0.0 becomes 0.0
     except OverflowError:
@@ -47,7 +48,7 @@ cdef bytes number_key(unsigned char kind, value):
     key[0], key[9] = kind, 1
     for at in range(8):
         key[8 - at] = (bits >> (8 * at)) & 0xFF
-    if 2.0**53 <= fabs(near) < INFINITY:  # 2**60 + 5 is the float 2**60, and then 5
+    if 9007199254740992.0 <= fabs(near) < INFINITY:  # from 2**53 on: 2**60 + 5 is 2**60, and then 5
         whole = int(near)
         rest = subtract(value, whole) if isinstance(value, Decimal) else int(value) - whole
         return (<char *>key)[:9] + number_key(kind, rest)

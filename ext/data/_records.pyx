@@ -1,8 +1,25 @@
 # cython: language_level=3, auto_pickle=False, autotestdict=False
-"""Makes instances from their fields, without running any code of their class."""
+"""Makes instances from their fields without running code of their class, and finds shared ones."""
 
+cimport cython
 from cpython.dict cimport PyDict_Next
-from cpython.object cimport PyObject, PyObject_GenericSetAttr
+from cpython.object cimport (
+    Py_TPFLAGS_HAVE_GC, PyObject, PyObject_GenericSetAttr, PyTypeObject, visitproc,
+)
+from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
+from cpython.type cimport PyType_GenericAlloc
+
+cdef extern from "Python.h":
+    Py_ssize_t Py_REFCNT(PyObject *)
+    PyTypeObject *Py_TYPE(PyObject *)
+    int PyObject_GenericSetDict(object, object, void *) except -1
+    PyTypeObject PyDict_Type, PyList_Type, PySet_Type, PyTuple_Type
+
+cdef extern from *:
+    """
+    #define set_slot(slot, owner, value) Py_TYPE(slot)->tp_descr_set(slot, owner, value)
+    """
+    int set_slot(object, object, object) except -1
 
 cdef object allocate = object.__new__
 
@@ -18,11 +35,53 @@ def new_object(cls, dict fields not None, /):
     return made
 
 
-def new_model(cls, frozenset names not None, dict fields not None, /):
-    """A pydantic model that takes over a dict of all its fields, which have these names."""
-    made = allocate(cls)
-    PyObject_GenericSetAttr(made, "__dict__", fields)
-    PyObject_GenericSetAttr(made, "__pydantic_fields_set__", set(names))
-    PyObject_GenericSetAttr(made, "__pydantic_extra__", None)
-    PyObject_GenericSetAttr(made, "__pydantic_private__", None)
-    return made
+@cython.final
+cdef class ModelMaker:
+    """Makes the instances of a pydantic model, which has fields with these names."""
+
+    cdef type cls
+    cdef object names, given, extra, private
+
+    def __init__(self, cls, names):
+        self.cls, self.names = <type>cls, frozenset(names)
+        self.given, self.extra, self.private = [
+            next(vars(base)[name] for base in cls.__mro__[::-1] if name in vars(base))
+            for name in ("__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
+        ]
+        if not all(hasattr(slot, "__set__") for slot in (self.given, self.extra, self.private)):
+            raise TypeError(f"{cls.__name__} lacks the slots of a model")
+
+    def make(self, dict fields not None, /):
+        """A model that takes over a dict of all its fields."""
+        made = PyType_GenericAlloc(self.cls, 0)
+        PyObject_GenericSetDict(made, fields, NULL)
+        set_slot(self.given, made, set(self.names))
+        set_slot(self.extra, made, None)
+        set_slot(self.private, made, None)
+        return made
+
+
+def is_unshared(list holder not None, tuple records not None, /):
+    """Whether nothing but `holder` leads to the containers in it, or to instances of `records`.
+
+    Objects of other classes are taken to be immutable.
+    """
+    return not Py_TYPE(<PyObject *>holder).tp_traverse(
+        <PyObject *>holder, <visitproc>find_shared, <void *>records
+    )
+
+
+cdef int find_shared(PyObject *one, void *records) noexcept:
+    cdef PyTypeObject *kind = Py_TYPE(one)
+    cdef bint has_parts = kind == &PyDict_Type or kind == &PyList_Type or kind == &PySet_Type
+    cdef Py_ssize_t at
+    if kind == &PyTuple_Type:
+        has_parts = PyTuple_GET_SIZE(<object>one) > 0  # there is only one empty tuple
+    elif not has_parts:
+        for at in range(PyTuple_GET_SIZE(<object>records)):
+            has_parts |= PyTuple_GET_ITEM(<object>records, at) == <PyObject *>kind
+    if not has_parts:
+        return 0
+    if Py_REFCNT(one) > 1 or not kind.tp_flags & Py_TPFLAGS_HAVE_GC:
+        return 1
+    return kind != &PySet_Type and kind.tp_traverse(one, <visitproc>find_shared, records)

@@ -107,6 +107,8 @@ class Machines:
             self._others[id(release.machine)] = OtherMachine(release.machine)
             for view in (release.machine._fields, *release.tables.values()):
                 self._parts.setdefault(view.title, (lineage, {}))[1][release.version] = view
+                if len(releases) == 1:
+                    self._executor.sole_parts[view.title] = view
         tables = [*lineage.newest.tables.values()]
         for name in dict.fromkeys(name for release in releases for name in release.methods):
             command = MachineCommand(name, lineage, self._executor)
@@ -151,7 +153,7 @@ class Machines:
         if found is None:
             return None
         lineage, parts = found
-        return parts.get(lineage.active if len(lineage.releases) > 1 else lineage.newest.version)
+        return parts.get(lineage.active)
 
     def remove_items(self, title: str, names: list[str]) -> None:
         """Remove items of a table as a write would, with or without its class. Raises TryAgain."""

@@ -1,6 +1,6 @@
 cdef class Executor:
     cdef readonly dict codes
-    cdef readonly set timer_writes
+    cdef readonly set timer_writes, idle
     cdef public object dry_run
 
     cpdef bint is_timer(self, words) except -1

@@ -109,6 +109,7 @@ class Databases:
     __slots__ = (
         "_main",
         "_others",
+        "_titles",
         "count",
         "expired_keys",
         "first_keys",
@@ -121,6 +122,7 @@ class Databases:
     def __init__(self, main: Store) -> None:
         self._main = main
         self._others: dict[Number, Store] = {}
+        self._titles: dict[str, list[str]] = {}  # by their part before the first dot
         self.count = COUNT_FIRST  # how many can be selected; the same on every node
         self.expired_keys = 0  # for INFO; stores with a name are not counted
         self.is_digesting = False  # the entry being applied is digested
@@ -146,6 +148,7 @@ class Databases:
         store = self._others.get(number)
         if store is None:
             store = self._others[number] = type(main)(main, number)
+            self._titles.setdefault(str(number).partition(".")[0], []).append(str(number))
         store.now_ms, store.shift_ms, store.level = main.now_ms, main.shift_ms, main.level
         return store
 
@@ -159,6 +162,10 @@ class Databases:
         Nodes differ in which stores they have created, so treat an empty store like a missing one.
         """
         return map(self.enter, sorted(self._others, key=_order))
+
+    def titles_of(self, machine: str) -> list[str]:
+        """The names of a machine's stores, such as "shop" and "shop.orders"."""
+        return self._titles.get(machine, [])
 
     def all(self) -> Iterator[Store]:
         """Database 0, followed by `others`."""

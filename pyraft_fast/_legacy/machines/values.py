@@ -34,7 +34,7 @@ def decoder_of(form: ValueType) -> Any:
 def fingerprinted(form: ValueType) -> list[type]:
     """The classes in a type that count in the fingerprint of a command."""
     if decoder_of(form) is None:
-        return form.classes
+        return [*form.classes]
     return [part.cls for part in _parts(kinds.type_info(form.kind), set()) if hasattr(part, "cls")]
 
 

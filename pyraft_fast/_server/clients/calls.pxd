@@ -10,6 +10,7 @@ cdef class CallQueue:
     cdef public Py_ssize_t count
     cdef public object held
     cdef object _rows
+    cdef set _idle
     cdef object _retry_later
     cdef Caller _program
     cdef Caller _thread_caller

@@ -85,7 +85,7 @@ class CallQueue:
         self.reader = reader
         self.count = 0  # of unanswered reads and writes
         self.held: deque[Call] = deque()  # the gate told them to wait
-        self._rows = rows
+        self._rows, self._idle = rows, rows.executor.idle
         self._retry_later = retry_later
         self._program = Caller(LEADERLESS_SECONDS_MAX)
         self._thread_caller = Caller()
@@ -195,7 +195,10 @@ class CallQueue:
         if not row.write:
             reader.read(call, row, call.words)
             call.settle()  # a local read is answered already
-        elif call.offset > 0 or not reader.write_noop(call, row, call.words):
+            return
+        if row.noop_score < NOOP_SCORE_MIN and row.name in self._idle:
+            row.noop_score += 1  # the log shows which writes of machines change nothing
+        if call.offset > 0 or not reader.write_noop(call, row, call.words):
             self._write(call, row.offset)
 
     def write_last(self, call: Call) -> None:

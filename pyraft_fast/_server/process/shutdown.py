@@ -138,7 +138,8 @@ class ShutdownSequence:
             self.over()
             return
         left = Future(("leave",))
-        left.add_done_callback(lambda _: self._left())
+        # The loop takes the next step: a future would only log its errors.
+        left.add_done_callback(lambda _: service.loop.call_soon(self._left))
         consensus.request(
             self._link.requests.add(left), ConsensusRequest("leave", (not service.all_stop,))
         )
@@ -161,7 +162,7 @@ class ShutdownSequence:
             service.loop.call_later(POLL_SECONDS, self._write_last)
         else:
             future = Future(("snapshot",))
-            future.add_done_callback(lambda _: self._end())
+            future.add_done_callback(lambda _: service.loop.call_soon(self._end))
             self._saving.write([(future, None)])
 
     # End
@@ -178,6 +179,12 @@ class ShutdownSequence:
         if self._is_over:
             return
         self._is_over = True
+        try:
+            self._let_go()
+        finally:  # or an unexpected exception would leave the node stopping for ever
+            self._close()
+
+    def _let_go(self) -> None:
         service = self._service
         service.grouping.stop()
         self._shard.drop_consensus()
@@ -189,7 +196,6 @@ class ShutdownSequence:
             self._shard.events.callbacks.notify("on_leader_lost")
         # Leave time to read and refuse commands that were pipelined behind the last answers.
         self._silent_at = max(self._silent_at, service.loop.time() + POLL_SECONDS)
-        self._close()
 
     def _close(self) -> None:
         """Close the remaining connections once their clients have read the output."""

@@ -202,8 +202,8 @@ class Reader:
     def write_noop(self, origin: Origin, row: BoundCommand, words: Words) -> bool:
         """Try to queue an in-process write as a no-op. Returns False if it must go into a batch.
 
-        Only ASCII words qualify, because the log may refuse others. The write is not sampled, since
-        a handler may be running.
+        A handler's words must be ASCII, because the log may refuse others. The write is not
+        sampled, since a handler may be running.
         """
         if row.noop is None or row.noop_score < NOOP_SCORE_MIN:
             return False
@@ -211,7 +211,7 @@ class Reader:
             return False
         if origin.batch_serial == self.proposer.serial:
             return False
-        for word in words:
+        for word in () if row.spec.machine else words:
             if type(word) is not str or not word.isascii():
                 return False
         self.join_noop(origin, row, words, None)

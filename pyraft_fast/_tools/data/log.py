@@ -88,8 +88,10 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
             continue
         found = timeline.system_commands(entry.record, COMPUTED)
         results = [ResultHeader._make(words[1:]) for words in found]
+        # A copy of an entry that took effect may be skipped, but its results stand.
+        ids = {header.id for header in results}.difference(old.id for old in results and recent)
         if any(_is_void(header, head, void) for header in results):
-            void.update(header.id for header in results)
+            void |= ids
             continue
         verdict = sessions.judge(head.incarnation, head.start, head.batch)
         # Of two results that were computed from one state, only the first can take effect.
@@ -97,7 +99,7 @@ def _effective(past: History, since_ms: int) -> Iterator[timeline.TimedEntry]:
             old.base == new.base and old.id != new.id for new in results for old in recent
         )
         if is_known and (is_second or verdict in (GAP, STALE)):
-            void.update(header.id for header in results)
+            void |= ids
             continue
         recent.extend(header._replace(results=b"") for header in results)
         void.difference_update(header.id for header in results)

@@ -21,7 +21,7 @@ import random
 import re
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime, timedelta, timezone
-from functools import partial
+from functools import lru_cache, partial
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -52,6 +52,11 @@ R = TypeVar("R")
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]*")
+
+
+@lru_cache(maxsize=1)  # all writes of a batch ask for the same time
+def _time_at(wall_ms: int) -> datetime:
+    return EPOCH + timedelta(milliseconds=wall_ms)
 
 
 class NothingYet(BaseException):
@@ -227,7 +232,7 @@ class Machine:
     @property
     def now(self) -> datetime:
         """The time of the command by the cluster's clock, which also decides when items expire."""
-        return EPOCH + timedelta(milliseconds=self._work.store.wall_ms)
+        return _time_at(self._work.store.wall_ms)
 
     @property
     def random(self) -> random.Random:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import contextlib
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, KeysView, ValuesView
+from copy import deepcopy
 from enum import Enum
 from functools import lru_cache, partial
 from types import MemberDescriptorType, ModuleType
@@ -19,6 +20,7 @@ from pyraft_fast.machines._classes.shape import Method, Parameter, shape_of
 from pyraft_fast.machines._state.transaction import GONE, MachineTransaction, StoreView
 
 ATOMS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+LAZY: Final = (Iterator, KeysView, ValuesView)
 SHARED: Final = (type, Enum, ModuleType, StoreView, Machine)  # no value owns these
 
 
@@ -131,7 +133,11 @@ def _call(machine: Machine, method: Method, /, *args: Any, **kwargs: Any) -> Any
     savepoint = transaction.savepoint = Savepoint(transaction)
     try:
         savepoint.keep([*given.values()])
-        return method.function(machine, *bound.args, **bound.kwargs)
+        answer = method.function(machine, *bound.args, **bound.kwargs)
+        if not method.is_write:  # it stores nothing, whatever it or its caller does to the values
+            answer = deepcopy([*answer] if isinstance(answer, LAZY) else answer)
+            savepoint.roll_back(transaction)
+        return answer
     except BaseException:
         savepoint.roll_back(transaction)
         raise

@@ -11,8 +11,7 @@ cdef object _unpack_answer(packed)
 
 
 cdef class MachineExecutor(Executor):
-    cdef readonly dict writes
-    cdef readonly set idle
+    cdef readonly dict writes, sole_parts
     cdef public object steps
     cdef MachineTransaction _transaction
     cdef object _find_part, _rng

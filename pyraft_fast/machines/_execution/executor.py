@@ -26,6 +26,7 @@ from pyraft_fast._commands.state.rng import SeededRandom
 from pyraft_fast._commands.upgrades import COMPUTED_STEP
 from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._native._resp import encode
 from pyraft_fast.errors import CommandError, RaftException
 from pyraft_fast.machines._execution.patches import LENGTH_MIN, apply_patch, make_patch
 from pyraft_fast.machines._execution.raised import pack_error, unpack_error
@@ -47,9 +48,9 @@ class MachineExecutor(Executor):
         Executor.__init__(self)
         self._transaction = transaction
         self._find_part = find_part
+        self.sole_parts: dict[str, StoreView] = {}  # of machines with only one class
         self.writes: dict[str, Callable[[Any], Any]] = {}  # each finds its `CommandRun`
         self.steps: Any = None  # `Registry`
-        self.idle: set[str] = set()  # the writes whose last call here changed nothing
         self._rng = SeededRandom(0)
         self._calls = self._seeded = 0
 
@@ -99,6 +100,8 @@ class MachineExecutor(Executor):
                 transaction.notes.unseal()
             if type(answer) is Wait:
                 return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
+            if find is not None and answer is not None and type(answer) is not int:
+                _check_sendable(name, answer)
             changes, deltas, size, kind = transaction.captured, [], 0, SAME
             for change in changes:
                 overlay = transaction.overlay_of(change[0])
@@ -209,7 +212,7 @@ class MachineExecutor(Executor):
         """Store the changes of one call."""
         databases = self._transaction.databases
         for title, items, deadlines, removed in deltas:
-            view = self._find_part(title)
+            view = self.sole_parts[title] if title in self.sole_parts else self._find_part(title)
             if view is None:
                 view = StoreView(title, self._transaction)
             try:
@@ -246,6 +249,15 @@ class MachineExecutor(Executor):
             return int(not isinstance(self.dry_run(find(words).dry_run, words), Wait))
         except Exception:
             return 1
+
+
+def _check_sendable(name: str, answer: Any) -> None:
+    """Raise CommandError for an answer that a connection could not carry."""
+    reply = encode(answer, 3)
+    if reply[0] == ord("-"):
+        why = reply.decode(errors="replace").rpartition("cannot be sent: ")[2].strip()
+        name = unpinned(name.lower())
+        raise CommandError(f"{name} was undone, because its answer cannot be sent: {why}")
 
 
 def _failed(error: RaftException) -> Result:

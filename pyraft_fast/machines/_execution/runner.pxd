@@ -23,7 +23,6 @@ cdef class CommandRun:
     cdef public object more
     cdef ValueType form
     cdef public object answer, local_name
-    cdef bint is_local
     cdef public object wait
     cdef public bint may_wait
     cdef public object admit
@@ -43,3 +42,4 @@ cdef class CommandRun:
     cpdef write(self, node, words)
     cpdef dry_run(self, words)
     cpdef read(self, words)
+    cdef _hand_over(self, ValueType form, list holder)

@@ -13,10 +13,11 @@ from decimal import setcontext
 from typing import Any
 
 from pyraft_fast._commands.state.agreement import MACHINES
-from pyraft_fast._commands.state.copies import copied
+from pyraft_fast._commands.state.copies import Unshared, copied
 from pyraft_fast._commands.state.rules import TRUE_IN_UNIONS
 from pyraft_fast._commands.words import arity_error
 from pyraft_fast._native._keyspace import get_untracked
+from pyraft_fast._native._records import is_unshared
 from pyraft_fast.errors import TryAgain
 from pyraft_fast.machines._classes.machine import Machine, NothingYet
 from pyraft_fast.machines._state.transaction import MachineTransaction
@@ -78,7 +79,6 @@ class CommandRun:
         self.form = form
         self.answer: Callable[[Any], Any] = self._reply
         self.local_name: str | None = None
-        self.is_local = False
         self.wait = wait
         self.may_wait = may_wait
         self.admit = admit
@@ -102,8 +102,6 @@ class CommandRun:
     def _reply(self, value: Any) -> Any:
         if self.form is None:
             return value
-        if self.is_local:
-            return self.form.hand_over(value)
         return self.form.reply(value, self.is_typed, self.transaction.level >= TRUE_IN_UNIONS)
 
     def value(self, words: Any, at: int) -> Any:
@@ -177,10 +175,21 @@ class CommandRun:
         transaction.begin(self.name, True, self.may_wait)
         try:
             self.enter(words[0])
-            transaction.is_write, self.is_local = False, words[0] is self.local_name
+            transaction.is_write = False
+            if words[0] is self.local_name and self.form is not None:
+                return self._hand_over(self.form, [self.call(words)])
             return self.answer(self.call(words))
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:
-            self.is_local = False
             transaction.end()
+
+    def _hand_over(self, form: ValueType, holder: list[Any]) -> Any:
+        """Give a caller in this process the very objects of the answer, if nobody else has them."""
+        if form.root.fits(holder[0]):
+            self.transaction.end()  # which lets go of the values that the read has fetched
+            if form.is_simple:
+                return holder[0]
+            if is_unshared(holder, form.classes):
+                return Unshared(holder[0])
+        return form.copy(holder[0])

@@ -16,6 +16,7 @@ cdef class Codec:
 
     cpdef lower(self, value, Purpose purpose)
     cpdef lift(self, data, Purpose purpose)
+    cpdef bint fits(self, value) except -1
 
 
 @cython.final
@@ -55,6 +56,8 @@ cdef class TupleCodec(Codec):
 
     @cython.locals(codec=Codec)
     cdef _each(self, parts, Purpose purpose, bint lowers)
+    @cython.locals(codec=Codec, at=Py_ssize_t)
+    cpdef bint fits(self, value) except -1
 
 
 cdef class MapCodec(Codec):
@@ -73,14 +76,16 @@ cdef class RecordCodec(Codec):
     cdef public object post_init
     cdef object _rebuild, _class
     cdef bint _is_model
-    cdef list _slots
+    cdef list _slots, _names
     cdef dict _blank
 
     @cython.locals(codec=Codec, given=dict, data=dict, is_short=bint)
     cpdef lower_fields(self, value, Purpose purpose)
+    @cython.locals(codec=Codec, given=dict)
+    cpdef bint fits(self, value) except -1
     cpdef dict by_name(self, data)
     cpdef make(self, dict fields)
-    @cython.locals(codec=Codec, given=dict, fields=dict, known=Py_ssize_t)
+    @cython.locals(codec=Codec, given=dict, fields=dict, known=Py_ssize_t, is_kept=bint)
     cpdef dict lift_fields(self, data, Purpose purpose)
 
 
@@ -95,5 +100,7 @@ cdef class Choice(Codec):
     cpdef lower(self, value, Purpose purpose)
     @cython.locals(codec=Codec)
     cpdef lower_unlisted(self, value, Purpose purpose)
+    @cython.locals(codec=Codec)
+    cpdef bint fits(self, value) except -1
     cdef _tagged(self, Codec codec, data, value)
     cpdef Codec member(self, data)

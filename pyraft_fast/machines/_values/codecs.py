@@ -121,6 +121,10 @@ class Codec:
         """The value in decoded data. Raises ValidationError."""
         raise NotImplementedError
 
+    def fits(self, value: Any) -> bool:
+        """Whether a value is certainly just what `lift` would make of its data."""
+        return False
+
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         """A value of another class, such as a dict for a dataclass, counts as what it reads as."""
         if purpose.is_strict:
@@ -164,7 +168,7 @@ class Scalar(Codec):
         info = kinds.type_info(hint)
         self.infos = [getattr(part, "type", part) for part in getattr(info, "types", [info])]
         self._members: dict[Any, Any] = {}  # of enums and literals, by their data
-        classes = set()
+        classes: set[Any] = set()
         for part in self.infos:
             if isinstance(part, kinds.CustomType | kinds.ExtType | kinds.RawType):
                 raise TypeError(
@@ -216,6 +220,12 @@ class Scalar(Codec):
         if purpose.is_strict and not is_own:
             self.lift(decode(encode(data)), purpose)
         return plain(data) if purpose.is_local else data
+
+    def fits(self, value: Any) -> bool:
+        kind = type(value)
+        is_own = kind is self._first or kind in self._classes
+        is_own = is_own or (kind is str and type(self._members.get(value)) is str)
+        return is_own and not self.is_foreign
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         kind = type(data)
@@ -279,7 +289,7 @@ def _like(value: Any, items: list[Any]) -> Any:
 class ItemsCodec(Codec):
     """A list, a set, or a tuple of any length."""
 
-    def __init__(self, cls: type, item: Codec) -> None:
+    def __init__(self, cls: Any, item: Codec) -> None:
         Codec.__init__(self)
         self.cls, self.item, self._item = cls, item.bare, item
         self.is_mutable = cls in (list, set, deque)
@@ -301,6 +311,14 @@ class ItemsCodec(Codec):
         except ValidationError as error:
             raise inside(error, f"[{len(items)}]") from None
         return _like(value, items)
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not self.cls or self.is_foreign:
+            return False
+        for item in value:  # noqa: SIM110  # a generator is slow when compiled
+            if not self._item.fits(item):
+                return False
+        return True
 
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if type(data) is not list and not isinstance(data, SEQUENCES):
@@ -336,6 +354,14 @@ class TupleCodec(Codec):
             raise ValidationError(f"Expected `array` of length {len(self._items)}")
         return self._each(data, purpose, False)
 
+    def fits(self, value: Any) -> bool:
+        if type(value) is not tuple or len(value) != len(self._items):
+            return False
+        for at, codec in enumerate(self._items):  # noqa: SIM110
+            if not codec.fits(value[at]):
+                return False
+        return True
+
     def _each(self, parts: Any, purpose: Purpose, lowers: bool) -> Any:
         items: list[Any] = []
         try:
@@ -370,6 +396,14 @@ class MapCodec(Codec):
         except ValidationError as error:
             raise inside(error, "[...]") from None
         return data
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not dict or self.is_foreign or self._has_parts:
+            return False
+        for key, item in value.items():  # noqa: SIM110
+            if not (self._key.fits(key) and self._item.fits(item)):
+                return False
+        return True
 
     def _lower_key(self, key: Any, purpose: Purpose) -> Any:
         data = self._key.lower(key, RETURN if purpose.is_local and self._has_parts else purpose)
@@ -434,7 +468,7 @@ class RecordCodec(Codec):
     def __init__(self, cls: Any, rebuild: Callable[[dict[str, Any]], Any] | None) -> None:
         Codec.__init__(self)
         self.cls, self._rebuild = cls, rebuild
-        self._class = dict if issubclass(cls, dict) else cls  # of the values
+        self._class: Any = dict if issubclass(cls, dict) else cls  # of the values
         self._is_model = models.is_model(cls)
         self.tag: dict[str, Any] = {}
         self.is_array = self.is_recursive = self.shows_itself = self.has_extras = False
@@ -446,6 +480,7 @@ class RecordCodec(Codec):
         self.fields = [(field, codec.bare) for field, codec in fields]
         self._slots = [(field.name, field.stored_name, codec, field) for field, codec in fields]
         self._blank = dict.fromkeys([field.name for field, _ in fields])
+        self._names = [field.name for field, _ in fields if field.name == field.stored_name]
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
@@ -481,6 +516,18 @@ class RecordCodec(Codec):
         if is_short and purpose.is_strict:  # what is stored must depend on no default
             return self.lower(self.lift(decode(encode(data)), STORE), purpose)
         return tuple(data.values()) if self.is_array else data
+
+    def fits(self, value: Any) -> bool:
+        if type(value) is not self._class or self.has_extras or self.is_recursive:
+            return False
+        if self._is_model and len(value.__pydantic_fields_set__) != len(self._slots):
+            return False
+        given = value.__dict__ if self._is_model else value if self._class is dict else None
+        for name, _, codec, _ in self._slots:
+            item = getattr(value, name, UNSET) if given is None else given.get(name, UNSET)
+            if not codec.fits(item):
+                return False
+        return given is None or len(given) == len(self._slots)
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
         """Add what a model has besides its fields."""
@@ -528,16 +575,21 @@ class RecordCodec(Codec):
 
     def lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
         """The values of the fields by their names."""
-        given, fields, known = self.by_name(data), self._blank.copy(), len(self.tag)
+        given, known = self.by_name(data), len(self.tag)
+        # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
+        is_kept = purpose.is_stored and len(given) == len(self._slots) and [*given] == self._names
+        fields = given if is_kept else self._blank.copy()
         for name, stored_name, codec, field in self._slots:
             item = given.get(stored_name, UNSET)
             if item is UNSET:
                 _fill(fields, field, purpose)
                 continue
             try:
-                fields[name] = codec.lift(item, purpose)
+                value = codec.lift(item, purpose)
             except ValidationError as error:
                 raise inside(error, f".{stored_name}") from None
+            if value is not item or not is_kept:
+                fields[name] = value
             known += 1
         if len(data) > known and len(data) > known + (TAG in given):
             purpose.has_unknown = True
@@ -569,7 +621,8 @@ class Choice(Codec):
         for member in members:
             if isinstance(member, RecordCodec):
                 self._classes[member.cls] = member
-            is_array = isinstance(member, ItemsCodec | TupleCodec) or getattr(member, "is_array", 0)
+            is_array = isinstance(member, RecordCodec) and member.is_array
+            is_array = is_array or isinstance(member, ItemsCodec | TupleCodec)
             is_scalar = isinstance(member, Scalar)
             (self._scalars if is_scalar else self._arrays if is_array else self.maps).append(member)
         for alike in (self._arrays, self.maps):
@@ -603,6 +656,12 @@ class Choice(Codec):
         codec = self.member(value)
         return self._tagged(codec, codec.lower(value, purpose), None)
 
+    def fits(self, value: Any) -> bool:
+        for codec in () if self.is_foreign else self.members:  # noqa: SIM110
+            if codec.fits(value):
+                return True
+        return False
+
     def _tagged(self, codec: Codec, data: Any, value: Any) -> Any:
         tag = self.tags.get(codec)
         if tag is None or TAG not in tag or not (data is value or isinstance(data, dict)):
@@ -619,7 +678,7 @@ class Choice(Codec):
             is_map = type(data) is dict or isinstance(data, abc.Mapping)
             alike = self.maps if is_map else self._scalars
         if len(alike) < 2:
-            return (alike or self.members)[0]  # type: ignore[no-any-return]
+            return (alike or self.members)[0]
         for member in alike:
             if self.tags[member].items() <= member.by_name(data).items():
                 return member  # type: ignore[no-any-return]

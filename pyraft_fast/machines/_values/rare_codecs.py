@@ -140,7 +140,7 @@ class DefaultMap(MapCodec):
 def factory_of(codec: Codec) -> Callable[[], Any]:
     """The factory of a type's empty value, such as 0 or []. Raises TypeError if there is none."""
     if isinstance(codec, ItemsCodec):
-        return codec.cls
+        return codec.cls  # type: ignore[no-any-return]
     if isinstance(codec, DefaultMap):
         return partial(defaultdict, codec.factory)
     if isinstance(codec, MapCodec):

@@ -23,7 +23,7 @@ from typing import (
 
 import msgspec
 
-from pyraft_fast._native._records import new_model, new_object
+from pyraft_fast._native._records import ModelMaker, new_object
 from pyraft_fast.machines._values import models
 
 COLLECTIONS: Final = {
@@ -150,7 +150,7 @@ def rebuilder(cls: Any) -> Callable[[dict[str, Any]], Any] | None:
     """A function that makes an instance with exactly the given fields, as `copy` would."""
     names, hook = frozenset(field.name for field in slots_of(cls)), post_init_of(cls)
     if models.is_model(cls):
-        return partial(new_model, cls, names)
+        return ModelMaker(cls, names).make
     if issubclass(cls, dict):
         return None
     if issubclass(cls, msgspec.Struct) and hook:

@@ -20,7 +20,7 @@ class Traits:
         records = self.records = [part for part in parts if isinstance(part, RecordCodec)]
         fields = [field for record in records for field, _ in record.fields]
         self.kinds = {type(info) for scalar in scalars for info in scalar.infos}
-        self.classes = [record.cls for record in records]
+        self.classes = tuple(record.cls for record in records)
         self.has_parts = not isinstance(codec, Scalar)
         self.is_mutable = any(part.is_mutable for part in parts)
         # Changes inside such a value show only when it is encoded.

@@ -168,9 +168,10 @@ def _or_foreign(hint: Any, make: Callable[[], Codec]) -> Codec:
 
 def _merged(given: list[Codec]) -> Codec:
     """One codec for the alternatives of a union. Raises TypeError if they look alike."""
-    flat = [member for codec in given for member in getattr(codec, "members", [codec])]
+    flat: list[Any] = [member for codec in given for member in getattr(codec, "members", [codec])]
     scalars = [member for member in flat if isinstance(member, Scalar)]
-    members, hints = [member for member in flat if member not in scalars], [s.hint for s in scalars]
+    members: list[Codec] = [member for member in flat if member not in scalars]
+    hints = [scalar.hint for scalar in scalars]
     if Any in hints:
         return Anything(Any)
     foreign = [member for member in flat if isinstance(member, Foreign)]
@@ -184,6 +185,6 @@ def _merged(given: list[Codec]) -> Codec:
         members[-1].is_foreign = any(scalar.is_foreign for scalar in scalars)
     if len(members) == 1:
         return members[0]
-    union = Choice(members)
+    union: Choice = Choice(members)
     are_models = len(union.maps) > 1 and all(isinstance(codec, Model) for codec in union.maps)
     return ModelChoice(members) if are_models else union

@@ -11,7 +11,7 @@ cdef class ValueType:
     cdef public Codec root
     cdef public ValueType declared
     cdef public str title
-    cdef public list classes
+    cdef public tuple classes
     cdef public bint is_simple, is_fixed, has_limits, has_generated, escapes_null
 
     @cython.locals(text=str)
@@ -19,7 +19,6 @@ cdef class ValueType:
     cpdef parse(self, word, Purpose purpose)
     cpdef plain(self, value, bint has_zones=*)
     cpdef reply(self, value, bint is_typed, bint has_booleans=*)
-    cpdef hand_over(self, value)
     cpdef str name(self, key)
     cpdef key(self, str name)
     @cython.locals(purpose=Purpose)

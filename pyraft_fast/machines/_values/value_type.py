@@ -155,18 +155,21 @@ class ValueType:
         data = self.root.lower(value, SHOW)
         return msgspec.to_builtins(data, builtin_types=plain.KEPT, enc_hook=plain.as_output)
 
-    def hand_over(self, value: Any) -> Any:
+    def copy(self, value: Any) -> Any:
         """An answer for a caller in this process. It shares only leaves, which cannot change."""
         data = self.root.lower(value, HAND_OVER)
-        return Unshared(data) if self.traits.has_parts else data
+        try:
+            return Unshared(self.root.lift(data, RETURN))
+        except msgspec.ValidationError:
+            return data  # `take` tells the caller
 
     def take(self, answer: Any) -> Any:
         """Convert an answer back to this type, however it has come."""
         if type(answer) is self.kind and self.is_simple:
             return answer
         if type(answer) is Unshared:
-            answer = answer.value
-        elif self.traits.hides_bools:
+            return answer.value
+        if self.traits.hides_bools:
             answer = plain.replace_leaves(answer, Boolean, bool)
         return self.root.lift(answer, RETURN)
 
@@ -179,7 +182,7 @@ class ValueType:
         if type(key) is float and key - key != 0:
             return _refuse_nan(str(key))
         try:
-            order = "deterministic" if self.traits.has_sets else None
+            order: Any = "deterministic" if self.traits.has_sets else None
             data = msgspec.to_builtins(
                 key, builtin_types=plain.KEPT, enc_hook=plain.as_container, order=order
             )

@@ -58,8 +58,8 @@ def entry_of(databases: Databases, machine: str) -> CatalogEntry:
 
 def stores_of(databases: Databases, machine: str) -> list[Store]:
     """The stores with a machine's fields and tables, whichever class wrote them."""
-    titled = ((str(store.number), store) for store in databases.others())
-    return [store for title, store in titled if title.split(".")[0] == machine and "@" not in title]
+    titles = [title for title in databases.titles_of(machine) if "@" not in title]
+    return [*map(databases.enter, sorted(titles))]
 
 
 def stored_version(databases: Databases, machine: str) -> int:

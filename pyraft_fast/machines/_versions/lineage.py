@@ -9,6 +9,7 @@ from pyraft_fast._commands.fingerprint import fingerprint
 from pyraft_fast._commands.state.agreement import MACHINES
 from pyraft_fast._commands.upgrades import MIGRATE
 from pyraft_fast._legacy.machines.conversion import resume_conversion
+from pyraft_fast._native._keyspace import get_untracked
 from pyraft_fast._serialization import packb, unpackb
 from pyraft_fast.errors import CommandError, ConfigError, RaftException, TryAgain
 from pyraft_fast.machines._classes.machine import Machine
@@ -259,6 +260,8 @@ class Lineage:
     @property
     def active(self) -> int:
         """The version whose commands run now."""
+        if self._entry.version and get_untracked(self._catalog, self.name) is self._stored:
+            return self._entry.version
         if self.newest.version == 1:
             return self.entry.version or self._fields.get(VERSION) or 1
         return self.version or self.newest.version

@@ -51,12 +51,13 @@ class MigrationSteps:
         if serial != before.serial or not hasattr(self, step):  # or it was made for another level
             return
         outdate(store)
+        lineage = self._lineages.get(self._machine)
+        usable = lineage and (lineage.active, lineage.conflict)
         after: CatalogEntry = getattr(self, step)(*arguments).but(serial=serial + 1)
         store.outcome.add([after.version, after.converting])  # whether the step took effect
         self._databases.change(
             MACHINES, MIGRATE, lambda one: one.put(self._machine, after.encode())
         )
-        lineage = self._lineages.get(self._machine)
         if lineage is not None:
             lineage.follow_catalog()
         if self._commands is not None:
@@ -71,8 +72,11 @@ class MigrationSteps:
                 if meaning:
                     commands[name] = read_value(meaning)
             store.agree(store.agreement._replace(commands=commands, index=store.version))
-        elif _description(before) != _description(after):
-            store.agree(store.agreement)  # nodes compare their programs with it again
+        elif lineage is not None and _description(before) != _description(after):
+            lineage.examine()
+            lineage.start_views()
+            if (lineage.active, lineage.conflict) != usable:
+                store.agree(store.agreement)  # which looks at all machines, and renews their rows
 
     def note(self, data: bytes) -> CatalogEntry:
         """Record a schema, a problem, or that the machine is frozen."""

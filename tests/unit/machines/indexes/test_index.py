@@ -119,7 +119,7 @@ def test_an_index_follows_writes_while_it_is_built(small_steps: None, value: Any
         steps += 1
         run(lambda m: (m.t.pop(rng.randrange(250), 0), m.t.update({rng.randrange(250): 7})))
     assert steps > 40
-    assert run(lambda m: m.order.keys() == sorted(m.t, key=lambda key: (m.t[key], str(key))))
+    assert run(lambda m: m.order.keys() == sorted(m.t, key=lambda key: (m.t[key], key)))
 
 
 class Line(BaseModel):
