@@ -8,18 +8,15 @@ import random
 import subprocess
 import sys
 
-import pytest
-
 from tests import ROOT
 from tests.e2e.released import PREVIOUS, released
 from tests.unit.machines.programs import kinds
 from tests.unit.machines.programs.scope import IMPORTS
 
-pytestmark = pytest.mark.long
 PROGRAM = (
     "\n".join(line for line in IMPORTS.splitlines() if "tests." not in line)
     + """
-import enum, json, sys
+import contextlib, enum, json, sys
 try:
     from pyraft_fast.machines._forms import Form
 except ImportError:
@@ -31,8 +28,14 @@ Rank = enum.IntEnum("Rank", {"LOW": -1, "HIGH": 1})
 for declarations, kind, value, key_kind, key in json.load(sys.stdin):
     exec(declarations)
     form, keys, value = Form(eval(kind), "value"), Form(eval(key_kind), "key"), eval(value)
-    stored = form.completed(form.keep(value))
-    found = [stored, form.reply(value, False), form.reply(value, True), form.plain(value)]
+    try:
+        stored = form.completed(form.keep(value))
+    except ValueError:
+        print("refused")
+        continue
+    found = [stored, form.reply(value, True), form.plain(value)]
+    with contextlib.suppress(TypeError):  # pydantic cannot write a set as a key
+        found.append(form.reply(value, False))
     print(json.dumps([*map(repr, found), keys.name(eval(key)), describe(form.codec)]))
 """
 )
@@ -48,7 +51,7 @@ def case(seed: int) -> list[str]:
         texts = kinds.value(rng, kind), kinds.value(rng, key, is_key=True)
         is_keyed = kind.has("dict", "defaultdict", "Counter")
         is_repaired = any(text in texts[1] + texts[0] * is_keyed for text in REPAIRED)
-        has_none_key = is_keyed and "None:" in texts[0]
+        has_none_key = is_keyed and "None" in texts[0] and kind.has("str", "path", "address")
         if not (kind.has("extended") or is_repaired or has_none_key):
             return [kinds.declarations(kind, key), kind.text, texts[0], key.text, texts[1]]
 
@@ -56,7 +59,7 @@ def case(seed: int) -> list[str]:
 def converted(cases: list[list[str]], environment: dict[str, str]) -> list[str]:
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], input=json.dumps(cases), capture_output=True, text=True,
-        env=os.environ | environment, cwd="/", check=False,
+        env=os.environ | environment | {"PYTHONHASHSEED": "1"}, cwd="/", check=False,
     )  # fmt: skip
     assert not done.returncode, (cases[len(done.stdout.splitlines())], done.stderr[-1000:])
     return done.stdout.splitlines()
@@ -65,5 +68,7 @@ def converted(cases: list[list[str]], environment: dict[str, str]) -> list[str]:
 def test_values_are_converted_as_in_the_previous_release() -> None:
     cases = [*map(case, range(3000))]
     old, new = converted(cases, released(PREVIOUS[5])), converted(cases, {"PYTHONPATH": str(ROOT)})
-    different = [found for found in zip(cases, old, new, strict=True) if found[1] != found[2]]
+    assert old.count("refused") < len(cases) / 100 and "refused" not in new
+    triples = zip(cases, old, new, strict=True)
+    different = [found for found in triples if found[1] not in (found[2], "refused")]
     assert not different, (len(different), min(different, key=lambda found: len(str(found))))

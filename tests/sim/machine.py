@@ -507,6 +507,7 @@ class Machine:
                 self.serving.is_hung = True
                 self.simulation.nemesis.node_hangs(self)
             else:
+                self.simulation.nemesis.crashed_at.append(self.world.now)
                 self._orphan_child()
                 self.kill()
         raise RuntimeError(how)

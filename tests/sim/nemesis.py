@@ -68,6 +68,7 @@ class Nemesis:
         self.moves = 0
         self.is_careless = True  # calls that crash or hang really do so
         self.hung_at: dict[Any, float] = {}  # by process
+        self.crashed_at: list[float] = []  # in a write
 
     @property
     def may_strike(self) -> bool:

@@ -29,6 +29,7 @@ STUCK_SECONDS: Final = 4.0  # longer than a takeover, and than a report of readi
 HEALTHY_PROBES_MAX: Final = 5  # in a row, while writes are stuck
 TROUBLE_SECONDS: Final = 5.0
 BUSY_SECONDS: Final = 1.0  # in which each node always has slow writes under way
+HOP_SECONDS: Final = 0.005
 # Two polls to announce a call, and a time slice in which the next leader reads no notes.
 UNANNOUNCED_SECONDS: Final = 2 * POLL_SECONDS + BATCH_SLICE_SECONDS
 # The longest time without a successful probe, where that is less than STUCK_SECONDS.
@@ -128,6 +129,9 @@ class Progress:
         # A known gap: leadership has moved before the first node could announce its call.
         hangs = [at for at in simulation.nemesis.hung_at.values() if at >= began]
         lost -= len(hangs) > 1 and hangs[1] - hangs[0] < UNANNOUNCED_SECONDS
+        # In a rollout a follower may run its own bad call while the news is still on its way.
+        crashes = [at for at in simulation.nemesis.crashed_at if at >= began]
+        lost -= len(crashes) > 1 and crashes[1] - crashes[0] < HOP_SECONDS
         require(
             lost <= (name == "bad calls"), "a bad call costs one node, and nothing else any", name
         )

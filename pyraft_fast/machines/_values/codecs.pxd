@@ -69,24 +69,36 @@ cdef class MapCodec(Codec):
     cdef _lift_key(self, key, Purpose purpose)
 
 
+@cython.final
+cdef class Slot:
+    cdef readonly object field
+    cdef readonly Codec codec
+    cdef readonly str name, stored_name
+
+
 cdef class RecordCodec(Codec):
     cdef readonly object cls, fields
     cdef public dict tag
     cdef public bint is_array, is_recursive, shows_itself, has_extras
     cdef public object post_init
     cdef object _rebuild, _class
-    cdef bint _is_model
-    cdef list _slots, _names
+    cdef bint _is_model, _is_renamed
+    cdef list _slots
     cdef dict _blank
 
-    @cython.locals(codec=Codec, given=dict, data=dict, is_short=bint)
-    cpdef lower_fields(self, value, Purpose purpose)
-    @cython.locals(codec=Codec, given=dict)
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, data=dict, is_short=bint)
+    cdef _lower_fields(self, value, Purpose purpose)
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list)
     cpdef bint fits(self, value) except -1
-    cpdef dict by_name(self, data)
-    cpdef make(self, dict fields)
-    @cython.locals(codec=Codec, given=dict, fields=dict, known=Py_ssize_t, is_kept=bint)
-    cpdef dict lift_fields(self, data, Purpose purpose)
+    @cython.locals(slot=Slot, given=dict)
+    cdef list _items_of(self, value)
+    @cython.locals(slot=Slot, at=Py_ssize_t)
+    cdef bint _is_in_order(self, dict given) except -1
+    @cython.locals(
+        slot=Slot, at=Py_ssize_t, items=list, given=dict, fields=dict, known=Py_ssize_t,
+        is_kept=bint,
+    )
+    cdef dict _lift_fields(self, data, Purpose purpose)
 
 
 cdef class Choice(Codec):

@@ -1,4 +1,4 @@
-# cython: binding=False
+# cython: binding=False, wraparound=False
 """A `Codec` is a tree that follows a type, with one class for each kind of type.
 
 It has two passes. `lower` checks a value and turns it into data that msgspec encodes faithfully.
@@ -203,9 +203,7 @@ class Scalar(Codec):
         is_own = kind in self._classes
         if is_own and purpose.is_local:
             return value
-        if kind is bool:
-            data = int(value) if purpose.is_answer and not self.hides_bools else value
-        elif kind is float or (kind is int and self.hint is float):
+        if kind is float or (kind is int and self.hint is float):
             data, is_own = value + 0.0 if purpose.is_key else value, float in self._classes
         elif isinstance(value, datetime):
             if value.tzinfo is not None and value.tzinfo is not UTC and datetime in self._classes:
@@ -462,6 +460,14 @@ def unescape_null(name: str) -> str | None:
     return None if name == "null" else name[1:] if NULL_LIKE.fullmatch(name) else name
 
 
+class Slot:
+    """A field of a record with its codec."""
+
+    def __init__(self, field: Any, codec: Codec) -> None:
+        self.field, self.codec = field, codec
+        self.name, self.stored_name = field.name, field.stored_name
+
+
 class RecordCodec(Codec):
     """A class with named fields; see `records`. `rebuild` makes an instance from a dict of them."""
 
@@ -478,9 +484,9 @@ class RecordCodec(Codec):
     def set_fields(self, fields: list[tuple[Any, Codec]]) -> None:
         """Give it its fields, which may refer to this very codec."""
         self.fields = [(field, codec.bare) for field, codec in fields]
-        self._slots = [(field.name, field.stored_name, codec, field) for field, codec in fields]
+        self._slots = [Slot(field, codec) for field, codec in fields]
         self._blank = dict.fromkeys([field.name for field, _ in fields])
-        self._names = [field.name for field, _ in fields if field.name == field.stored_name]
+        self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
 
     def children(self) -> abc.Iterable[Codec]:
         return [codec for _, codec in self.fields]
@@ -490,7 +496,7 @@ class RecordCodec(Codec):
             return self.lower_other(value, purpose)
         if self.is_recursive:
             return descend(self.lower_fields, value, purpose)
-        return self.lower_fields(value, purpose)
+        return self._lower_fields(value, purpose)
 
     def lower_other(self, value: Any, purpose: Purpose) -> Any:
         if not purpose.is_answer and self.cls in type(value).__mro__:
@@ -500,17 +506,18 @@ class RecordCodec(Codec):
 
     def lower_fields(self, value: Any, purpose: Purpose) -> Any:
         """The same for a value that has the right class."""
-        given = value.__dict__ if self._is_model else value if self._class is dict else None
-        data, is_short = self.tag.copy(), False
-        for name, stored_name, codec, field in self._slots:
-            item = getattr(value, name, UNSET) if given is None else given.get(name, UNSET)
-            if item is UNSET:
-                is_short = is_short or field.is_required or field.has_default
+        return self._lower_fields(value, purpose)
+
+    def _lower_fields(self, value: Any, purpose: Purpose) -> Any:
+        data, is_short, items = self.tag.copy(), False, self._items_of(value)
+        for at, slot in enumerate(self._slots):
+            if items[at] is UNSET:
+                is_short = is_short or slot.field.is_required or slot.field.has_default
                 continue
             try:
-                data[stored_name] = codec.lower(item, purpose)
+                data[slot.stored_name] = slot.codec.lower(items[at], purpose)
             except ValidationError as error:
-                raise inside(error, f".{stored_name}") from None
+                raise inside(error, f".{slot.stored_name}") from None
         if self.has_extras or (self._is_model and purpose.is_call):
             self.lower_extras(value, data, purpose)
         if is_short and purpose.is_strict:  # what is stored must depend on no default
@@ -522,12 +529,34 @@ class RecordCodec(Codec):
             return False
         if self._is_model and len(value.__pydantic_fields_set__) != len(self._slots):
             return False
-        given = value.__dict__ if self._is_model else value if self._class is dict else None
-        for name, _, codec, _ in self._slots:
-            item = getattr(value, name, UNSET) if given is None else given.get(name, UNSET)
-            if not codec.fits(item):
+        if self._class is dict and len(value) != len(self._slots):
+            return False
+        items = self._items_of(value)
+        for at, slot in enumerate(self._slots):  # noqa: SIM110
+            if not slot.codec.fits(items[at]):
                 return False
-        return given is None or len(given) == len(self._slots)
+        return True
+
+    def _items_of(self, value: Any) -> list[Any]:
+        """The values of an instance's fields, with UNSET for those that it lacks."""
+        if not (self._is_model or self._class is dict):
+            return [getattr(value, slot.name, UNSET) for slot in self._slots]
+        given = value.__dict__ if self._is_model else value
+        if self._is_in_order(given):
+            return [*given.values()]
+        return [given.get(slot.name, UNSET) for slot in self._slots]
+
+    def _is_in_order(self, given: dict[str, Any]) -> bool:
+        """Whether a dict has just the names of the fields. That is quicker than looking them up."""
+        if len(given) != len(self._slots):
+            return False
+        at = 0
+        for name in given:
+            slot = self._slots[at]
+            if type(name) is not str or slot.name != name:
+                return False
+            at += 1  # noqa: SIM113  # `enumerate` over a dict is slow when compiled
+        return True
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
         """Add what a model has besides its fields."""
@@ -546,7 +575,8 @@ class RecordCodec(Codec):
     def lift(self, data: Any, purpose: Purpose) -> Any:
         if purpose.is_argument:
             return self.lift_argument(data, purpose)
-        made = self.make(self.lift_fields(data, purpose))
+        fields = self._lift_fields(data, purpose)
+        made = fields if self._rebuild is None else self._rebuild(fields)
         return self.lift_extras(made, data) if self.has_extras or purpose.is_call else made
 
     def lift_argument(self, data: Any, purpose: Purpose) -> Any:
@@ -556,7 +586,7 @@ class RecordCodec(Codec):
             if given.get(name, tag) != tag:
                 raise ValidationError(f"Invalid value {given[name]!r:.100} - at `$.{name}`")
         if getattr(getattr(self.cls, "__struct_config__", None), "forbid_unknown_fields", False):
-            for name in given.keys() - self.tag.keys() - {slot[1] for slot in self._slots}:
+            for name in given.keys() - self.tag.keys() - {slot.stored_name for slot in self._slots}:
                 raise ValidationError(f"Object contains unknown field `{name}`")
         if self.post_init is not None:
             try:
@@ -575,21 +605,28 @@ class RecordCodec(Codec):
 
     def lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
         """The values of the fields by their names."""
-        given, known = self.by_name(data), len(self.tag)
+        return self._lift_fields(data, purpose)
+
+    def _lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
+        given = data if type(data) is dict and not self.is_array else self.by_name(data)
         # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
-        is_kept = purpose.is_stored and len(given) == len(self._slots) and [*given] == self._names
-        fields = given if is_kept else self._blank.copy()
-        for name, stored_name, codec, field in self._slots:
-            item = given.get(stored_name, UNSET)
-            if item is UNSET:
-                _fill(fields, field, purpose)
+        is_kept = purpose.is_stored and not self._is_renamed and self._is_in_order(given)
+        if is_kept:
+            fields, items = given, [*given.values()]
+        else:
+            fields = self._blank.copy()
+            items = [given.get(slot.stored_name, UNSET) for slot in self._slots]
+        known = len(self.tag)
+        for at, slot in enumerate(self._slots):
+            if items[at] is UNSET:
+                _fill(fields, slot.field, purpose)
                 continue
             try:
-                value = codec.lift(item, purpose)
+                value = slot.codec.lift(items[at], purpose)
             except ValidationError as error:
-                raise inside(error, f".{stored_name}") from None
-            if value is not item or not is_kept:
-                fields[name] = value
+                raise inside(error, f".{slot.stored_name}") from None
+            if value is not items[at] or not is_kept:
+                fields[slot.name] = value
             known += 1
         if len(data) > known and len(data) > known + (TAG in given):
             purpose.has_unknown = True

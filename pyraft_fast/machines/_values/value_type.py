@@ -148,7 +148,8 @@ class ValueType:
         data = plain.plain(self.root.lower(value, RETURN)) if is_typed else self.shown(value)
         if not self.traits.may_show_bools:
             return data
-        return plain.replace_leaves(data, bool, Boolean if is_typed and has_booleans else int)
+        is_exact = is_typed and has_booleans and self.traits.hides_bools
+        return plain.replace_leaves(data, bool, Boolean if is_exact else int)
 
     def shown(self, value: Any) -> Any:
         """A value as plain data for people and for Redis clients."""

@@ -28,3 +28,12 @@ def test_an_entry_of_level_4_drains_as_it_did() -> None:
 
 def test_a_loop_of_level_4_goes_through_a_copy() -> None:
     assert filled(level=4)(lambda m: [m.a.pop(key) for key in m.a]) == [2, 1]
+
+
+@pytest.mark.parametrize(("level", "first"), [(4, 10), (5, 9)])
+def test_equal_items_follow_the_text_of_their_keys_at_level_4(level: int, first: int) -> None:
+    run = Bench(machine({"t": dict[int, str]}, {"order": Index("t")}), level=4)
+    run(lambda m: m.t.update({9: "a", 10: "a"}))
+    assert run(lambda m: m.order.keys(limit=1)) == [10]
+    run.node.store.agree(Agreement(level))
+    assert run(lambda m: m.order.keys(limit=1)) == [first]

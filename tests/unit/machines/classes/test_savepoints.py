@@ -94,3 +94,23 @@ def test_the_caller_keeps_its_own_changes_and_objects(bench: Bench) -> None:
 def test_arguments_are_checked(bench: Bench, count: Any) -> None:
     with pytest.raises(CommandError, match="count"):
         bench(lambda stock: stock.other(Stock).take("pen", count=count))
+
+
+def test_a_read_of_another_machine_stores_nothing() -> None:
+    class Bids(Machine):
+        prices: list[int] = [3, 9, 5]  # noqa: RUF012
+
+        @read
+        def sorted(self) -> list[int]:
+            self.prices.sort()
+            return self.prices
+
+    class Report(Machine):
+        @write
+        def update(self, looks_first: bool) -> list[int]:
+            prices = self.other(Bids).prices if looks_first else None
+            assert self.other(Bids).sorted().pop() == 9
+            return prices or self.other(Bids).prices
+
+    with Cluster(Bids, Report, nodes=1) as cluster:
+        assert cluster[Report].update(False) == cluster[Report].update(True) == [3, 9, 5]

@@ -274,3 +274,11 @@ def test_a_unique_index_sees_the_writes_in_flight() -> None:
         cluster.settle()
         assert [type(one.value) is Duplicate for one in answers] == [False, True, False, False]
         assert cluster[Users].page().items == [User(email="x"), User(email="y")]
+
+
+def test_a_cursor_of_the_previous_release_keeps_its_place() -> None:
+    run = Bench(machine({"t": dict[int, datetime]}, {"order": Index("t")}))
+    run(lambda m: m.t.update({day: datetime(2026, 1, day) for day in (1, 2, 3)}))
+    cursor = base64.urlsafe_b64encode(b'[["timedelta", "P20455D"], ["str", "2"]]').decode()
+    assert run(lambda m: m.order.page(limit=2).next) == cursor.rstrip("=")
+    assert run(lambda m: m.order.page(after=cursor).items) == [datetime(2026, 1, 3)]

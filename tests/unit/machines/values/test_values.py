@@ -180,3 +180,49 @@ def test_callers_hear_of_their_mistakes(caplog: pytest.LogCaptureFixture) -> Non
     assert not caplog.text
     cluster.node[Shelf].fail()
     assert "shelf.fail failed, and nobody awaited its answer: sold out" in caplog.text
+
+
+def test_a_caller_gets_no_object_that_anyone_else_holds() -> None:
+    shared, kept = [1], []
+
+    class Shelf(Machine):
+        rows: dict[str, list[int]]
+
+        @write
+        def put(self) -> None:
+            self.rows["a"] = [2]
+
+        @read
+        def look(self, way: str) -> list[list[int]]:
+            kept.extend([self.rows["a"]] * (way == "kept"))
+            return [shared] if way == "shared" else [self.rows["a"]] * (1 + (way == "twice"))
+
+    with Cluster(Shelf, nodes=1) as cluster:
+        look = cluster.leader.node.sync[Shelf].look
+        cluster[Shelf].put()
+        assert look("shared") == [shared] and look("shared")[0] is not shared
+        assert look("kept")[0] is not kept[-1]
+        first, second = look("twice")
+        assert first == second == [2] and first is not second
+        look("own")[0].append(3)
+        assert look("own") == [[2]]
+
+
+@pytest.mark.parametrize("answer", ["\ud800", reduce(lambda inner, _: [inner], range(40), [])])
+def test_a_write_whose_answer_cannot_be_sent_is_undone(answer: Any) -> None:
+    def put(self: Any) -> Any:
+        self.n += 1
+        return answer
+
+    run = Bench(machine({"n": int}, {"n": 0, "put": write(put)}))
+    with pytest.raises(CommandError, match="was undone, because its answer cannot be sent"):
+        run.command("m.put")
+    assert run(lambda m: m.n) == 0
+
+
+def test_a_value_that_contains_itself_is_refused() -> None:
+    run, endless = Bench(machine({"t": dict[str, Any]})), []
+    endless.append(endless)
+    with pytest.raises((CommandError, RecursionError)):
+        run(lambda m: m.t.update(a=endless))
+    assert not run(lambda m: len(m.t))
