@@ -15,7 +15,8 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
 from datetime import date, time, timedelta
-from decimal import MAX_PREC, Context, Decimal
+import decimal
+from decimal import Context, Decimal
 
 cdef enum:
     NONE = 0x08
@@ -28,7 +29,7 @@ cdef enum:
     PAGE_BYTES = 1536  # a page is copied for each change, and searched from its start
     LONG_NAME = 255  # in place of a length; the four bytes before it have the real one
 
-cdef object subtract = Context(prec=MAX_PREC).subtract
+cdef object subtract = Context(prec=decimal.MAX_PREC).subtract
 cdef object MICROSECOND = timedelta.resolution
 cdef bytes INVERTED = bytes(range(255, -1, -1))
 

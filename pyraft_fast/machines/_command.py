@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from pyraft_fast._commands.blocking import Wait
 from pyraft_fast._commands.spec import DeclaredVersion, Source, mark
-from pyraft_fast._commands.state.copies import copied
 from pyraft_fast._commands.words import Handler, Words, arity_error
 from pyraft_fast._legacy.machines.levels import level_of
+from pyraft_fast._native._entry import packb, unpackb
 from pyraft_fast.errors import CommandError
 from pyraft_fast.machines._classes.machine import NothingYet
 from pyraft_fast.machines._classes.shape import Method, Parameter
@@ -122,7 +122,11 @@ class MachineCommand:
     def _dry_run(self, method: Method, node: Any, words: Words) -> Any:
         if not method.waits and self._name not in self._executor.idle:
             return NotImplemented  # so that an ordinary write runs only once
-        return self._executor.dry_run(self.find(words).dry_run, copied(words))
+        try:
+            logged = unpackb(packb(words))  # a tuple in an argument of type Any becomes a list
+        except CommandError:
+            return NotImplemented
+        return self._executor.dry_run(self.find(words).dry_run, logged)
 
     def _preparing(self, version: int) -> Callable[[list[Any]], None] | None:
         """The gate's check of a new write's arguments, if it needs one."""

@@ -16,6 +16,7 @@ from typing import Any
 
 from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.notifications.channels import Channels
+from pyraft_fast._commands.state.computed import Executor
 from pyraft_fast._native import _entry
 from pyraft_fast._server.apply.applier import Applier
 from pyraft_fast._server.clients.connection import Connection
@@ -193,16 +194,15 @@ class World:
         self.on_hold: deque[Any] = deque()
         store = SimpleNamespace(
             channels=Channels(),
-            changes=SimpleNamespace(tracking=SimpleNamespace(end=id)),
+            changes=SimpleNamespace(tracking=SimpleNamespace(end=id), on_expired={}),
             data={},
             outcome=SimpleNamespace(log=[]),
-            databases=SimpleNamespace(
-                enter=lambda _: SimpleNamespace(data={}), first_keys={}, gate=Gate()
-            ),
+            databases=SimpleNamespace(enter=lambda _: SimpleNamespace(data={}), first_keys={}),
             begin=self.noted("begin"),
             begin_read=self.noted("begin read"),
         )
         self.host: Any = SimpleNamespace(data_lock=nullcontext(), store=store, name="host")
+        self.host.command_gate = Gate()
         gate: Any = PlayedQueue()
         gate.clock_ms, gate.behind, gate.applied = 7, [1], self.noted("applied")
         gate.default, gate.strict, gate.linearizable = self.levels[0], self.levels[0], self.rounds
@@ -218,7 +218,7 @@ class World:
         self.proposer.set_serving(True)
         table: Any = SimpleNamespace(
             known={}, find=self.find, logged={}, noted={}, version=0, find_logged=self.find_logged,
-            stopwatch=Stopwatch(), unknown=CommandStats(), executor=None,
+            stopwatch=Stopwatch(), unknown=CommandStats(), executor=Executor(),
         )  # fmt: skip
         track: Any = SimpleNamespace(every=0, index=0)
         self.applier = Applier(

@@ -29,8 +29,8 @@ cdef class Staged(CallTally):
 
 
 cdef class Stage:
-    cdef public object failure, soon, _flight
-    cdef object _state, _supervisor, _monotonic, _may_compute, _log_time_ms
+    cdef public object failure, soon, _flight, _may_compute, _log_time_ms
+    cdef object _state, _supervisor, _monotonic
     cdef public bint is_busy
     cdef public dict _queue
     cdef Applier _applier

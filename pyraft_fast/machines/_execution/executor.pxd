@@ -22,7 +22,6 @@ cdef class MachineExecutor(Executor):
     cpdef tuple end(self)
     @cython.locals(transaction=MachineTransaction, overlay=Overlay, deltas=list, size=Py_ssize_t)
     cpdef tuple run(self, words, failure)
-    cdef bint _is_same(self, Overlay overlay, change) except -1
     @cython.locals(items=dict, logged=dict, moved=list)
     cdef list _delta(self, Overlay overlay, change)
     @cython.locals(view=StoreView, items=dict)

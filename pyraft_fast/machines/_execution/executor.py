@@ -34,7 +34,7 @@ from pyraft_fast.machines._state.overlay import Overlay
 from pyraft_fast.machines._state.transaction import MachineTransaction, StoreView
 from pyraft_fast.protocol.replies import Boolean
 
-ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a real change
+ANSWER, SAME, ERROR, WAIT = range(4)  # kinds of results; SAME answers without a change
 TUPLE, LONG_INT, BOOLEAN = range(3)  # msgpack extensions in answers
 CLEARED_ITEMS_MIN: Final = 32
 
@@ -102,16 +102,14 @@ class MachineExecutor(Executor):
                 return packb([WAIT, _pack_wait(answer), []]), [], 0, answer
             if find is not None and answer is not None and type(answer) is not int:
                 _check_sendable(name, answer)
-            changes, deltas, size, kind = transaction.captured, [], 0, SAME
+            changes, deltas, size = transaction.captured, [], 0
             for change in changes:
                 overlay = transaction.overlay_of(change[0])
                 # A migration may rename tables, so its overlays do not show what it has changed.
                 is_short = find is not None
                 deltas.append(self._delta(overlay, change) if is_short else _in_full(*change))
                 size += len(change[1]) + len(change[2])
-                if kind == SAME and not self._is_same(overlay, change):
-                    kind = ANSWER
-            data = _pack_any([kind, _pack_answer(answer), deltas])
+            data = _pack_any([ANSWER if changes else SAME, _pack_answer(answer), deltas])
         except Interrupted:
             raise
         except MemoryError:
@@ -155,12 +153,6 @@ class MachineExecutor(Executor):
         if kind == ERROR:
             return data, changes, size, unpack_error(answer, True)
         return data, changes, size, Wait(()) if kind == WAIT else None
-
-    def _is_same(self, overlay: Overlay, change: Any) -> bool:
-        for name, stored in change[1].items():
-            if stored != overlay.find(name) or overlay.deadline_of(name) is not None:
-                return False
-        return not (change[2] or change[3])
 
     def _delta(self, overlay: Overlay, change: Any) -> list[Any]:
         """One store's changes as they go into the log."""

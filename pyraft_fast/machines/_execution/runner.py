@@ -153,7 +153,10 @@ class CommandRun:
             transaction.end()
 
     def dry_run(self, words: Any) -> Any:
-        """The answer of a write that changes nothing, or NotImplemented."""
+        """The answer of a write that stores nothing, or NotImplemented.
+
+        Assigning an equal value counts as storing it, because the change feed reports it.
+        """
         transaction = self.transaction
         transaction.begin(self.name, True, self.may_wait)
         try:
@@ -163,7 +166,7 @@ class CommandRun:
                 value = self.answer(self.call(words))
             finally:
                 transaction.notes.unseal()
-            return value if transaction.is_noop() else NotImplemented
+            return NotImplemented if transaction.settle() else value
         except NothingYet as nothing:
             return self.wait(words, nothing)
         finally:

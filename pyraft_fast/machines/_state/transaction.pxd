@@ -43,8 +43,6 @@ cdef class MachineTransaction:
     cpdef end(self)
     @cython.locals(view=StoreView)
     cpdef bint settle(self) except -1
-    @cython.locals(view=StoreView)
-    cpdef bint is_noop(self) except -1
     cpdef bint may_change(self) except -1
     @cython.locals(view=StoreView)
     cpdef commit(self)

@@ -152,18 +152,6 @@ class MachineTransaction:
                         derived.check()
         return has_changes
 
-    def is_noop(self) -> bool:
-        """Whether the command changed nothing. Raises CommandError."""
-        if not self.settle():
-            return True
-        for view in self.parts:
-            for name, stored in view.changes.items():
-                if stored != view.before(name) or name in view.store.deadlines:
-                    return False
-            if view.deadlines or view.removed:
-                return False
-        return True
-
     def commit(self) -> None:
         """Store the changes that `settle` has validated."""
         databases = self.databases

@@ -28,7 +28,9 @@ class Group:
         self.store, self.command_gate = Store(), Gate()
         self.store.agree(Agreement(5))
         self.store.begin(now_ms)
-        self.node = SimpleNamespace(store=self.store, random=Random(1))
+        self.node = SimpleNamespace(
+            store=self.store, command_gate=self.command_gate, random=Random(1)
+        )
         self.router = Router(self.store, self.command_gate, lambda: None)
         self.listing = Listing(f"g{number}", [GroupMember(str(number), f"127.0.0.1:{number + 1}")])
         self.log("begin", number, 1, self.listing)

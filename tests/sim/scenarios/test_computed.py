@@ -19,6 +19,7 @@ from pyraft_fast.errors import CommandError, HandlerError, RaftException, Uncert
 from pyraft_fast.protocol._failures import RemoteTraceback
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster, Node
+from tests.sim.scenarios.proposals import Intercepted
 
 RUNS: list[tuple[str, str]] = []  # the command, and the node that ran it
 
@@ -210,7 +211,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def state(cluster: Cluster, node: Node) -> dict[str, Any]:
-    return cluster.wait(node.host[Shop].state().future)
+    return cluster.wait(node.host[Shop].state())
 
 
 def log_bytes(cluster: Cluster, action: Callable[[], object]) -> int:
@@ -328,7 +329,7 @@ def test_reads_see_nothing_in_flight(cluster: Cluster) -> None:
         send(leader, "shop.put", name, {"price": 1})
     cluster.run(0.01)
     assert len(RUNS) == 2
-    assert cluster.wait(leader.host.reading("local")[Shop].state().future)["indexed"] == 0
+    assert cluster.wait(leader.host.reading("local")[Shop].state())["indexed"] == 0
 
 
 def test_the_log_grows_by_the_change_and_not_by_the_value(cluster: Cluster) -> None:
@@ -387,25 +388,11 @@ def test_an_entry_is_skipped_with_the_one_that_it_builds_on(cluster: Cluster) ->
     cluster.run(0.01)
     cluster.pause(leader, which="consensus")
     second = send(leader, "shop.draw")
-    leader.service.shard.stage._owner = owner = Losing(leader.service.shard.stage._owner)
+    lost: list[bytes] = []
+    Intercepted(leader, lambda payload, send: send() if lost else lost.append(payload))
     cluster.resume()
     assert sorted(cluster.wait(one)[0] for one in (first, second)) == [1, 2]
-    assert owner.has_lost and state(cluster, follower)["count"] == 2
-
-
-class Losing:
-    """A stage's link to a consensus process that refuses one entry."""
-
-    def __init__(self, link: Any) -> None:
-        self.link, self.has_lost = link, False
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.link, name)
-
-    def submit(self, batch: Any) -> None:
-        if self.has_lost:
-            self.link.submit(batch)
-        self.has_lost = True
+    assert lost and state(cluster, follower)["count"] == 2
 
 
 def test_no_call_builds_on_a_transaction_whose_watch_is_broken(cluster: Cluster) -> None:
@@ -443,16 +430,14 @@ def test_a_write_that_hangs_is_not_started_on_node_after_node() -> None:
         RUNS.clear()
         hung = []
         for one in cluster.others(node):
-            shard = one.service.shard
-            shard.stage._owner = owner = Losing(shard.stage._owner)
 
-            def hang(batch: Any, one: Node = one, submit: Any = owner.link.submit) -> None:
-                if b"shop.draw" not in batch.payload:
-                    return submit(batch)
+            def hang(payload: bytes, send: Any, one: Node = one) -> None:
+                if b"shop.draw" not in payload:
+                    return send()
                 hung.append(one)
                 return cluster.pause(one, which="serving")
 
-            owner.submit = hang
+            Intercepted(one, hang)
         stuck = send(node, "shop.draw")
         cluster.run(15)
         assert isinstance(stuck.value, Uncertain)

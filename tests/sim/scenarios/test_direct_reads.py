@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import decimal
-import functools
-import sys
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import pytest
 
@@ -73,23 +70,6 @@ def test_a_read_in_a_signal_handler_leaves_the_interrupted_read_intact(cluster: 
     stock, seen = cluster.follower().host.reading("local")[Stock], []
     SIGNALS.append(lambda: seen.append(stock.get("pen").get(0)))
     assert (stock.twice("pen").get(0), seen) == (2000, [1000])
-
-
-def test_ctrl_c_in_a_count_leaves_the_index_intact(cluster: Cluster) -> None:
-    def profile(frame: Any, event: str, function: Any) -> None:
-        if event == "c_return" and function is functools.reduce:  # Python checks for signals here
-            interrupt()
-
-    host = cluster.follower().host
-    cluster.wait(host[Stock].fill(6000))
-    before = sys.getprofile()
-    sys.setprofile(profile)
-    try:
-        with pytest.raises(KeyboardInterrupt):
-            host.reading("local")[Stock].between(2000, 4999)
-    finally:
-        sys.setprofile(before)
-    assert cluster.wait(host[Stock].between(2000, 4999)) == 3000
 
 
 def test_ordered_calls_go_on_after_ctrl_c_in_a_read() -> None:

@@ -10,6 +10,7 @@ import pytest
 from pyraft_fast import Leases, Machine, RaftNode, Timers, read, write
 from tests.sim.bugs import named
 from tests.sim.cluster import Cluster
+from tests.sim.scenarios.proposals import Intercepted
 from tests.unit.raft.invariants import Broken, require
 
 SHORT, LONG = (300, 600), (3000, 6000)
@@ -114,19 +115,19 @@ def a_result_reaches_the_log_after_an_outage() -> None:
     with Cluster(machines=[Door]) as cluster:
         leader = cluster.leader()
         assert cluster.request(leader, "door.take", "ann", 0.2)
-        owner, held = leader.service.shard.stage._owner, list[Any]()
-        submit, owner.submit = owner.submit, held.append
+        held = list[Any]()
+        holding = Intercepted(leader, lambda _, send: held.append(send))
         cluster.pause(*cluster.nodes, which="consensus")
         cluster.run(0.25)
         taken = leader.host.request_async("door.take", "bob", 10)
         cluster.run_until(lambda: held)
-        owner.submit = submit
+        holding.end()
         cluster.pause(leader, which="serving")  # as in a slow write
         cluster.resume(*cluster.others(leader))
         new = cluster.leader()
         leader.child.process.go_on()
         cluster.run_until(lambda: leader.raft.leader == new.nid)
-        leader.serving.soon(submit, held[0])
+        leader.serving.soon(held[0])
         cluster.resume()
         require(not cluster.wait(taken), "an outage costs a lease no time")
 
@@ -137,11 +138,11 @@ def a_former_leader_computes_by_a_clock_that_is_ahead() -> None:
         node = cluster.follower()
         assert cluster.request(node, "door.take", "ann", 1)
         stage = node.service.shard.stage
-        clock = stage._owner.log_time_ms
-        stage._leads, stage._owner.log_time_ms = True, lambda: clock() + 1000
+        clock = stage._log_time_ms
+        stage._leads, stage._log_time_ms = True, lambda: clock() + 1000
         taken = node.host.request_async("door.take", "bob", 10)
         cluster.run(0.02)
-        stage._owner.log_time_ms = clock
+        stage._log_time_ms = clock
         require(not cluster.wait(taken), "a lease lasts as long as it was granted for")
 
 

@@ -60,13 +60,13 @@ class Files(Machine):
 def files(tmp_path: Any) -> Iterator[Any]:
     bench = Bench(RaftNode("1", "127.0.0.1:5010", folder=tmp_path, machines=[Files]))
 
-    def send(words: list[Any], kind: Any, read: Any) -> Future:
+    def send(words: list[Any], kind: Any) -> Future:
         assert kind.is_write
         parser, replies = Parser(), ReplyParser(text=True)
         parser.feed(encode_command(words))
         replies.feed(encode(bench(*parser.take()[0]), 3))
         answer = Future(words)
-        answer.set(read(replies.take()[0]))
+        answer.set(replies.take()[0])
         return answer
 
     yield Waiting(lambda kind: None, asking(Files, send))[Files]

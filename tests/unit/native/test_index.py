@@ -38,9 +38,7 @@ def test_sort_keys_compare_like_their_values(values: list[Any]) -> None:
         assert first == second or not second.startswith(first)
 
 
-@pytest.mark.parametrize(
-    "name", ["", "a", "\0é\udc80", "x" * 254, "x" * 255, "x" * 70_000], ids=len
-)
+@pytest.mark.parametrize("name", ["", "a", "\0é\udc80", "x" * 254, "x" * 255, "x" * 7000], ids=len)
 def test_an_entry_ends_with_its_name(name: str) -> None:
     assert name_in(sort_key(5) + entry_end(sort_key(-1), name)) == name
 

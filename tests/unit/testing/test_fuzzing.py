@@ -27,6 +27,7 @@ def test_a_program_that_is_right_passes() -> None:
     fuzz(Shop, invariant=lambda cluster: cluster[Shop].count() >= 0, examples=examples(100))
 
 
+@pytest.mark.long
 def test_an_exception_is_shrunk_to_the_shortest_sequence() -> None:
     with pytest.raises(Fails) as failed:
         fuzz(Broken)

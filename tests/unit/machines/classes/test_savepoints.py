@@ -11,6 +11,7 @@ from msgspec import Meta
 
 from pyraft_fast import Index, Machine, Table, read, write
 from pyraft_fast.errors import CommandError
+from pyraft_fast.testing import Cluster
 from tests.unit.machines.bench import Bench
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
+from functools import reduce
 from typing import Any, Generic, TypeVar
 
 import attrs
@@ -214,10 +215,11 @@ def test_a_write_whose_answer_cannot_be_sent_is_undone(answer: Any) -> None:
         self.n += 1
         return answer
 
-    run = Bench(machine({"n": int}, {"n": 0, "put": write(put)}))
-    with pytest.raises(CommandError, match="was undone, because its answer cannot be sent"):
-        run.command("m.put")
-    assert run(lambda m: m.n) == 0
+    kind = machine({"n": int}, {"n": 0, "put": write(put), "get": read(lambda self: self.n)})
+    with Cluster(kind, nodes=1) as cluster:
+        with pytest.raises(CommandError, match="was undone, because its answer cannot be sent"):
+            cluster[kind].put()
+        assert cluster[kind].get() == 0
 
 
 def test_a_value_that_contains_itself_is_refused() -> None:

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyraft_fast._commands.gate import Gate
 from pyraft_fast._commands.state.store import Store
 from pyraft_fast._native import _entry
 from pyraft_fast._server.digests.judge import (
@@ -310,6 +311,7 @@ def test_the_history_of_digests_is_bounded() -> None:
 def test_a_handler_that_is_replaced_while_it_is_looked_up_runs_no_more() -> None:
     worker = MergedWorker(None, BaseWorker(), RedisWorker())
     host: Any = SimpleNamespace(nid="1", worker_map={0: worker}, store=Store(), data_lock=RLock())
+    host.command_gate = Gate()
     rows, track = rows_of(host), Track(ALL, host.store)
     for replaced in (False, True):
         version = rows.version
