@@ -187,7 +187,8 @@ class Checks:
         require(len(open_ones) <= 1, "one membership change at a time", raft.nid, open_ones)
         if open_ones and len(configs) > 1:
             configs[-1][1].check_follows(configs[-2][1])  # their majorities must overlap
-            self.steps.left(raft, configs[-2][1], configs[-1][1])
+            if open_ones[0] >= first:  # members may fall silent after the decision
+                self.steps.left(raft, configs[-2][1], configs[-1][1])
 
     @loud
     def publishing(self, raft: CheckedRaft, commit: int) -> None:

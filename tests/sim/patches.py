@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from pyraft_fast._commands.state import footprint
@@ -19,11 +20,15 @@ from pyraft_fast._ipc import pipe
 from pyraft_fast._native import _wire
 from pyraft_fast._raft import log, replication
 from pyraft_fast._raft.work import RaftConfig
+from pyraft_fast._server.apply import applier
 from pyraft_fast._server.clients import subscriptions
+from pyraft_fast._server.dispatch import command_stats
 from pyraft_fast._server.link import requests
 from pyraft_fast._server.reads import queue as reads
+from pyraft_fast._server.reads import reader as reading
 from pyraft_fast._server.shard import shard
 from pyraft_fast._server.snapshots import snapshot as serving_snapshot
+from pyraft_fast._server.stage import stage
 from pyraft_fast._server.writes import propose
 from pyraft_fast._storage import reader
 from pyraft_fast._storage import snapshot as storage_snapshot
@@ -79,6 +84,10 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     # The real process's memory says nothing about a simulated node, and is slow to measure.
     yield footprint, "process_bytes", lambda: 0
     yield footprint, "resident_bytes", lambda: (0, 0)
+    yield footprint, "time", SimpleNamespace(thread_time=float)
+    # Real durations would decide which functions run, and so where an exception strikes.
+    for module in () if os.environ.get(COMPILED) else (applier, command_stats, reading, stage):
+        yield module, "monotonic_ns", lambda: round(simulation.world.now * 1e9) + 1
     if "full memory" in shape.features:
         yield footprint.Footprint, "used_bytes", _used_bytes
     if "migrations" in shape.features:
