@@ -85,9 +85,10 @@ def replacements(simulation: Simulation) -> Iterator[tuple[object, str, Any]]:
     yield footprint, "process_bytes", lambda: 0
     yield footprint, "resident_bytes", lambda: (0, 0)
     yield footprint, "time", SimpleNamespace(thread_time=float)
-    # Real durations would decide which functions run, and so where an exception strikes.
-    for module in () if os.environ.get(COMPILED) else (applier, command_stats, reading, stage):
-        yield module, "monotonic_ns", lambda: round(simulation.world.now * 1e9) + 1
+    if "unexpected exception" in shape.features and not os.environ.get(COMPILED):
+        # Real durations would decide which functions run, and so where the exception strikes.
+        for module in (applier, command_stats, reading, stage):
+            yield module, "monotonic_ns", lambda: round(simulation.world.now * 1e9) + 1
     if "full memory" in shape.features:
         yield footprint.Footprint, "used_bytes", _used_bytes
     if "migrations" in shape.features:

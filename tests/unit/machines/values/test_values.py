@@ -171,6 +171,7 @@ def test_only_items_that_are_used_are_decoded() -> None:
 
 
 def test_callers_hear_of_their_mistakes(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("WARNING", "pyraft_fast")
     cluster = Cluster(Shelf, nodes=1)
     for calls in (cluster.node[Shelf], cluster.node.sync[Shelf], cluster[Shelf]):
         assert dir(calls) == ["count", "fail", "get", "put"]
