@@ -3,9 +3,11 @@
 
 cimport cython
 from cpython.dict cimport PyDict_Next
+from cpython.list cimport PyList_New, PyList_SET_ITEM
 from cpython.object cimport (
     Py_TPFLAGS_HAVE_GC, PyObject, PyObject_GenericSetAttr, PyTypeObject, visitproc,
 )
+from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from cpython.type cimport PyType_GenericAlloc
 
@@ -18,10 +20,34 @@ cdef extern from "Python.h":
 cdef extern from *:
     """
     #define set_slot(slot, owner, value) Py_TYPE(slot)->tp_descr_set(slot, owner, value)
+    static int is_text(PyObject *one, PyObject *text) {
+        if (!PyUnicode_CheckExact(one) || PyUnicode_KIND(one) != PyUnicode_KIND(text)) return 0;
+        Py_ssize_t size = PyUnicode_GET_LENGTH(text);
+        return PyUnicode_GET_LENGTH(one) == size
+            && !memcmp(PyUnicode_DATA(one), PyUnicode_DATA(text), size * PyUnicode_KIND(text));
+    }
     """
+    bint is_text(PyObject *, PyObject *)
     int set_slot(object, object, object) except -1
 
 cdef object allocate = object.__new__
+
+
+cpdef list values_in_order(dict given, tuple names):
+    """The values of a dict whose keys are just `names`, in that order. Otherwise None."""
+    cdef PyObject *name
+    cdef PyObject *value
+    cdef Py_ssize_t position = 0, at = 0
+    if len(given) != len(names):
+        return None
+    cdef list values = PyList_New(len(names))
+    while PyDict_Next(given, &position, &name, &value):
+        if name != PyTuple_GET_ITEM(names, at) and not is_text(name, PyTuple_GET_ITEM(names, at)):
+            return None
+        Py_INCREF(<object>value)
+        PyList_SET_ITEM(values, at, <object>value)
+        at += 1
+    return values
 
 
 def new_object(cls, dict fields not None, /):

@@ -3,6 +3,9 @@
 from collections.abc import Iterable
 from typing import Any, final
 
+__pyx_capi__: dict[str, object]
+
+def values_in_order(given: dict[str, Any], names: tuple[str, ...]) -> list[Any] | None: ...
 def new_object(cls: type, fields: dict[str, Any], /) -> Any: ...
 def is_unshared(holder: list[Any], records: tuple[type, ...], /) -> bool: ...
 

@@ -66,8 +66,8 @@ class Consensus(ProposalSink, Protocol):
     def pid(self) -> int:
         """Its process id."""
 
-    def pass_on(self, batch: Uncomputed | Computed) -> None:
-        """Send a batch to the leader's stage, or from this node's stage to the log."""
+    def pass_on(self, *batches: Uncomputed | Computed) -> None:
+        """Send batches to the leader's stage, or from this node's stage to the log."""
 
     def read(self, context: int, by_lease: bool) -> None:
         """Ask for a read index, by the leader's lease if it holds one; may be lost."""

@@ -119,13 +119,14 @@ class InMemoryConsensus:
         self.pass_on(Computed(self._number, start, batch, count, 0, payload))
         return False
 
-    def pass_on(self, batch: Uncomputed | Computed) -> None:
+    def pass_on(self, *batches: Uncomputed | Computed) -> None:
         group = self._group
-        if isinstance(batch, Uncomputed):
-            self.post(group.members[group.leader].events.compute, batch)
-        elif self._number not in group.cut:
-            session = batch.incarnation, batch.start, batch.batch
-            group.append(_entry.KIND_COMMANDS, batch.count, batch.payload, session)
+        for batch in batches:
+            if isinstance(batch, Uncomputed):
+                self.post(group.members[group.leader].events.compute, batch)
+            elif self._number not in group.cut:
+                session = batch.incarnation, batch.start, batch.batch
+                group.append(_entry.KIND_COMMANDS, batch.count, batch.payload, session)
 
     def read(self, context: int, by_lease: bool) -> None:
         index, now_ms = self._group.entries.last, self._group.timeline.epoch_ms()

@@ -3,6 +3,15 @@ cimport cython
 from pyraft_fast._server.reads.reader cimport Reader
 from pyraft_fast._server.dispatch.bound_command cimport BoundCommand
 from pyraft_fast._commands.gate cimport Caller, Gate
+from pyraft_fast._server.dispatch.origin cimport Origin
+
+
+cdef class Call(Origin):
+    cdef public object words, future, value
+    cdef public Py_ssize_t offset
+    cdef public CallQueue calls
+
+    cpdef finish(self, value)
 
 
 cdef class CallQueue:
@@ -17,7 +26,9 @@ cdef class CallQueue:
     cdef Caller _resuming
 
     @cython.locals(row=BoundCommand, gate=Gate, is_sent=bint)
-    cpdef bint send_direct(self, call, double now) except -1
-    cdef bint _try(self, call) except -1
-    cdef _queue(self, call, BoundCommand row)
-    cdef _write(self, call, offset)
+    cpdef bint send_direct(self, Call call, double now) except -1
+    cpdef submit(self, Call call)
+    cpdef bint lets_go(self, Call call, value) except -1
+    cdef bint _try(self, Call call) except -1
+    cdef _queue(self, Call call, BoundCommand row)
+    cdef _write(self, Call call, offset)

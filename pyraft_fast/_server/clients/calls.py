@@ -36,10 +36,8 @@ def _late_answer(value: object) -> object:
 class Call(Origin):
     """One in-process command and the future of its answer."""
 
-    __slots__ = ("calls", "future", "offset", "value", "words")
-
     def __init__(self, words: Words, offset: int, future: Future) -> None:
-        super().__init__()
+        Origin.__init__(self)
         self.words = words
         self.offset = offset
         self.future = future

@@ -22,7 +22,7 @@ cdef class DirectReads:
     cdef dict _reads
     cdef long long _rows_version
     cdef long long _ended_ns
-    cdef long long _burst_ns
+    cdef long long _burst_ns, _gave_way_ns
     cdef object _context
     cdef bint _must_repeat
     cdef public unsigned long thread
@@ -32,7 +32,7 @@ cdef class DirectReads:
     cdef DirectRead _find(self, name)
     cdef bint _admits(self, ReadMode level, DirectRead read, words) except -1
     @cython.locals(
-        row=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, has_paused=bint
+        row=BoundCommand, began_ns=cython.longlong, ended_ns=cython.longlong, gives_way=bint
     )
     cdef _read(self, ReadMode level, DirectRead read, words)
     cdef _perform(self, BoundCommand row, words)

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import contextlib
 from contextvars import Context
-from threading import get_ident
+from threading import Lock, get_ident
 from typing import Final
 
 from pyraft_fast._commands.gate import Caller
@@ -36,9 +36,10 @@ SLOW_NS: Final = 1_000_000
 SLOW_FINE: Final = 64
 FINES_MAX: Final = 100
 # A program that reads without a pause keeps the interpreter from the serving thread, and its event
-# loop from other tasks. So after BURST_NS of that, one read goes through the serving thread.
+# loop from other tasks. So it yields to the tasks after PAUSE_NS, and to the thread after BURST_NS.
 PAUSE_NS: Final = 200_000
 BURST_NS: Final = 2_000_000
+TURN_SECONDS: Final = 0.001  # if the thread is busy for longer, the read queues up there
 READ_NS_MIN: Final = 2000  # what a read counts for at least, in case the clock is coarse
 
 
@@ -65,7 +66,7 @@ class DirectReads:
         self._reads: dict[str, DirectRead | None] = {}  # looked up in the serving thread
         self._rows_version = -1
         self._ended_ns = 0  # when the last read ended
-        self._burst_ns = 0
+        self._burst_ns = self._gave_way_ns = 0
         self._context = Context()  # empty like the serving thread's, so decimals round alike
         self._must_repeat = False
         self.thread = 0  # in which a read is running now
@@ -84,7 +85,8 @@ class DirectReads:
             return None
         if self._burst_ns > BURST_NS:
             self._burst_ns = 0
-            return None
+            if not self._await_turn():
+                return None
         entries_lock, data_lock = queue.lock, self._host.data_lock
         if not entries_lock.acquire(False):
             return None
@@ -99,6 +101,14 @@ class DirectReads:
                 data_lock.release()
         finally:
             entries_lock.release()
+
+    def _await_turn(self) -> bool:
+        """Let the serving thread take a turn. Returns whether it has ended in time."""
+        ended = Lock()
+        ended.acquire()
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._front.loop.call_soon_threadsafe(ended.release)
+        return ended.acquire(True, TURN_SECONDS)
 
     def allows_inside(self, wanted: ReadLevel | None) -> bool:
         """Whether a command may read the data of the running read, given its own level.
@@ -159,12 +169,14 @@ class DirectReads:
         row.stats.missed += value is None
         if ended_ns - began_ns > SLOW_NS:
             read.fines += SLOW_FINE
-        has_paused = began_ns - self._ended_ns > PAUSE_NS
-        if has_paused:
+        if began_ns - self._ended_ns > PAUSE_NS:
             self._burst_ns, self._ended_ns = 0, began_ns
         self._burst_ns += max(ended_ns - self._ended_ns, READ_NS_MIN)
         self._ended_ns = ended_ns
-        return CompletedFuture(words, value, has_paused)
+        gives_way = began_ns - self._gave_way_ns > PAUSE_NS
+        if gives_way:
+            self._gave_way_ns = began_ns
+        return CompletedFuture(words, value, gives_way)
 
     def _perform(self, row: BoundCommand, words: Words) -> object:
         """Like `row.perform`, but Ctrl-C or sys.exit() in a signal handler reaches the caller."""

@@ -84,8 +84,8 @@ class ConsensusChild:
         self._proposed_bytes = self._given_bytes
         return False
 
-    def pass_on(self, batch: pipe.Uncomputed | pipe.Computed) -> None:
-        self._send(batch)
+    def pass_on(self, *batches: pipe.Uncomputed | pipe.Computed) -> None:
+        self._write(b"".join([pipe.encode(batch) for batch in batches]))
         self._proposed_bytes = self._given_bytes
 
     def add(self, count: int, payload: bytes) -> bool:

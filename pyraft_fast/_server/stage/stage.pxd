@@ -36,6 +36,7 @@ cdef class Stage:
     cdef Applier _applier
     cdef readonly Executor _executor
     cdef object _host, _loop, _results, _reader, _proposer, _serials, _resumed_term
+    cdef list _outgoing
     cdef bint _leads, _is_resting
     cdef double _paused_until
 
@@ -55,3 +56,4 @@ cdef class Stage:
     cdef _seal(self, Staged staged, header, wait_ms)
     cdef _propose(self, Staged staged)
     cdef _submit(self, batch)
+    cdef _pass_on(self, list batches)

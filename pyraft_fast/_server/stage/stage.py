@@ -144,6 +144,7 @@ class Stage:
         self._leads = False
         self._queue: dict[Key, Staged] = {}
         self._flight: deque[Staged] = deque()
+        self._outgoing: list[Any] | None = None  # the entries of this turn, while it lasts
         self._serials = count()
         self._resumed_term = 0  # in which an empty entry was proposed to end the pause of TTLs
         self._paused_until = 0.0
@@ -277,7 +278,10 @@ class Stage:
         """Compute and propose what can be, for at most a time slice."""
         try:
             if not self._is_resting and self._may_compute():
+                self._outgoing = []
                 self._run()
+                entries, self._outgoing = self._outgoing, None
+                self._pass_on(entries)
         except Exception as error:  # the program's own exceptions are results
             logger.error("computing a batch failed", exc_info=error)
             self._host.fail(f"computing a batch failed: {error!r}", 1)
@@ -498,13 +502,20 @@ class Stage:
             self._submit(staged.entry)
 
     def _submit(self, batch: Computed | Uncomputed) -> None:
-        """Pass a batch on to consensus."""
+        """Pass a batch on to consensus. Those of one turn go together, so they share a sync."""
+        if self._outgoing is None:
+            self._pass_on([batch])
+        else:
+            self._outgoing.append(batch)
+
+    def _pass_on(self, batches: list[Any]) -> None:
         consensus = self._state.consensus
-        if consensus is None:
+        if consensus is None or not batches:
             return
-        is_own = batch.incarnation == self._applier.incarnation
+        batch = batches[0]
+        is_own = len(batches) == 1 and batch.incarnation == self._applier.incarnation
         if is_own and isinstance(batch, Computed) and not batch.time_ms:  # the mailbox is faster
             self._proposer.stop_growing()
             consensus.propose(batch.start, batch.batch, batch.count, batch.payload)
         else:
-            consensus.pass_on(batch)
+            consensus.pass_on(*batches)

@@ -158,7 +158,7 @@ class Layout:
         many = [column for column in self.columns if column.split is not None]
         if len(many) > 1:
             raise TypeError("an index can cover the elements of only one list")
-        self.kinds = bytes(sort_key(column.example)[0] for column in self.columns)
+        self._kinds = bytes(sort_key(column.example)[0] for column in self.columns)
         self._list_path = many[0].path[: many[0].split] if many else None
         self._steps = [
             (column.path[column.split :], column in many, column.comparable, column.kept)
@@ -183,17 +183,26 @@ class Layout:
             for path, is_in_element, convert, _ in self._steps
         ]
 
-    def bound(self, given: Any) -> list[bytes]:
-        """The sort keys of a caller's bound, up to its first None."""
-        keys = []
-        parts = given if isinstance(given, tuple) else (given,)
-        for column, part in zip(self.columns, parts, strict=False):
+    def bound(self, given: Any) -> bytes | None:
+        """The sort keys of a caller's bound, up to its first None. None if it has other types."""
+        prefix, parts = b"", given if isinstance(given, tuple) else (given,)
+        for part, (_, _, convert, kept), kind in zip(parts, self._steps, self._kinds):  # noqa: B905
             if part is None:
                 break
             if part != part:
                 raise CommandError("NaN cannot be a bound of an index")
-            keys.append(sort_key(part if type(part) in column.kept else column.comparable(part)))
-        return keys
+            key = sort_key(part if type(part) in kept else convert(part))
+            if key[0] != kind:
+                return None
+            prefix += key
+        return prefix
+
+    def place(self, fields: list[Any]) -> bytes:
+        """The sort keys of a cursor's fields. Raises ValueError or TypeError."""
+        keys = [*map(sort_key, fields)]
+        if bytes(key[0] for key in keys) != self._kinds:
+            raise ValueError(fields)
+        return b"".join(keys)
 
 
 def write_cursor(fields: list[Any], name: str) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, Generic, TypeVar
 
-from pyraft_fast._native._index import name_in, sort_key
+from pyraft_fast._native._index import name_in
 from pyraft_fast.errors import CommandError, ConfigError
 from pyraft_fast.machines._indexes.entries import TOP, Layout, read_cursor, write_cursor
 from pyraft_fast.machines._indexes.indexer import Entries, Indexer
@@ -137,21 +137,17 @@ class Query:
         table.walk()
         indexer.prepare()
         self.fetch: Callable[[str], Any] = table.fetch
-        self._first = self._prefix(order.layout.bound(low))
-        self._end = (self._first if high is low else self._prefix(order.layout.bound(high))) + TOP
+        first = order.layout.bound(low)
+        last = first if high is low else order.layout.bound(high)
+        if (first is None or last is None) and order.sorted.size:
+            fields = " and ".join(order.layout.fields) or "its values"
+            raise TypeError(f"the bound of an index over {fields} has another type")
+        self._first, self._end = first or b"", (last or b"") + TOP
         self._touched = {*table.held, *table.changes}
         self._own: list[bytes] = []
         assignments = table.transaction.assignments
         if self._touched or assignments is not None:
             self._add_own(table if assignments is None else assignments.value_of(table))
-
-    def _prefix(self, keys: list[bytes]) -> bytes:
-        """Join the sort keys of a bound. Raises TypeError if they belong to other types."""
-        kinds = self._order.layout.kinds
-        if bytes([key[0] for key in keys]) != kinds[: len(keys)] and self._order.sorted.size:
-            fields = " and ".join(self._order.layout.fields) or "its values"
-            raise TypeError(f"the bound of an index over {fields} has another type")
-        return b"".join(keys)
 
     def _add_own(self, assigned: Any) -> None:
         table, layout = self.table, self._order.layout
@@ -219,9 +215,7 @@ class Query:
 
     def _skip(self, cursor: list[Any], reverse: bool) -> None:
         *fields, name = cursor
-        if len(fields) != len(self._order.layout.columns):
-            raise ValueError(cursor)
-        entry = self._prefix([*map(sort_key, fields)]) + self._indexer.end_of(name)
+        entry = self._order.layout.place(fields) + self._indexer.end_of(name)
         if reverse:
             self._end = min(self._end, entry)
         else:

@@ -1,5 +1,7 @@
 cimport cython
 
+from pyraft_fast._native._records cimport values_in_order
+
 cdef object UNSET, UTC, datetime, Decimal
 
 
@@ -85,19 +87,15 @@ cdef class RecordCodec(Codec):
     cdef bint _is_model, _is_renamed
     cdef list _slots
     cdef dict _blank
+    cdef tuple _names
 
     @cython.locals(slot=Slot, at=Py_ssize_t, items=list, data=dict, is_short=bint)
     cdef _lower_fields(self, value, Purpose purpose)
     @cython.locals(slot=Slot, at=Py_ssize_t, items=list)
     cpdef bint fits(self, value) except -1
-    @cython.locals(slot=Slot, given=dict)
+    @cython.locals(slot=Slot, given=dict, items=list)
     cdef list _items_of(self, value)
-    @cython.locals(slot=Slot, at=Py_ssize_t)
-    cdef bint _is_in_order(self, dict given) except -1
-    @cython.locals(
-        slot=Slot, at=Py_ssize_t, items=list, given=dict, fields=dict, known=Py_ssize_t,
-        is_kept=bint,
-    )
+    @cython.locals(slot=Slot, at=Py_ssize_t, items=list, given=dict, fields=dict, known=Py_ssize_t)
     cdef dict _lift_fields(self, data, Purpose purpose)
 
 

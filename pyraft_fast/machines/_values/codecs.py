@@ -24,6 +24,7 @@ import msgspec
 from msgspec import UNSET, ValidationError
 from msgspec import inspect as kinds
 
+from pyraft_fast._native._records import values_in_order
 from pyraft_fast.machines._values import leaves, models
 from pyraft_fast.machines._values.dict_views import TableKeys, TableValues
 from pyraft_fast.machines._values.plain import (
@@ -485,7 +486,8 @@ class RecordCodec(Codec):
         """Give it its fields, which may refer to this very codec."""
         self.fields = [(field, codec.bare) for field, codec in fields]
         self._slots = [Slot(field, codec) for field, codec in fields]
-        self._blank = dict.fromkeys([field.name for field, _ in fields])
+        self._names = tuple([field.name for field, _ in fields])  # noqa: C409
+        self._blank = dict.fromkeys(self._names)
         self._is_renamed = [*self._blank] != [field.stored_name for field, _ in fields]
 
     def children(self) -> abc.Iterable[Codec]:
@@ -542,21 +544,8 @@ class RecordCodec(Codec):
         if not (self._is_model or self._class is dict):
             return [getattr(value, slot.name, UNSET) for slot in self._slots]
         given = value.__dict__ if self._is_model else value
-        if self._is_in_order(given):
-            return [*given.values()]
-        return [given.get(slot.name, UNSET) for slot in self._slots]
-
-    def _is_in_order(self, given: dict[str, Any]) -> bool:
-        """Whether a dict has just the names of the fields. That is quicker than looking them up."""
-        if len(given) != len(self._slots):
-            return False
-        at = 0
-        for name in given:
-            slot = self._slots[at]
-            if type(name) is not str or slot.name != name:
-                return False
-            at += 1  # noqa: SIM113  # `enumerate` over a dict is slow when compiled
-        return True
+        items = values_in_order(given, self._names)  # quicker than looking them up
+        return [given.get(name, UNSET) for name in self._names] if items is None else items
 
     def lower_extras(self, value: Any, data: dict[str, Any], purpose: Purpose) -> None:
         """Add what a model has besides its fields."""
@@ -610,10 +599,9 @@ class RecordCodec(Codec):
     def _lift_fields(self, data: Any, purpose: Purpose) -> dict[str, Any]:
         given = data if type(data) is dict and not self.is_array else self.by_name(data)
         # Stored data were decoded for this pass alone, so a dict with the right keys is reused.
-        is_kept = purpose.is_stored and not self._is_renamed and self._is_in_order(given)
-        if is_kept:
-            fields, items = given, [*given.values()]
-        else:
+        may_keep = purpose.is_stored and not self._is_renamed
+        fields, items = given, values_in_order(given, self._names) if may_keep else None
+        if items is None:
             fields = self._blank.copy()
             items = [given.get(slot.stored_name, UNSET) for slot in self._slots]
         known = len(self.tag)
@@ -625,7 +613,7 @@ class RecordCodec(Codec):
                 value = slot.codec.lift(items[at], purpose)
             except ValidationError as error:
                 raise inside(error, f".{slot.stored_name}") from None
-            if value is not items[at] or not is_kept:
+            if value is not items[at] or fields is not given:
                 fields[slot.name] = value
             known += 1
         if len(data) > known and len(data) > known + (TAG in given):

@@ -135,7 +135,11 @@ class FakeConsensus:
         )
         self.events.role(log.role)
 
-    def pass_on(self, batch: Any) -> None:
+    def pass_on(self, *batches: Any) -> None:
+        for batch in batches:
+            self._pass_on(batch)
+
+    def _pass_on(self, batch: Any) -> None:
         """Stamp a computed entry with its time. Only a fake that leads can compute."""
         if not self.dead and isinstance(batch, Computed):
             self.log.time_ms = max(self.log.time_ms, batch.time_ms)

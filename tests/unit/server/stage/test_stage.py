@@ -19,7 +19,7 @@ def test_earlier_copies_of_batches_in_flight_cause_no_new_ones(tmp_path: Path) -
     with running(tmp_path, log) as node:
         eventually(lambda: service(node).availability.is_current)
         shard, sent = service(node).shard, []
-        node.consensus().pass_on = sent.append
+        node.consensus().pass_on = lambda *batches: sent.extend(batches)
 
         def send_and_skip() -> None:
             for number in numbers:
